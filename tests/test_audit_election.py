@@ -9,8 +9,9 @@ import pytest
 from raft_dissect.api import audit
 from raft_dissect.audit.knowledge import bounded
 from tests import captures
-from tests.audits import accusations, of_file, of_scenario, said, times_held
+from tests.audits import accusations, of_file, of_scenario, said, skipped, times_held
 from tests.scenarios import scenario
+from tests.test_growth import storm
 
 if TYPE_CHECKING:
     from raft_dissect.audit import AuditFinding
@@ -216,6 +217,19 @@ def test_real_votes_want_pre_votes_first() -> None:
     assert (finding.severity, finding.server, finding.term) == ("warning", 2, 2)
     assert "1 of 3 voters" in finding.message
     assert not three("canonical-0.18.1", REAL_ROUND.format(answer="granted"), "EL-07")
+
+
+def test_a_pre_vote_counts_though_the_candidate_soon_gets_another_one() -> None:
+    again = """
+        at 4300ms 2 -> 1,3 RequestVote term=3 last=5/1 pre
+        at 4301ms 1,3 -> 2 RequestVoteResult term=3 granted pre
+    """
+    assert not three("canonical-0.18.1", REAL_ROUND.format(answer="granted") + again, "EL-07")
+    assert only(three("canonical-0.18.1", REAL_ROUND.format(answer="refused") + again, "EL-07")).term == 2
+
+
+def test_loyalty_is_not_judged_for_want_of_heartbeats_where_the_capture_has_the_beginning() -> None:
+    assert skipped(storm(3).packets(), "EL-09") == {"unknown_timers"}
 
 
 def test_who_disrupts_a_leader_was_told_to_by_it() -> None:

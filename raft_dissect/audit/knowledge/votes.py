@@ -95,7 +95,7 @@ class Votes:
         self._rounds: dict[int, dict[tuple[int, bool], Round]] = {}  # by term, and candidate and pre-vote
         self._forgotten = -1  # the highest term of which one of these two is forgotten
         self._granted: dict[int, dict[int, list[VoteAnswer]]] = {}  # by term and voter
-        self._pre_granted: dict[tuple[int, int], VoteAnswer] = {}  # by voter and candidate: the last granted pre-vote
+        self._pre_granted: dict[tuple[int, int], int] = {}  # by voter and candidate: the lowest term
         self._pre_asked: dict[int, Asked] = {}  # by number of the stream: the last pre-vote
         self._unflagged: dict[tuple[int, int], Place] = {}  # by voter and candidate
         self._pre_voters: dict[int, None] = {}
@@ -141,7 +141,8 @@ class Votes:
 
     def _grant(self, answer: VoteAnswer) -> None:
         if answer.pre_vote:
-            put(self._pre_granted, (answer.voter, answer.candidate), answer)
+            if not self.pre_granted(answer.voter, answer.candidate, answer.term):
+                put(self._pre_granted, (answer.voter, answer.candidate), answer.term)
             return
         if answer.pre_vote is None:
             put(self._unflagged, (answer.voter, answer.candidate), answer.place)
@@ -193,9 +194,10 @@ class Votes:
         """Whether a candidate asked a voter for a vote in a request of which too little was captured."""
         return any(None in line.asked for line in self._lines.between(candidate, voter))
 
-    def pre_granted(self, voter: int, candidate: int) -> VoteAnswer | None:
-        """The last answer of a voter that grants a pre-vote to a candidate, and says that it is one."""
-        return self._pre_granted.get((voter, candidate))
+    def pre_granted(self, voter: int, candidate: int, term: int) -> bool:
+        """Whether a voter granted a candidate what it calls a pre-vote, up to a term: some releases name their own."""
+        lowest = self._pre_granted.get((voter, candidate))
+        return lowest is not None and lowest <= term
 
     @property
     def any_pre_votes(self) -> bool:

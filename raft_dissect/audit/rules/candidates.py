@@ -172,8 +172,7 @@ class CandidateRules(Group):
     def _pre_granted(self, voter: int, asked: Asked) -> bool:
         """Whether a voter may have granted the pre-vote before a request, as far as it is known."""
         votes = self.knowledge.votes
-        known = votes.pre_granted(voter, asked.candidate)
-        if known is not None and known.term <= asked.term:
+        if votes.pre_granted(voter, asked.candidate, asked.term):
             return True
         pre = votes.asked(asked.candidate, voter, asked.term, pre_vote=True)
         # A result without a flag cannot be told from others: the voter has the benefit of the doubt.

@@ -322,7 +322,7 @@ class VoteRules(Group):
         latest, leader, term, place, line = last
         heartbeat = self.knowledge.timers.pace_ns(leader)
         if heartbeat is None:
-            self.judge.skip(LOYAL, "begun_midway")
+            self.judge.skip(LOYAL, "unknown_timers")
             return
         anew = line.end is not None and line.reason != "capture_end" and line.end.time_ns <= now
         if anew or term >= asked.term or now - latest > 3 * heartbeat // 2 or self._stood(answer, term):
