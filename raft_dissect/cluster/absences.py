@@ -35,7 +35,7 @@ _STEADY_NS = 3_000_000_000
 """Nanoseconds without a sign after which a server may be back."""
 _SHOWN_NS = 5_000_000_000
 """Nanoseconds in which it shows that a server cannot be reached: from the first SYN to the third take three seconds."""
-_SILENT = ("unacknowledged", "unanswered", "unresolved")
+_BLOCKED = ("rejected", "unacknowledged", "unanswered", "unresolved")
 """How it shows that nothing gets through to a host, which may yet be heard."""
 _LONGEST_WAIT_NS = 120_000_000_000
 """Nanoseconds after which Linux sends again in any case what is not acknowledged."""
@@ -283,7 +283,12 @@ def _is_seen(facts: ClusterFacts, down: Place, back: Place | None, refusals: lis
     nobody need try.
     """
     until = back or facts.end or down
-    without = (one for one in facts.leaderless if one.last > down and one.first < until)
+    if until.time_ns - down.time_ns <= _STEADY_NS:
+        return True
+    times = facts.leaderless
+    without = times[
+        bisect_right(times, down, key=attrgetter("last")) : bisect_left(times, until, key=attrgetter("first"))
+    ]
     alone_ns = sum(min(one.last, until).time_ns - max(one.first, down).time_ns for one in without)
     since_ns = until.time_ns - _STEADY_NS - alone_ns
     return down.time_ns >= since_ns or any(one.place < until and one.last.time_ns >= since_ns for one in refusals)
@@ -412,13 +417,10 @@ def _deaf(facts: ClusterFacts, name: ServerName, left: Iterable[Left], since_ns:
 
 def _cut_off(facts: ClusterFacts, name: ServerName) -> Iterator[Absence]:
     """Times in which a server was there, and what the leader sent did not reach it, or what it sent the leader."""
-    signs = [
-        one
-        for one in facts.unreached
-        if one.kind in ("rejected", *_SILENT)
-        and name in (one.sender, one.receiver)
-        and _is_with_leader(facts, one, name)
-    ]
+    lost = [one for one in facts.unreached if one.kind in _BLOCKED and name in (one.sender, one.receiver)]
+    if not any(one.alive or one.kind == "rejected" for one in lost):
+        return
+    signs = [one for one in lost if _is_with_leader(facts, one, name)]
     for one in [one for one in signs if one.alive or one.kind == "rejected"]:
         ended = freed(facts, one, signs) or _reached_by_another(facts, one, name)
         if ended is None or ended.time_ns - one.place.time_ns >= _STEADY_NS:

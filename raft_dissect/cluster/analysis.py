@@ -120,7 +120,7 @@ class Analysis:
     def state(self, now_ns: int) -> ClusterState | None:
         """What each server is doing at a time, in nanoseconds since the epoch; None before the first message."""
         self._steady.tell()
-        in_force = [one for one in self.membership.configurations(now_ns) if one.committed is not False]
+        in_force = [one for one in self.membership.history.facts(now_ns) if one.committed is not False]
         configuration = in_force[-1] if in_force else None
         return self._present.state(self.replication.progresses(), configuration, now_ns)
 
@@ -132,7 +132,7 @@ class Analysis:
         self.leaders.forget(before_ns)
         self.replication.forget(before_ns)
         self.transfers.forget(before_ns)
-        self.membership.forget(before_ns)
+        self.membership.history.forget(before_ns)
         self.paths.forget(before_ns)
         self.reach.forget(before_ns)
         self.unread.forget(before_ns)
@@ -206,7 +206,7 @@ class Analysis:
         end = Place(end_ns, 0)
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
         reigns = self.leaders.reigns(since_ns)
-        unseen = self.leaders.unseen(self.replication.unrequested())
+        unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
         leaderships = self.leaders.leaderships(reigns, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
         elections = self.elections.elections(end, self.paths, since_ns)
@@ -214,7 +214,7 @@ class Analysis:
         progresses = self.replication.progresses()
         rejections, answers_since_ns = self._rejections(since_ns)
         servers = self.servers.facts(since_ns)
-        configurations = self.membership.configurations(since_ns)
+        configurations = self.membership.history.facts(since_ns)
         changed_ns = None if since_ns is None else self._changed_ns(end_ns)
         unreached = self.paths.tenants.as_it_was(self.reach.facts(self.paths.tenants.name_at))
         unproven = [one for one in unreached if one.kind in _NO_ANSWER] if self.paths.are_one_way else []
@@ -242,7 +242,7 @@ class Analysis:
             replicated(progresses, end, _shortest_round_trips(paths)) if counted else (),
             seen(catch_ups(progresses, since_ns), unread),
             truncations(progresses, since_ns),
-            self.replication.silences.facts(),
+            self.replication.silences.facts(self.servers.identified),
             paths=paths,
             unreached=tuple([one for one in unreached if one not in unproven]) if unproven else unreached,
             one_way=bool(unproven),
@@ -252,7 +252,7 @@ class Analysis:
             leader_unknown=tuple(LeaderUnknown(*gap[:2], cause) for gap, (cause, _) in gaps if cause is not None),
             election_timeout_seconds=timeout,
             two_hosts=self.doubles.facts() if counted else (),
-            address_changes=self.membership.address_changes(),
+            address_changes=self.membership.history.address_changes(),
         )
         left = [left for _, (cause, left) in gaps if cause is None]
         missing = self._absences.facts(facts, left, answers_since_ns)

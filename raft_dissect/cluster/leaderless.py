@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left
 from itertools import islice
-from operator import attrgetter
+from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, Generic, NamedTuple, TypeVar
 
 from raft_dissect.cluster.facts import Leaderless
@@ -18,6 +19,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.reign import Reign
 
 J = TypeVar("J")
+_PAUSES = 16
+"""The last pauses of a leader that are given where the last times are asked for."""
 _STARTING_NS = 1_000_000_000
 """Nanoseconds in which servers that are started together may miss one another."""
 
@@ -74,6 +77,8 @@ class LeaderlessTimes(Generic[J]):
             return []
         if self._leaders.from_start and not any(one.first <= heard for one in reigns):
             heard = _alone_since(unreached, heard)
+        if changed_ns is not None:
+            heard = max([heard, *[one.pauses[-_PAUSES - 1][1] for one in reigns if len(one.pauses) > _PAUSES]])
         if changed_ns is None or depends != self._depends:
             self._forget()
         else:
@@ -83,7 +88,8 @@ class LeaderlessTimes(Generic[J]):
         if found:
             heard, begin, reign = found[-1][0].first, found[-1][0].last, before[-1]
             reigns = [one for one in reigns if one.last_ns >= begin.time_ns]
-        presences = sorted((one for one in _presences(reigns) if begin is None or one.first >= begin), key=_first_of)
+        later = [one for one in _presences(reigns, heard) if begin is None or one.first >= begin]
+        presences = sorted(later, key=_first_of)
         for gap in islice(_gaps(presences, heard, reign, end), bool(found), None):  # the first one is the last of those
             fact = self._fact(gap, elections)
             found.append((fact, judge(fact)))
@@ -137,11 +143,11 @@ def _gaps(presences: Iterable[_Presence], heard: Place, reign: Reign | None, end
         yield _Gap(heard, end, reign, "capture_end")
 
 
-def _presences(reigns: Iterable[Reign]) -> Iterator[_Presence]:
-    """The times in which leaders were heard of, without their pauses."""
+def _presences(reigns: Iterable[Reign], since: Place) -> Iterator[_Presence]:
+    """The times in which leaders were heard of, without those of their pauses that were not over before a place."""
     for reign in reigns:
-        first, shown = reign.first, reign.shown
-        for last, next_ in reign.pauses:
+        first, shown, pauses = reign.first, reign.shown, reign.pauses
+        for last, next_ in pauses[bisect_left(pauses, since, key=itemgetter(1)) :] if pauses else ():
             if next_ <= shown:
                 yield _Presence(first, last, reign)
                 first = next_

@@ -133,7 +133,7 @@ class Restarts:
 
     def proven(self, server: int, place: Place) -> bool:
         """Whether the server with an id was started anew, and a place is in its first packets after that."""
-        return any(known.resolved.id == server and place in of.proven for known, of in self._servers.items())
+        return any(known.resolved.id == server and place in reversed(of.proven) for known, of in self._servers.items())
 
     def places(self, since_ns: int | None = None) -> dict[Server, tuple[Place, ...]]:
         """By server that was started anew: the first packets after each time, or after the last since a time."""

@@ -70,7 +70,8 @@ class _Course:
 
     def next_leader(self, term: int, place: Place) -> Leadership | None:
         """Who led the first later term of which the leader was first seen behind a place."""
-        later = (one for number in self._terms[bisect_right(self._terms, term) :] for one in self._leaders[number])
+        terms = self._terms
+        later = (one for at in range(bisect_right(terms, term), len(terms)) for one in self._leaders[terms[at]])
         return next((one for one in later if one.first > place), None)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
@@ -58,9 +59,9 @@ def _lives(facts: ClusterFacts, one: ServerFact) -> Iterator[float]:
         if event.kind in ("closed", "reset")
     )
     for restart in one.restarts:
-        end = next((place for place in ended if place > restart), None)
-        if end is not None:
-            yield seconds_between(restart, end)
+        number = bisect_right(ended, restart)
+        if number < len(ended):
+            yield seconds_between(restart, ended[number])
 
 
 def restarted_servers(facts: ClusterFacts) -> Iterator[Finding]:

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.quorum import quorum
 from raft_dissect.events.certain import CertainEvent
 from raft_dissect.events.kinds import VoterCount
+from raft_dissect.events.pace import NEVER
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -31,6 +33,8 @@ _SILENCE_NS = 1_000_000_000
 """Nanoseconds without a message of any leader, and since somebody asked for votes, after which nobody may lead."""
 _ON_ITS_WAY_NS = 200_000_000
 """Nanoseconds for which what a server had sent before may still be on its way."""
+_SETTLED_NS = 30_000_000_000
+"""Nanoseconds after its end from which on nothing new is told of an absence that stays the same."""
 _CAMPAIGN_NS = 10_000_000_000
 """Nanoseconds after which every voter has been asked for its vote: dqlite's election timeout is 6 s at most."""
 
@@ -40,14 +44,17 @@ class Missing:
 
     def __init__(self) -> None:
         self._told: dict[ServerName, Absence] = {}  # the last one of each server
+        self._over: set[Absence] = set()  # those of which nothing is left to tell
         self._too_few: VoterCount | None = None
         self._too_few_since = Place(0, 0)
 
     def events(self, facts: ClusterFacts, listening: Listening) -> Iterator[CertainEvent]:
         """What can be told at a time, and was not told before."""
         self._rename(facts)
-        for absence in facts.absences:
+        for absence in [one for one in facts.absences if one not in self._over]:
             yield from self._absence(absence, facts, listening)
+        long_ago_ns = listening.now_ns - _SETTLED_NS
+        self._over = {one for one in facts.absences if one.ended is not None and one.ended.time_ns < long_ago_ns}
         yield from self._returned(facts)
         yield from self._voters(facts, listening)
 
@@ -149,8 +156,11 @@ def _is_as_it_seems(absence: Absence, facts: ClusterFacts) -> bool:
     if absence.kind == "cut_off":  # from its leader, or from one that another has followed
         before, now = facts.leader_at(absence.place), max(facts.leaders, key=_last_of, default=None)
         return before is not None and now is not None and before.leader == now.leader
-    silent = (one.place for one in facts.silences if one.follower == absence.server)  # `follower_silent` tells these
-    return absence.kind != "hung" or not any(absence.overlaps(place, place) for place in silent)
+    if absence.kind != "hung":
+        return True
+    until_ns = NEVER if absence.ended is None else absence.ended.time_ns
+    meanwhile = between(facts.silences, Place(absence.begun.time_ns, 0), Place(until_ns, NEVER))
+    return all(one.follower != absence.server for one in meanwhile)  # `follower_silent` tells these
 
 
 def _last_of(leadership: Leadership) -> Place:

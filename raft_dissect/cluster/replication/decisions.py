@@ -39,8 +39,8 @@ class Decisions:
     def __init__(self) -> None:
         self.awaited = _NEVER
         """The lowest index that waits."""
-        self.made = 0
-        """Counts the decisions."""
+        self.news: set[int] = set()
+        """The indexes that were decided since facts were last made of that."""
         self._waiting: dict[int, dict[LeaderLog, tuple[int, int]]] = {}  # who sent in which term an entry of a term
         self._decided: dict[int, tuple[int, Place]] = {}
 
@@ -68,7 +68,7 @@ class Decisions:
 
     def _decide(self, index: int, term: int, place: Place) -> None:
         self._decided[index] = term, place
-        self.made += 1
+        self.news.add(index)
         if len(self._decided) > _MAX_DECIDED:
             del self._decided[next(iter(self._decided))]
         self._waiting.pop(index, None)

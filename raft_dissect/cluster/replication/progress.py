@@ -399,7 +399,10 @@ class Progress:
         self._asked_ns = -1
 
     def forget_before(self, before_ns: int) -> None:
-        """Forget the catch-ups that are over and the entries that were replaced before a time."""
+        """Forget the catch-ups that are over, the entries that were replaced, and terms that ended before a time."""
+        for term in list(self.unrequested)[:-1]:
+            if self.unrequested[term][1].time_ns < before_ns:
+                del self.unrequested[term]
         self.catching = [one for one in self.catching if not one.over or one.place.time_ns >= before_ns]
         self.replaced = [one for one in self.replaced if one.place.time_ns >= before_ns]
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Silence
@@ -31,6 +32,8 @@ class Silences:
     def __init__(self) -> None:
         self._now: list[SilentFollower] = []
         self._over: list[SilentFollower] = []
+        self._facts: list[Silence] = []  # of the first of those
+        self._identified = 0
 
     def begin(self, progress: Progress, since_ns: int, place: Place) -> None:
         progress.is_silent = True
@@ -47,7 +50,13 @@ class Silences:
 
     def forget(self, before_ns: int) -> None:
         self._over = [one for one in self._over if one.ended is not None and one.ended.time_ns >= before_ns]
+        self._facts.clear()
 
-    def facts(self) -> tuple[Silence, ...]:
-        found = (quiet.fact() for quiet in (*self._over, *self._now))
-        return tuple(sorted(found, key=lambda silence: silence.place))
+    def facts(self, identified: int) -> tuple[Silence, ...]:
+        """All of them in their order; `identified` is another number whenever servers have other names."""
+        if not self._over and not self._now:
+            return ()
+        if identified != self._identified:
+            self._identified, self._facts = identified, []
+        self._facts += [quiet.fact() for quiet in self._over[len(self._facts) :]]
+        return tuple(sorted(self._facts + [quiet.fact() for quiet in self._now], key=attrgetter("place")))

@@ -294,10 +294,10 @@ class Replication:
         pair = self._pairs.get((leader, follower))
         return pair is not None and pair.progress.hears
 
-    def unrequested(self) -> Iterator[tuple[int, Server, Place, Place]]:
-        """Term, leader, first and last place of answers to requests that are not in the capture."""
-        for progress in self.progresses():
-            for term, (first, last) in progress.unrequested.items():
+    def unrequested(self, since_ns: int | None = None) -> Iterator[tuple[int, Server, Place, Place]]:
+        """Term, leader, first and last place of answers to requests that the capture lacks, or of the last ones."""
+        for progress in [pair.progress for pair in self._pairs.values() if pair.progress.unrequested]:
+            for term, (first, last) in lately(progress.unrequested.items(), lambda one: one[1][1].time_ns, since_ns):
                 yield term, progress.leader, first, last
 
     def progresses(self) -> list[Progress]:

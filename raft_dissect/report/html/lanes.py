@@ -122,7 +122,7 @@ def lanes(
         for absence in facts.absences:
             if absence.server == server.name and absence.kind != "cut_off":
                 back_ns = last_ns if absence.ended is None else absence.ended.time_ns
-                intervals = list(_without(intervals, absence.begun.time_ns, back_ns))
+                _cut_out(intervals, absence.begun.time_ns, back_ns)
         name = context.server(server.name)
         text = f"server {name} was seen to send messages"
         made[server.name].seen.extend(Stretch(first, last, text, None) for first, last in intervals)
@@ -152,6 +152,12 @@ def _seen(
         if first < last_ns:
             result.append((first, last))
     return result
+
+
+def _cut_out(intervals: list[Interval], begin: int, end: int) -> None:
+    """Take a time out of intervals that follow one another."""
+    near = slice(max(bisect_left(intervals, (begin, 0)) - 1, 0), bisect_left(intervals, (end, 0)))
+    intervals[near] = _without(intervals[near], begin, end)
 
 
 def _without(intervals: Iterable[Interval], begin: int, end: int) -> Iterator[Interval]:
