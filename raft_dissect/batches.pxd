@@ -6,6 +6,8 @@ from raft_dissect.values cimport Message, Stream
 
 cdef bint COMPILED
 cdef int _SIZE
+cdef dict _PREAMBLES
+cdef object _new_tuple
 
 
 cdef class PacketColumns:
@@ -73,4 +75,8 @@ cdef class MessageBatch:
     cpdef add(self, event)
     cpdef long long size(self, Py_ssize_t row) except -1
     cpdef bint is_whole(self, Py_ssize_t row) except -1
+    cpdef preamble(self, Py_ssize_t row)
+    cpdef place(self, Py_ssize_t row)
+
+    @cython.locals(message=Message, at=Py_ssize_t, end=Py_ssize_t)
     cpdef Message message(self, Py_ssize_t row)

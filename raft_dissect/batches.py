@@ -31,6 +31,8 @@ _SIZE = 32
 _MOST_PREAMBLES = 4096
 _MOST_SHARED = 8192
 _APPEND_ENTRIES = table.APPEND_ENTRIES
+_new_tuple = tuple.__new__
+"""Makes a named tuple in half the time that its class takes."""
 
 
 def column(room: int, code: str = "q") -> list[int]:
@@ -336,7 +338,7 @@ class MessageBatch:
 
     def place(self, row: int) -> Place:
         kept = self._kept.get(row)
-        return Place(self.times[row], self.frames[row], self.file) if kept is None else kept.place
+        return _new_tuple(Place, (self.times[row], self.frames[row], self.file)) if kept is None else kept.place
 
     def message(self, row: int) -> Message:
         kept = self._kept.get(row)
@@ -348,14 +350,15 @@ class MessageBatch:
         offset: int | None = self.offsets[row]
         if offset == -1:
             offset = None
-        message = Message(stream, offset, Place(self.times[row], self.frames[row], self.file), preamble, self._layout)
+        message = Message(stream, offset, self.place(row), preamble, self._layout)
         at = self.headers[row]
-        message.header = self.buffer[at : at + preamble.header_length]
+        end = at + self.size(row)
+        message.header = self.buffer[at:end]
         message.payload_length = self.payloads[row]
         if self._keep_payload:
             message.payload = b""  # the framer makes the messages that have one
         if self.digest_entries and message.payload_length and preamble.type == _APPEND_ENTRIES:
-            self._digest(message, at + preamble.header_length)
+            self._digest(message, end)
         return message
 
     def shared(self, row: int) -> Message:

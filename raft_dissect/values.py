@@ -359,12 +359,12 @@ class Message:
     @property
     def type(self) -> int:
         """The message's number in the preamble."""
-        return self.preamble.type
+        return self.preamble[0]
 
     @property
     def name(self) -> str:
         """The message's name, such as AppendEntries."""
-        return wire.MESSAGE_NAMES[self.preamble.type]
+        return wire.MESSAGE_NAMES[self.preamble[0]]
 
     @property
     def partial(self) -> bool:
@@ -375,16 +375,16 @@ class Message:
     def decoded(self) -> wire.Header:
         """The header as the wire table reads it; messages with the same one may share it."""
         if self._decoded is None:
-            preamble, header = self.preamble, self.header
+            (type_, version, length, _), header = self.preamble, self.header
             decode = _decode_once if len(header) <= _SHORT else wire.decode_header
-            self._decoded = decode(preamble.type, preamble.version, header, preamble.header_length, self.layout)
+            self._decoded = decode(type_, version, header, length, self.layout)
         return self._decoded
 
     @property
     def fields(self) -> dict[str, int]:
         """The message's own fields by their documented names; a field that was not captured is absent."""
         if self._fields is None:
-            self._fields = dict(self.decoded.fields)
+            self._fields = self.decoded.fields.copy()
         return self._fields
 
     @property

@@ -5,6 +5,7 @@ from __future__ import annotations
 import struct
 from functools import cache
 from itertools import starmap
+from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.wire import table
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
 
 PREAMBLE_STRUCT = struct.Struct("<BBB5sQ")
 ENTRY_STRUCT = struct.Struct("<QB3xI")
+_size_of = attrgetter("size")
 _FORMATS = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 
@@ -100,9 +102,15 @@ class _Plan:
         self.fixed = self.head.size + self.tail.size
         self.head_names = tuple(field.name for field in self.head_fields if field.kind != "unused")
         self.booleans = tuple(field.name for field in self.head_fields if field.kind == "boolean")
-        self.bits = tuple(field for field in self.head_fields if field.kind == "bits")
+        self.bits = tuple((field.name, _meanings(field)) for field in self.head_fields if field.kind == "bits")
         dialects = {layout.dialect for layout in table.LAYOUTS if layout.label in form.layouts}
         self.dialect = dialects.pop() if len(dialects) == 1 else None
+
+
+def _meanings(field: Field) -> list[dict[str, bool]]:
+    """The flags in a word, by the value of those of its bits that have names."""
+    words = range(1 << len(field.bits))
+    return [{name: bool(word >> bit & 1) for bit, name in enumerate(field.bits)} for word in words]
 
 
 def _compile(fields: Iterable[Field]) -> struct.Struct:
@@ -259,13 +267,11 @@ def _select_variable(plans: tuple[_Plan, ...], header: bytes) -> _Plan:
 
 
 def _decode_head(plan: _Plan, header: bytes) -> dict[str, int]:
-    fields: dict[str, int] = dict(zip(plan.head_names, plan.head.unpack_from(header), strict=True))
+    fields: dict[str, int] = dict(zip(plan.head_names, plan.head.unpack_from(header)))  # noqa: B905  # one plan has made both
     for name in plan.booleans:
         fields[name] = fields[name] != 0
-    for field in plan.bits:
-        word = fields.pop(field.name)
-        for bit, name in enumerate(field.bits):
-            fields[name] = bool(word >> bit & 1)
+    for name, meanings in plan.bits:
+        fields.update(meanings[fields.pop(name) % len(meanings)])
     return fields
 
 
@@ -302,7 +308,7 @@ def _decode_entries(header: bytes, n_entries: int) -> tuple[EntryHeader, ...]:
 
 def _data_of(entries: Iterable[EntryHeader]) -> int:
     """Bytes of their data."""
-    return sum(entry.size for entry in entries)
+    return sum(map(_size_of, entries))
 
 
 def plain_head(type_: int, version: int, header_length: int) -> struct.Struct | None:
@@ -404,7 +410,7 @@ def _entries_consistent(decoded: Header, header_length: int) -> bool:
 def _flags_known(plan: _Plan, header: bytes) -> bool:
     values = dict(zip(plan.head_names, plan.head.unpack_from(header), strict=True))
     return all(values[name] <= 1 for name in plan.booleans) and all(
-        values[field.name] >> len(field.bits) == 0 for field in plan.bits
+        values[name] < len(meanings) for name, meanings in plan.bits
     )
 
 
