@@ -4,7 +4,7 @@ import cython
 
 from raft_dissect.batches cimport MessageBatch
 
-cdef long long _KIND, _ENTRY, _MOST_ENTRIES
+cdef long long _KIND, _ENTRY, _MOST_ENTRIES, _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT, _LASTING
 
 
 cdef class Template:
@@ -18,3 +18,7 @@ cdef class Template:
     cpdef bint fits(self, MessageBatch batch, Py_ssize_t row) except -1
 
     cpdef bint equals(self, Template other) except -1
+
+
+@cython.locals(first=Py_ssize_t, type_="long long")
+cpdef Py_ssize_t lasting(MessageBatch batch, Py_ssize_t row, Py_ssize_t end) except -1

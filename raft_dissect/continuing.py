@@ -27,6 +27,9 @@ _KIND = 0xFFFFFFFF
 """The bits of a column of shapes that say type and version."""
 _ENTRY = table.ENTRY_LENGTH
 _MOST_ENTRIES = 1 << 20
+_APPEND_ENTRIES, _APPEND_ENTRIES_RESULT = table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT
+_LASTING = 16
+"""Messages of these two types in a row."""
 _ROOM = 8 * WORDS
 _SHORT = 64
 """Bytes of the longest header that is compared with those before it."""
@@ -90,6 +93,20 @@ class Template:
             and (self.same3 == other.same3 and self.word3 == other.word3)
             and (self.same4 == other.same4 and self.word4 == other.word4)
         )
+
+
+def lasting(batch: MessageBatch, row: int, end: int) -> int:
+    """The first row, before `end`, from which on it is worth looking whether messages continue; `end` if there is none.
+
+    It is not where votes follow soon, as in a storm of elections: to begin takes as long as to tell a few messages.
+    """
+    first = row
+    while row < end and row - first < _LASTING:
+        type_ = batch.shapes[row] & 0xFF
+        row += 1
+        if type_ != _APPEND_ENTRIES and type_ != _APPEND_ENTRIES_RESULT:
+            first = row
+    return first
 
 
 def template(message: Message, going_on: frozenset[str]) -> Template | None:

@@ -188,9 +188,13 @@ def left_by(leaders: Sequence[Leadership], elections: Sequence[Election], interv
     if leader is None:
         return None
     name = leader.leader
-    asked = [one for one in between(elections, interval.first, interval.last) if name in one.requests]
-    answered = any(name in one.granted for one in asked)
-    return Left(name, interval, asked[0].place if asked and not answered else None)
+    asked = None
+    for one in between(elections, interval.first, interval.last):
+        if name in one.requests:
+            if name in one.granted:
+                return Left(name, interval, None)
+            asked = asked or one.place
+    return Left(name, interval, asked)
 
 
 def _down(facts: ClusterFacts, name: ServerName, left: Iterable[Left], network: _Network) -> Iterator[Absence]:

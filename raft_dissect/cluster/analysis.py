@@ -25,19 +25,22 @@ from raft_dissect.cluster.servers import Servers
 from raft_dissect.cluster.steady import Steady
 from raft_dissect.cluster.terms import Terms
 from raft_dissect.cluster.timeouts import election_timeout
-from raft_dissect.cluster.traffic import Flows
+from raft_dissect.cluster.traffic import Flow, Flows
 from raft_dissect.cluster.transfers import Transfers
 from raft_dissect.cluster.unread import UnreadStreams, seen
 from raft_dissect.cluster.visibility import Visibility
+from raft_dissect.continuing import lasting
 from raft_dissect.values import Diagnostic, HostNotice, Message, Place, StreamClosed, StreamOpened, TransportEvent
+from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Sequence
 
     from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster.facts import Leaderless, LeaderUnknownCause, PathFact, ServerName
     from raft_dissect.cluster.server_states import ClusterState
     from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.tracking import Hook, Tracker
     from raft_dissect.values import Event, Stream, StreamEnd
 
 _AWAITED_NS = 30_000_000_000
@@ -68,10 +71,15 @@ class Analysis:
         self.reach = Reach(self.paths.has_left)
         self.doubles = Doubles()
         self.unread = UnreadStreams()
+        # The terms come late: the others compare a message with what was known before it.
+        self._hooks = _hooks(
+            self.elections, self.replication, self.transfers, self.terms, self.leaders, self.membership
+        )
         self._leaderless: LeaderlessTimes[tuple[LeaderUnknownCause | None, Left | None]] = LeaderlessTimes(self.leaders)
         self._absences = Absences()
         self._present = Present(self)
         self._steady = Steady(self)
+        self._ways: dict[Stream, tuple[Server, Server, Flow]] = {}  # of open streams whose ends are known for good
         self._term = 0
         """That of the last message."""
         self._rejected: tuple[object, tuple[Rejection, ...]] = None, ()
@@ -81,8 +89,10 @@ class Analysis:
         while row < end:
             row = self._steady.take_rows(batch, row, end)
             if row < end:
-                self.feed(batch.shared(row))  # which ends what was steady
-                row += 1
+                self._steady.end()
+                first, row = row, lasting(batch, row + 1, end)
+                self.asked += row - first
+                self._messages(list(map(batch.shared, range(first, row))))
 
     def go_on(self, batch: MessageBatch, row: int, end: int) -> int:
         """Take rows of a batch, before `end`, as long as they tell nothing new; give the first that does."""
@@ -99,7 +109,7 @@ class Analysis:
         self.asked += 1
         self._steady.end()
         if isinstance(event, Message):
-            self._message(event)
+            self._messages([event])
         elif isinstance(event, StreamOpened):
             self._opened(event.stream, event.place)
         elif isinstance(event, TransportEvent):
@@ -108,6 +118,7 @@ class Analysis:
             if event.kind in ("closed", "reset"):
                 self.servers.restarts.left(event.stream, self.servers.receiver(event.stream), event.place)
         elif isinstance(event, StreamClosed):
+            self._ways.pop(event.stream, None)
             self.paths.closed(event.stream, event.place)
             self.doubles.closed(event.stream, event.place)
             if event.reason not in ("capture_end", "limit"):
@@ -149,24 +160,33 @@ class Analysis:
         elif event.kind == "dropped":
             self.replication.dropped()
 
+    def _messages(self, messages: Sequence[Message]) -> None:
+        for message in messages:  # decoding is faster in a loop of its own, which stays in the processor's cache
+            self._share_term(message.fields)
+        for message in messages:
+            self._message(message)
+
     def _message(self, message: Message) -> None:
-        self._share_term(message.fields)
-        self.servers.identities.message(message)
-        sender = self.servers.sender(message.stream)
-        receiver = self.servers.receiver(message.stream)
-        self.servers.spoke(message.stream)
+        stream, type_ = message.stream, message.type
+        way = self._ways.get(stream)
+        sender, receiver, flow = self._way(message) if way is None or type_ == table.INSTALL_SNAPSHOT else way
         sender.seen(message)
-        self.paths.stream(message.stream, message.first)
-        self.doubles.opened(message.stream, sender, message.place)
-        flow = self.flows.of(message, sender, receiver)
-        flow.count(message.name, message.preamble.header_length, message.payload_length)
-        # The terms come late: the others compare a message with what was known before it.
-        self.elections.message(message, sender, receiver)
-        self.replication.message(message, sender, receiver)
-        self.transfers.message(message, sender, receiver)
-        self.terms.message(message, sender, receiver)
-        self.leaders.message(message, sender)
-        self.membership.message(message, receiver)
+        self.doubles.opened(stream, sender, message.place)
+        flow.count(table.MESSAGE_NAMES[type_], message.preamble.header_length, message.payload_length)
+        for hook in self._hooks[type_]:
+            hook(message, sender, receiver)
+
+    def _way(self, message: Message) -> tuple[Server, Server, Flow]:
+        """Who sends a message to whom, by all that is known with it: a snapshot or a request for votes may tell."""
+        stream, servers = message.stream, self.servers
+        servers.identities.message(message)
+        sender, receiver = servers.sender(stream), servers.receiver(stream)
+        servers.spoke(stream)
+        self.paths.stream(stream, message.first)
+        way = sender, receiver, self.flows.of(message, sender, receiver)
+        if stream.handshake is not None and receiver.id is not None:
+            self._ways[stream] = way
+        return way
 
     def _share_term(self, fields: dict[str, int]) -> None:
         """Let messages that follow one another in a term name it by the same object, which many facts keep."""
@@ -283,6 +303,10 @@ class Analysis:
         if known != self._rejected[0]:
             self._rejected = known, _named(found)
         return self._rejected[1], whole_ns
+
+
+def _hooks(*trackers: Tracker) -> dict[int, list[Hook]]:
+    return {type_: [hook for one in trackers for hook in one.hooks(type_)] for type_ in table.MESSAGE_NAMES}
 
 
 def _time_of(rejection: tuple[Server, Server, Rejection]) -> int:

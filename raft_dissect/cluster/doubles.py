@@ -40,6 +40,8 @@ class Doubles:
     def opened(self, stream: Stream, sender: Server, place: Place) -> None:
         """A server speaks on a stream for the first time."""
         old = self._last.get(sender)
+        if old is stream:
+            return
         if old is not None and old.source.host != stream.source.host:
             self._found = [*self._found[-_MOST:], _Double(sender, old, stream.source.host, place)]
         self._last[sender] = stream

@@ -17,7 +17,7 @@ from raft_dissect.cluster.terms import FROM_LEADERS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import ElectionCause, ElectionOutcome, RefusalReason, RejectionKind, ServerName
     from raft_dissect.cluster.leaders import Leaders
@@ -26,6 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.paths import Paths
     from raft_dissect.cluster.servers import Server, Servers
     from raft_dissect.cluster.terms import Terms
+    from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 
 _PENDING_NS = 1_000_000_000
@@ -66,6 +67,7 @@ class Elections:
         self._open: dict[tuple[Server, Server], list[Request]] = {}
         self._groups: dict[tuple[Server, ...], tuple[Server, ...]] = {}  # those who were asked, or granted, together
         self._votes: dict[Server, dict[int, Server]] = {}  # voter: the candidate that it granted a vote, by term
+        self._is_watched = False
         self._changed: set[int] = set()  # terms of which rounds may be other than when they were asked for last
         self._campaigned: dict[Server, int] = {}  # candidate: the highest term that it asked for
         self._following: dict[Server, tuple[Server, Place]] = {}  # follower: leader that it last answered
@@ -77,24 +79,30 @@ class Elections:
         """Seconds since the last message of their leader, after which servers asked for votes; the shortest first."""
         self._silences: deque[float] = deque()  # the same in the order in which they came
 
-    def message(self, message: Message, sender: Server, receiver: Server) -> None:
-        type_ = message.type
+    def hooks(self, type_: int) -> Iterator[Hook]:
         if type_ in FROM_LEADERS:
-            self.heard(receiver, sender, message.place)
-            self._led(message)
-            if type_ == table.INSTALL_SNAPSHOT:
-                last_index = message.fields.get("last_index", 0)
-                self._snapshots[receiver] = (sender, last_index, message.place)
+            yield self._from_leader
+        if type_ == table.INSTALL_SNAPSHOT:
+            yield self._snapshot
+        elif type_ == table.APPEND_ENTRIES_RESULT:
+            yield self._from_follower
         elif type_ == table.REQUEST_VOTE:
-            self._request(message, sender, receiver)
+            yield self._request
         elif type_ == table.REQUEST_VOTE_RESULT:
-            self._result(message, sender, receiver)
-        elif (
-            type_ == table.APPEND_ENTRIES_RESULT
-            and message.fields.get("term", 0) >= self._terms.current(sender)
-            and self._leaders.leads(receiver, message.fields.get("term", 0))
-        ):
-            self.followed(sender, receiver, message.place)
+            yield self._result
+
+    def _from_leader(self, message: Message, leader: Server, follower: Server) -> None:
+        self.heard(follower, leader, message.place)
+        if self._is_watched:
+            self._led(message)
+
+    def _snapshot(self, message: Message, leader: Server, follower: Server) -> None:
+        self._snapshots[follower] = leader, message.fields.get("last_index", 0), message.place
+
+    def _from_follower(self, message: Message, follower: Server, leader: Server) -> None:
+        term = message.fields.get("term", 0)
+        if term >= self._terms.current(follower) and self._leaders.leads(leader, term):
+            self.followed(follower, leader, message.place)
 
     def _led(self, message: Message) -> None:
         """Somebody leads a term, and perhaps nobody was known to; `Leaders` learns it after this."""
@@ -105,7 +113,7 @@ class Elections:
 
     def _changes(self, term: int) -> None:
         """The rounds of a term may be other than when they were asked for last, if they ever were."""
-        if self._kept:
+        if self._is_watched:
             self._changed.add(term)
 
     def heard(self, follower: Server, leader: Server, place: Place) -> None:
@@ -145,18 +153,21 @@ class Elections:
             return
         # A request may have waited for a connection, while its candidate has begun to follow somebody in that term.
         is_over = candidate in self._following and self._terms.current(candidate) >= term
-        round_ = self._latest.get((candidate, bool(fields.get("pre_vote"))), _NO_ROUNDS).get(term) if is_over else None
-        round_ = round_ or self._round(message, candidate, voter, term, bool(fields.get("pre_vote")))
-        round_.asked_ns = message.place.time_ns
+        place, pre_vote = message.place, bool(fields.get("pre_vote"))
+        round_ = self._last_round(candidate, term, pre_vote) if is_over else None
+        round_ = round_ or self._round(message, candidate, voter, term, pre_vote)
+        round_.asked_ns = place.time_ns
         self._changes(term)
         if voter not in round_.requests:
             round_.requests = self._joined(round_.requests, voter)
         waiting = self._open.setdefault((candidate, voter), [])
-        waiting.append(Request(round_, message.place, fields, is_over=is_over))
-        del waiting[:-_MAX_WAITING]
+        waiting.append(Request(round_, place, fields, is_over))
+        if len(waiting) > _MAX_WAITING:
+            del waiting[0]
         if not is_over:
             self._following.pop(candidate, None)
-        self._campaigned[candidate] = max(term, self._campaigned.get(candidate, 0))
+        if term > self._campaigned.get(candidate, 0):
+            self._campaigned[candidate] = term
         self._logs.advertised(candidate, fields)
 
     def _joined(self, group: tuple[Server, ...], server: Server) -> tuple[Server, ...]:
@@ -252,35 +263,26 @@ class Elections:
                 self._votes.setdefault(voter, {})[fields["term"]] = candidate
             if round_ is not None:
                 round_.granted = self._joined(round_.granted, voter)
-                round_.last = max(round_.last, message.place)
+                round_.answered(message.place)
             return
         reason = self._reason(message, request, voter, candidate)
         if round_ is not None:
             round_.refused += ((voter, reason),)
-            round_.last = max(round_.last, message.place)
+            round_.answered(message.place)
         kind: RejectionKind = "pre_vote" if pre_vote else "request_vote"
         rejection = Rejection(kind, voter.name, candidate.name, fields["term"], reason, None, None, message.place)
         self.rejections.append((voter, candidate, rejection))
 
     def _goes_on_without(self, request: Request, candidate: Server, answered: Place) -> bool:
         """Whether an answer waited, for a lost connection for instance, until its candidate followed somebody."""
-        waited = request.is_over or answered.time_ns - request.place.time_ns > _LATE_NS
-        return waited and candidate in self._following
+        return candidate in self._following and (request.is_over or answered.time_ns - request.place.time_ns > _LATE_NS)
 
     def _match(self, message: Message, voter: Server, candidate: Server) -> Request | None:
         """The request that a result answers: requests of one pair are answered in order, some never."""
         waiting = self._open.get((candidate, voter), [])
         fields = message.fields
-        flag = fields.get("pre_vote")
-        fitting = [r for r in waiting if flag is None or r.round.pre_vote == flag]
-        exact = [r for r in fitting if r.term == fields.get("term")]
-        if exact and (flag or fields.get("vote_granted")):
-            found = min(exact, key=_doubts_of)  # a vote that is granted is in the term of its request
-        elif fitting:
-            # A voter takes over a higher term, unless it refuses for its leader's sake.
-            possible = [r for r in fitting if r.term <= fields.get("term", 0)]
-            found = min(possible or fitting, key=_doubts_of)
-        else:
+        found = _answered(waiting, fields) if waiting else None
+        if found is None:
             return None
         del waiting[: waiting.index(found) + 1]
         if not waiting:
@@ -365,6 +367,7 @@ class Elections:
             rounds, repeat(True, len(rounds)), lambda round_: self._election(round_, end, paths), since_ns
         )
         if since_ns is not None:
+            self._is_watched = True
             self._changed = {one.term for one in found if one.outcome == "unknown"}
         return tuple(found)
 
@@ -383,7 +386,7 @@ class Elections:
             round_.pre_vote,
             _names(round_.requests),
             _names(round_.granted),
-            tuple(Refusal(voter.name, reason) for voter, reason in round_.refused),
+            tuple(Refusal(voter.name, reason) for voter, reason in round_.refused) if round_.refused else (),
             _names(round_.unread),
             outcome,
             max(last.time_ns - round_.first.time_ns, 0) / 1e9,
@@ -416,17 +419,32 @@ class Elections:
         return ("lost" if round_.refused else "abandoned"), round_.last
 
 
+def _answered(waiting: Sequence[Request], fields: Mapping[str, int]) -> Request | None:
+    """Which of the requests that wait a result with these fields fits best."""
+    flag, term = fields.get("pre_vote"), fields.get("term")
+    if len(waiting) == 1:
+        return waiting[0] if flag is None or waiting[0].round.pre_vote == flag else None
+    fitting = [r for r in waiting if flag is None or r.round.pre_vote == flag]
+    exact = [r for r in fitting if r.term == term]
+    if exact and (flag or fields.get("vote_granted")):
+        return min(exact, key=_doubts_of)  # a vote that is granted is in the term of its request
+    # A voter takes over a higher term, unless it refuses for its leader's sake.
+    possible = [r for r in fitting if r.term <= (term or 0)]
+    return min(possible or fitting, key=_doubts_of, default=None)
+
+
 def _names(servers: Sequence[Server]) -> tuple[ServerName, ...]:
     """The names of servers, of which several may have turned out to be one."""
-    return _shared(tuple(dict.fromkeys([server.name for server in servers]))) if servers else ()
+    return _shared(*map(_name_of, servers)) if servers else ()
 
 
 @lru_cache
-def _shared(names: tuple[ServerName, ...]) -> tuple[ServerName, ...]:
+def _shared(*names: ServerName) -> tuple[ServerName, ...]:
     """The same object for all that are equal: in a storm the same servers vote again and again."""
-    return names
+    return tuple(dict.fromkeys(names))
 
 
+_name_of = attrgetter("name")
 _first_of = attrgetter("first")
 
 

@@ -595,8 +595,10 @@ class Written(NamedTuple):
 def leader_at(leaders: Sequence[Leadership], place: Place) -> Leadership | None:
     """Who of those in the order of their first messages led at a place, or had its last message there."""
     begun = bisect_right(leaders, place, key=attrgetter("first"))
-    before = (leaders[number] for number in range(begun - 1, -1, -1))
-    return next((one for one in before if place <= one.last), None)
+    for number in range(begun - 1, -1, -1):
+        if place <= leaders[number].last:
+            return leaders[number]
+    return None
 
 
 class ClusterFacts(NamedTuple):

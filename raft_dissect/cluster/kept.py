@@ -23,9 +23,6 @@ class Kept(Generic[K, F]):
         self.renewed: F | None = None
         """The first of the facts that were made anew when they were last asked for."""
 
-    def __bool__(self) -> bool:
-        return bool(self._facts)
-
     def renew(self, item: K) -> None:
         """The fact about an item is to be made anew, whatever it depends on."""
         self._facts.pop(item, None)

@@ -17,6 +17,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import LeaderEnd
     from raft_dissect.cluster.servers import Server, Servers
+    from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 
 _QUIET_NS = 1_000_000_000
@@ -39,20 +40,20 @@ class Leaders:
         self.from_start = True
         """Whether the capture has the beginning of the first connection."""
 
-    def message(self, message: Message, sender: Server) -> None:
+    def hooks(self, type_: int) -> Iterator[Hook]:
+        yield self._message
+        if type_ in FROM_LEADERS:
+            yield self._leads
+
+    def _message(self, message: Message, sender: Server, _receiver: Server) -> None:
         if self._began is None:
             self._began = message.first
-        if message.stream.handshake is None and not self._reigns:
+        if not self._reigns and message.stream.handshake is None:
             self.from_start = False
-        term = message.fields.get("term")
-        if term is None:
-            return
-        type_ = message.type
+        term = message.fields.get("term", 0)
         is_new = term > self._shown.get(sender, 0)
-        if is_new and (type_ == table.REQUEST_VOTE or proven_term(message) is not None):
+        if is_new and (message.type == table.REQUEST_VOTE or proven_term(message) is not None):
             self._shows(sender, term, message.place)
-        if type_ in FROM_LEADERS:
-            self._leads(sender, term, message.place)
 
     def _shows(self, sender: Server, term: int, place: Place) -> None:
         """A server has a higher term than before, or campaigns for it: it no longer leads an earlier one."""
@@ -61,7 +62,10 @@ class Leaders:
         if reign is not None:
             reign.over = place
 
-    def _leads(self, sender: Server, term: int, place: Place) -> None:
+    def _leads(self, message: Message, sender: Server, _receiver: Server) -> None:
+        term, place = message.fields.get("term"), message.place
+        if term is None:
+            return
         reign = self._reign(sender, term)
         if reign is None:
             reign = Reign(term, sender, place)
@@ -72,7 +76,8 @@ class Leaders:
                 one.succeeded |= one.term < term
             if term == self._shown.get(sender):
                 self._current[sender] = reign
-        reign.first = min(reign.first, place)
+        elif place < reign.first:
+            reign.first = place
         # What was queued for an unreachable server may leave long after the leader stepped down.
         if reign is self._current.get(sender):
             reign.heard(place.time_ns, place.frame, place.file)

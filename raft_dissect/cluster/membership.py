@@ -9,9 +9,12 @@ from raft_dissect.cluster.replication.decisions import configurations_of
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from raft_dissect import wire
     from raft_dissect.cluster.replication.decisions import Decisions
     from raft_dissect.cluster.servers import Server, Servers
+    from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 
 _MAX_SENT = 64
@@ -24,16 +27,23 @@ class Membership:
         self.history = ConfigurationHistory(decisions)
         self._sent: dict[Server, list[tuple[int, tuple[wire.ConfigurationServer, ...]]]] = {}
 
-    def message(self, message: Message, receiver: Server) -> None:
-        type_ = message.type
-        if type_ == table.INSTALL_SNAPSHOT and message.configuration:
+    def hooks(self, type_: int) -> Iterator[Hook]:
+        if type_ == table.INSTALL_SNAPSHOT:
+            yield self._snapshot
+        elif type_ == table.APPEND_ENTRIES:
+            yield self._entries
+
+    def _snapshot(self, message: Message, _sender: Server, receiver: Server) -> None:
+        if message.configuration:
             fields, servers = message.fields, tuple(message.configuration)
             index = fields["conf_index"]
             self._send(receiver, index, servers)
             self._add(index, None, servers, message.place)
             if index <= fields.get("last_index", 0):
                 self.history.in_snapshot(index, servers, message.place)
-        elif type_ == table.APPEND_ENTRIES and message.changes:
+
+    def _entries(self, message: Message, _sender: Server, receiver: Server) -> None:
+        if message.changes:
             for index, term, servers in configurations_of(message):
                 self._send(receiver, index, servers)
                 if term == message.fields["term"] and index > message.fields["leader_commit"]:

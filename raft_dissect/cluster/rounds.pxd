@@ -1,6 +1,16 @@
 # The types of what rounds.py defines, for its compiled form: an integer of C takes a sixth of the memory of an object.
 
 
+cdef class Request:
+    cdef readonly object round
+    cdef readonly bint is_over
+    cdef readonly object place
+    cdef readonly object term
+    cdef readonly tuple last
+    cdef readonly bint disrupts
+    cdef public long long doubts
+
+
 cdef class Round:
     cdef public object term
     cdef public object candidate

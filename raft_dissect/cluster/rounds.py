@@ -17,7 +17,7 @@ class Request:
 
     __slots__ = ("disrupts", "doubts", "is_over", "last", "place", "round", "term")
 
-    def __init__(self, round_: Round, place: Place, fields: Mapping[str, int], *, is_over: bool) -> None:
+    def __init__(self, round_: Round, place: Place, fields: Mapping[str, int], is_over: bool) -> None:
         self.round = round_
         self.is_over = is_over
         """Whether its candidate followed somebody before this was seen."""
@@ -69,3 +69,6 @@ class Round:
         self.granted: tuple[Server, ...] = ()
         self.refused: tuple[tuple[Server, RefusalReason], ...] = ()
         self.unread: tuple[Server, ...] = ()
+
+    def answered(self, place: Place) -> None:
+        self.last = max(self.last, place)

@@ -36,7 +36,6 @@ class Server:
     """One server, known by its id or for the time being by the host that it speaks from."""
 
     __slots__ = (
-        "_layouts",
         "_shapes",
         "added",
         "addresses",
@@ -45,6 +44,7 @@ class Server:
         "host",
         "id",
         "known_by",
+        "labels",
         "last_seen",
         "merged",
         "roles",
@@ -66,7 +66,8 @@ class Server:
         self.first_seen: Place | None = None
         self.last_seen: Place | None = None
         self._shapes: set[Shape] = set()
-        self._layouts: frozenset[str] = frozenset()
+        self.labels: frozenset[str] = frozenset()
+        """The layouts of which one is its own; empty if it wrote nothing that tells them apart."""
 
     @property
     def name(self) -> ServerName:
@@ -96,8 +97,8 @@ class Server:
         for place in (other.first_seen, other.last_seen):
             if place is not None:
                 self._seen_at(place)
-        if other._layouts:
-            self._learn_layouts(other._shapes, other._layouts)
+        if other.labels:
+            self._learn_layouts(other._shapes, other.labels)
 
     def known(self, known_by: KnownBy | None) -> None:
         """Take note of how its id is known; what says it most directly counts."""
@@ -106,10 +107,8 @@ class Server:
 
     def seen(self, message: Message) -> None:
         self._seen_at(message.place)
-        preamble = message.preamble
-        header = message.header
-        stale = preamble.type == table.APPEND_ENTRIES and any(header[-8:])
-        shape = shape_of(preamble, stale)
+        preamble, header = message.preamble, message.header
+        shape = shape_of(preamble, preamble.type == table.APPEND_ENTRIES and any(header[-8:]))
         if shape not in self._shapes and not message.partial:
             self._learn_layouts({shape}, wire.writers(preamble, header))
 
@@ -118,24 +117,21 @@ class Server:
         return shape in self._shapes
 
     def _seen_at(self, place: Place) -> None:
-        if self.first_seen is None or place < self.first_seen:
-            self.first_seen = place
-        if self.last_seen is None or place > self.last_seen:
+        if self.first_seen is None or self.last_seen is None:
+            self.first_seen = self.last_seen = place
+        elif place > self.last_seen:
             self.last_seen = place
+        elif place < self.first_seen:
+            self.first_seen = place
 
     def _learn_layouts(self, shapes: set[Shape], layouts: frozenset[str]) -> None:
         self._shapes |= shapes
-        both = self._layouts & layouts if self._layouts else layouts
+        both = self.labels & layouts if self.labels else layouts
         if not both and layouts:
             # No release writes both: the server was upgraded, so what it writes now counts.
             self._shapes = set(shapes)
             both = layouts
-        self._layouts = both
-
-    @property
-    def labels(self) -> frozenset[str]:
-        """The layouts of which one is its own; empty if it wrote nothing that tells them apart."""
-        return self._layouts
+        self.labels = both
 
     def fact(self, restarts: tuple[Place, ...] = ()) -> ServerFact:
         """What is known; `restarts` are those of its id."""
@@ -144,7 +140,7 @@ class Server:
             tuple(self.addresses) or (self.host,),
             tuple(self.roles),
             self._family(),
-            _releases(self._layouts),
+            _releases(self.labels),
             self.first_seen,
             self.last_seen,
             None if self.id is None else self.known_by,
@@ -153,7 +149,7 @@ class Server:
         )
 
     def _family(self) -> Literal["canonical", "cowsql", "dqlite", "unknown"]:
-        is_cowsql = _are_cowsql(self._layouts)
+        is_cowsql = _are_cowsql(self.labels)
         if is_cowsql is None:
             return "unknown"
         if is_cowsql:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect
 from itertools import chain, pairwise
 from operator import attrgetter
 from typing import TYPE_CHECKING
@@ -11,10 +12,11 @@ from raft_dissect.cluster.lately import lately
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable
+    from collections.abc import Iterable, Iterator
 
     from raft_dissect.cluster.facts import TermCause
     from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 
 FROM_LEADERS = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT, table.TIMEOUT_NOW)
@@ -26,6 +28,7 @@ _INBOUND: dict[int, TermCause] = {
     table.REQUEST_VOTE_RESULT: "result",
     table.INSTALL_SNAPSHOT: "snapshot",
 }
+_NO_PROOFS: dict[int, TermChange] = {}
 
 
 def proven_term(message: Message) -> int | None:
@@ -68,41 +71,48 @@ class Terms:
         """A server was started anew, with the term that it had stored."""
         self._restarted.add(server)
 
-    def message(self, message: Message, sender: Server, receiver: Server) -> None:
+    def hooks(self, type_: int) -> Iterator[Hook]:
+        if type_ == table.REQUEST_VOTE_RESULT:
+            yield self._forget_refused
+        yield self._message
+
+    def _message(self, message: Message, sender: Server, receiver: Server) -> None:
         term = proven_term(message)
         if term is None:
             return
-        self._prove(message, sender, receiver, term)
-        cause = _INBOUND.get(message.type)
-        if cause is not None and term > self._highest.get(receiver, 0):
+        known = self._proofs.get(sender, _NO_PROOFS).get(term)
+        if known is None:
+            self._prove(message, sender, term)
+        elif message.place < known.place:
+            self._proofs[sender][term] = known._replace(place=message.place)
+        if self._restarted:
+            self._restarted.discard(sender)
+        if term > self._highest.get(receiver, 0) and (cause := _INBOUND.get(message.type)) is not None:
             self._received.setdefault(receiver, {}).setdefault(term, (cause, sender))
 
-    def _prove(self, message: Message, sender: Server, receiver: Server, term: int) -> None:
-        highest = self._highest.get(sender, 0)
-        if message.type == table.REQUEST_VOTE_RESULT:
-            self._forget_refused(sender, receiver, term)
-        proofs = self._proofs.setdefault(sender, {})
-        known = proofs.get(term)
-        if known is None:
-            old = highest or None
-            if term < highest:  # it comes late, and stands between two others
-                old = max((one for one in proofs if one < term), default=None)
-                later = min(one for one in proofs if one > term)
-                proofs[later] = proofs[later]._replace(old=term)
-            cause = self._cause(message, sender, term, highest == 0)
-            proofs[term] = TermChange(sender.name, old, term, cause, message.place)
-        elif message.place < known.place:
-            proofs[term] = known._replace(place=message.place)
-        self._restarted.discard(sender)
+    def _prove(self, message: Message, sender: Server, term: int) -> None:
+        """A server shows a term for the first time."""
+        highest, proofs = self._highest.get(sender, 0), self._proofs.setdefault(sender, {})
+        old = highest or None
+        if term < highest:  # it comes late, and stands between two others
+            terms = sorted(proofs)
+            later = bisect(terms, term)
+            old = terms[later - 1] if later else None
+            proofs[terms[later]] = proofs[terms[later]]._replace(old=term)
+        cause = self._cause(message, sender, term, highest == 0)
+        proofs[term] = TermChange(sender.name, old, term, cause, message.place)
         if term > highest:
             self._highest[sender] = term
             received = self._received.get(sender, {})
-            for passed in [t for t in received if t <= term]:
-                del received[passed]
+            for passed in list(received):
+                if passed <= term:
+                    del received[passed]
 
-    def _forget_refused(self, voter: Server, candidate: Server, term: int) -> None:
+    def _forget_refused(self, message: Message, voter: Server, candidate: Server) -> None:
         """A voter that refused with a lower term kept it; answers come in order, so to the lowest term asked for."""
-        received = self._received.get(voter, {})
+        received = self._received.get(voter)
+        if not received or (term := proven_term(message)) is None or max(received) <= term:
+            return
         asked = [t for t, (cause, sender) in received.items() if cause == "vote_request" and sender is candidate]
         if asked and min(asked) > term:
             del received[min(asked)]

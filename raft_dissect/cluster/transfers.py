@@ -10,11 +10,12 @@ from raft_dissect.cluster.lately import lately
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.analysis import Analysis
     from raft_dissect.cluster.facts import Election, Leadership, Refusal, ServerName, TransferOutcome, TransferReason
     from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 
 _SOON_NS = 1_000_000_000
@@ -87,13 +88,18 @@ class Transfers:
         self._handovers: list[_Handover] = []
         self._latest: dict[Server, _Handover] = {}
 
-    def message(self, message: Message, sender: Server, receiver: Server) -> None:
-        type_ = message.type
+    def hooks(self, type_: int) -> Iterator[Hook]:
         if type_ == table.TIMEOUT_NOW:
-            obstacle = self._obstacle(message, sender, receiver)
-            handover = self._latest[receiver] = _Handover(message, sender, receiver, obstacle)
-            self._handovers.append(handover)
-        elif type_ == table.REQUEST_VOTE and sender in self._latest and message.fields.get("disrupt_leader"):
+            yield self._timeout_now
+        elif type_ == table.REQUEST_VOTE:
+            yield self._request
+
+    def _timeout_now(self, message: Message, leader: Server, target: Server) -> None:
+        handover = self._latest[target] = _Handover(message, leader, target, self._obstacle(message, leader, target))
+        self._handovers.append(handover)
+
+    def _request(self, message: Message, sender: Server, _receiver: Server) -> None:
+        if sender in self._latest and message.fields.get("disrupt_leader"):
             term = message.fields["term"]
             if term > self._latest[sender].term:
                 self._latest[sender].terms.add(term)

@@ -62,7 +62,10 @@ class Visibility:
             return "unreadable"
         if self._unseen.touch(gap.first.time_ns + 1, gap.last.time_ns - 1):
             return "unseen_leader"
-        inside, believed_ns = between(self._elections, gap.first, gap.last), gap.first.time_ns + _BELIEVED_NS
+        believed_ns = gap.first.time_ns + _BELIEVED_NS
+        if gap.last.time_ns <= believed_ns and not gap.begins and not self._places:
+            return None
+        inside = between(self._elections, gap.first, gap.last)
         if any(one.place.time_ns > believed_ns and _has_leader(one) for one in inside):
             return "voter_has_leader"
         if gap.begins and gap.cause != "start" and not inside:

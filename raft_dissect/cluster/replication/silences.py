@@ -10,7 +10,7 @@ from raft_dissect.cluster.facts import Silence
 if TYPE_CHECKING:
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.cluster.servers import Server
-    from raft_dissect.values import Place
+    from raft_dissect.values import Message, Place
 
 
 class SilentFollower:
@@ -39,12 +39,12 @@ class Silences:
         progress.is_silent = True
         self._now.append(SilentFollower(progress, since_ns, place))
 
-    def heard(self, server: Server, place: Place) -> None:
+    def heard(self, message: Message, server: Server, _receiver: Server) -> None:
         if not self._now:
             return
         for quiet in [one for one in self._now if one.progress.follower.resolved is server.resolved]:
             quiet.progress.is_silent = False
-            quiet.ended = place
+            quiet.ended = message.place
             self._now.remove(quiet)
             self._over.append(quiet)
 

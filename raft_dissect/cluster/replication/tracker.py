@@ -23,6 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.requests import Request
     from raft_dissect.cluster.servers import Server
     from raft_dissect.cluster.terms import Terms
+    from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 
 _MIN_REQUESTS = 1024
@@ -108,18 +109,23 @@ class Replication:
     def _holding(self, server: Server) -> Extent:
         return self._holdings.setdefault(server, Extent())
 
-    def message(self, message: Message, sender: Server, receiver: Server) -> None:
-        self.silences.heard(sender, message.place)
-        type_ = message.type
+    def hooks(self, type_: int) -> Iterator[Hook]:
+        yield self.silences.heard
         if type_ == table.APPEND_ENTRIES:
-            self._append(message, sender, receiver)
+            yield self._append
         elif type_ == table.INSTALL_SNAPSHOT:
-            self._install(message, sender, receiver, message.place)
+            yield self._snapshot
         elif type_ == table.APPEND_ENTRIES_RESULT:
-            self._result(message, sender, receiver)
+            yield self._result
         elif type_ in (table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT):
-            for progress in self._of_follower.get(sender, ()):
-                progress.excuse()
+            yield self._votes
+
+    def _snapshot(self, message: Message, leader: Server, follower: Server) -> None:
+        self._install(message, leader, follower, message.place)
+
+    def _votes(self, _message: Message, sender: Server, _receiver: Server) -> None:
+        for progress in self._of_follower.get(sender, ()):
+            progress.excuse()
 
     def unfinished(self, message: Message, sender: Server, receiver: Server) -> None:
         if message.type == table.INSTALL_SNAPSHOT:
@@ -135,7 +141,7 @@ class Replication:
         self._first_ns = self._first_ns or place.time_ns
         if not progress.requests:
             progress.lags.begin(self._first_ns, place.time_ns)
-        changes = list(configurations_of(message))
+        changes = list(configurations_of(message)) if message.changes else ()
         for index, entry_term, _ in changes:
             commit = fields.get("leader_commit", 0)
             self.decisions.sent(progress.log, fields["term"], index, entry_term, commit, place)
@@ -144,7 +150,7 @@ class Replication:
             progress.count_cut(count, message.payload_length or 0, place)
             return
         term, index = fields["term"], fields["prev_log_index"]
-        if term < max(self._terms.current(leader), progress.term):
+        if term < self._terms.current(leader) or term < progress.term:
             # It was queued for a server that could not be reached, and its leader has stepped down since.
             progress.late(term, index, fields["prev_log_term"], entries, place)
             return
