@@ -14,13 +14,12 @@ from raft_dissect.audit.named_judge import NamedJudge
 from raft_dissect.audit.quiet import QuietMessages
 from raft_dissect.audit.rules.liveness import CLOCKS
 from raft_dissect.audit.step import Step
-from raft_dissect.audit.talks import NONE
 from raft_dissect.audit.verdicts import Tally, Verdicts
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.replication.facts import loses_messages
+from raft_dissect.continuing import lasting
 from raft_dissect.units import duration
 from raft_dissect.values import Diagnostic, HostNotice, Message, StreamClosed, StreamOpened, TransportEvent
-from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
@@ -31,6 +30,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.cluster.servers import Server
     from raft_dissect.values import ClockDifference, Event, Place, Stream
+
+_NO_RULES: frozenset[str] = frozenset()
 
 
 def together(audits: Sequence[ClusterAudit], off: Collection[str] = ()) -> Verdicts:
@@ -83,9 +84,18 @@ class ClusterAudit:
             if row == end:
                 break
             quiet_until = self._hosts.take_rows(batch, row, end) if self._hosts.active else row
-            if quiet_until == row:
-                self._message(batch.shared(row))
-            row = max(quiet_until, row + 1)
+            row = quiet_until if quiet_until > row else self._tell_rows(batch, row, end)
+
+    def _tell_rows(self, batch: MessageBatch, row: int, end: int) -> int:
+        """Tell the rules of a row, and of those behind it among which none is worth passing over; give the next."""
+        until = lasting(batch, row, end)
+        if until == row or self._hosts.active:
+            self._message(batch.shared(row))
+            return row + 1
+        self._quiet.end()
+        for message in map(batch.shared, range(row, until)):
+            self._message(message, may_last=False)
+        return until
 
     def feed(self, event: Event) -> None:
         self.analysis.feed(event)
@@ -157,23 +167,27 @@ class ClusterAudit:
         then = self._wrote.get(_key(finding), {})
         return lambda id_: then.get(id_, frozenset()) & self._labels(id_) or then.get(id_) or self._labels(id_)
 
-    def _message(self, message: Message) -> None:
+    def _message(self, message: Message, may_last: bool = True) -> None:
+        """Tell the rules of a message, and learn from it; without `may_last` no quiet ones will follow it."""
         self.judge.advance(message.place.time_ns)
         line, sender, receiver = self._between.get(message.stream) or self._ends(message)
         step = Step(message, line, sender, receiver)
         by_host = self._hosts.step(message) if sender.id is None or receiver.id is None else None
-        self.judge.by_host = frozenset() if by_host is None else BY_HOST
+        self.judge.by_host = _NO_RULES if by_host is None else BY_HOST
         if (step.term or 0) < self.knowledge.terms.highest and self.knowledge.is_of_another_life(step):
             self._begin_anew(step)
-        kind, matters = NONE, by_host is not None
-        if step.type == table.REQUEST_VOTE:
-            voters = frozenset() if step.asked is None else self.knowledge.voters(step.asked.last)
-            if voters and step.sender not in voters:
-                step.stand_idle()
-        elif step.type != table.REQUEST_VOTE_RESULT:
-            self.knowledge.reigns.recall(step)
-            kind = self._quiet.kind(step)
-            matters = matters or self._quiet.may_go_on(step, kind)
+        self.knowledge.recall(step)
+        if may_last or by_host is not None:
+            self._sample(step, by_host)
+            return
+        for listen in self._listeners[step.type]:
+            listen(step)
+        self.knowledge.learn(step)
+
+    def _sample(self, step: Step, by_host: Step | None) -> None:
+        """The same, with a note of how the rules end: they would end so for the quiet messages behind it."""
+        kind = self._quiet.kind(step)
+        matters = by_host is not None or self._quiet.may_go_on(step, kind)
         if matters:
             self.judge.record()
         for listen in self._listeners[step.type]:

@@ -123,6 +123,7 @@ class _HostJudge(Judge):
         self._hosts = hosts
         self.valid = True
         self.hold = partial(self.hold_times, times=1)
+        self.hold_all = lambda rules: judge.hold_all(rule for rule in rules if rule.id in BY_HOST)
 
     def hold_times(self, rule: Rule, times: int) -> None:
         if rule.id in BY_HOST:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from collections import Counter
+from collections import Counter, defaultdict
 from heapq import heappop, heappush
 from itertools import repeat
-from operator import attrgetter
+from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.verdicts import AuditFinding, Tally
@@ -28,6 +28,8 @@ _MAX_WAITING = 10_000
 """Questions that wait for an answer; when there are more the oldest are answered with what is known."""
 _MOST_HELD = 10_000
 """Rules that have held and are added up together."""
+_id_of = itemgetter(0)
+"""Of a rule."""
 _Question = tuple[int, int, "Callable[[], None]"]
 """When it is due, its number, and what asks it."""
 
@@ -70,7 +72,7 @@ class Judge:
         self._times_held: Counter[str] = Counter()
         self._held: list[Rule] = []  # since they were added up
         self._verdicts: Counter[tuple[str, Verdict]] = Counter()
-        self._skipped: Counter[tuple[str, Reason]] = Counter()
+        self._skipped: defaultdict[tuple[str, Reason], int] = defaultdict(int)
         self._findings: dict[tuple[object, ...], AuditFinding] = {}
         self._waiting: list[_Question] = []
         self._reminders: list[_Question] = []
@@ -82,10 +84,13 @@ class Judge:
         """Ids of the rules for which it does not matter now that a server has no name: they judge it by its host."""
         self.hold: Callable[[Rule], None] = self._held.append
         """A rule holds. That is by far the most frequent end, so it takes no more than putting it into a list."""
+        self.hold_all: Callable[[Iterable[Rule]], None] = self._held.extend
 
     def hold_times(self, rule: Rule, times: int) -> None:
         """A rule holds for so many subjects."""
-        if self._recorded is None:
+        if times == 1:
+            self._held.append(rule)
+        elif self._recorded is None:
             self._times_held[rule.id] += times
         else:
             self._held.extend(repeat(rule, times))
@@ -130,7 +135,7 @@ class Judge:
             self.skip(rule, reason, times)
 
     def _add_up(self) -> None:
-        self._times_held.update(map(attrgetter("id"), self._held))
+        self._times_held.update(map(_id_of, self._held))
         self._held.clear()
 
     @property
@@ -204,9 +209,10 @@ class Judge:
         if time_ns <= self.now_ns:
             return
         self.now_ns = time_ns
-        for questions in (self._waiting, self._reminders):
-            if questions and questions[0][0] <= time_ns:
-                _ask(questions, time_ns)
+        if self._waiting and self._waiting[0][0] <= time_ns:
+            _ask(self._waiting, time_ns)
+        if self._reminders and self._reminders[0][0] <= time_ns:
+            _ask(self._reminders, time_ns)
 
     def finish(self) -> None:
         while self._waiting or self._reminders:

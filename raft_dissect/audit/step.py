@@ -41,7 +41,9 @@ class Step:
         self.line = line
         """The connection that it came on."""
         self.place: Place = message.place
-        self.type: int = message.preamble.type
+        preamble = message.preamble
+        self.type: int = preamble.type
+        self.version: int = preamble.version
         header = message.decoded
         fields = header.fields
         self.fields: dict[str, int] = fields
@@ -50,9 +52,7 @@ class Step:
         self.term: int | None = fields.get("term")
         self.ends: int | None = None
         """Of AppendEntries: the index of the last entry that it brings, or of the one that it would follow."""
-        if "n_entries" in fields:
-            self.ends = fields["prev_log_index"] + fields["n_entries"]
-        self.commit: int = fields.get("leader_commit", -1)
+        self.commit: int = -1
         """What AppendEntries say to be committed; -1 where they do not, or where it cannot be so."""
         self.sender: int | None = sender.id
         self.receiver: int | None = receiver.id
@@ -63,7 +63,7 @@ class Step:
         """
         self.synchronous: bool = line.synchronous(message.offset)
         """Whether a message must begin where it does, so that its mistakes are its sender's."""
-        self.whole: bool = len(message.header) >= message.preamble.header_length
+        self.whole: bool = len(message.header) >= preamble.header_length
         """Whether all fields and the headers of all entries were captured."""
         self.real: bool = True
         """Whether its term is one that its sender has reached: that of a pre-vote, or of an answer to it, is not."""
@@ -89,6 +89,9 @@ class Step:
             self.real = "pre_vote" in fields and not fields["pre_vote"]
             self.answer = answer_of(self)
         elif self.type == table.APPEND_ENTRIES:
+            self.commit = fields.get("leader_commit", -1)
+            if "n_entries" in fields:
+                self.ends = fields["prev_log_index"] + fields["n_entries"]
             self.consistent = self._in_order()
 
     @property
@@ -104,7 +107,7 @@ class Step:
         before, index = self.fields.get("prev_log_term"), self.fields.get("prev_log_index")
         if before is None or index is None or self.term is None:
             return True
-        if bool(before) != bool(index):
+        if (before == 0) != (index == 0):
             return False
         for entry in self.entries:
             if entry.term < before:
@@ -115,6 +118,8 @@ class Step:
     def entries_between(self, first: int, last: int) -> Iterable[tuple[wire.EntryHeader, int | None]]:
         """Its entries from one index to another, each with the CRC-32 of its data, if that is known."""
         begin, digests = self.fields["prev_log_index"] + 1, self.message.digests
+        if first == last and digests is not None:
+            return ((self.entries[first - begin], digests[first - begin]),)
         part = slice(first - begin, last - begin + 1)
         return zip(self.entries[part], repeat(None) if digests is None else digests[part], strict=False)
 

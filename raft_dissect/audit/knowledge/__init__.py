@@ -92,26 +92,41 @@ class Knowledge:
             known = self.log.term(index)
         return voters if known == term else frozenset()
 
+    def recall(self, step: Step) -> None:
+        """Tell a message what is known of its sender, before the rules see it."""
+        if step.type not in _VOTES:
+            self.reigns.recall(step)
+        elif step.asked is not None and self.configurations.latest is not None:
+            voters = self.voters(step.asked.last)
+            if voters and step.sender not in voters:
+                step.stand_idle()
+
     def learn(self, step: Step) -> None:
-        is_vote = step.type in _VOTES
-        if step.type == table.APPEND_ENTRIES:
+        type_, sender, term = step.type, step.sender, step.term
+        is_vote = type_ in _VOTES
+        if type_ == table.APPEND_ENTRIES:
             self._before_line(step)
-        if step.type == table.APPEND_ENTRIES_RESULT or (step.term is not None and step.term < step.line.highest_term):
+        if type_ == table.APPEND_ENTRIES_RESULT or (term is not None and term < step.line.highest_term):
             self.durable.message(step)
         self.lines.said(step.line, step)
-        (self.votes if is_vote else self.pairs).message(step)
+        if is_vote:
+            self.votes.message(step)
+        else:
+            self.pairs.message(step)
         if self._late:
             self._learn_late()
-        if step.sender is None or step.receiver is None:
+        if sender is None or step.receiver is None:
             self._wait(step)
-        if step.sender is None or step.term is None:
-            return
+        if sender is not None and term is not None:
+            self._of_server(step, sender, term, is_vote)
+
+    def _of_server(self, step: Step, server: int, term: int, is_vote: bool) -> None:
         if step.real:
-            self.terms.shown(step.sender, step.term, step.place)
+            self.terms.shown(server, term, step.place)
         if not is_vote:
-            self._of_leaders(step, step.sender, step.term)
+            self._of_leaders(step, server, term)
         elif step.real and step.type == table.REQUEST_VOTE:
-            self.terms.stands(step.sender, step.term)
+            self.terms.stands(server, term)
         if self.snapshots.any or step.type == table.INSTALL_SNAPSHOT:
             self.snapshots.message(step)
 
@@ -172,9 +187,9 @@ class Knowledge:
                 self.log.learn(LogEntry(previous, before, None, None, None, leader, term, step.place))
             if known is None:
                 self._has(reign, previous, previous, before, step.place)
-        for first, last, of_term in step.runs:
+        for first, last, of_term in step.runs if step.entries else ():
             for begin, end in reign.terms.fitting(first, last, of_term):
-                if max(end, term) < LARGEST:
+                if end < LARGEST and term < LARGEST:
                     self.log.learn_run(begin, step.entries_between(begin, end), leader, term, step.place)
                 self._has(reign, begin, end, of_term, step.place)
         if reign.commit > reign.committed:
@@ -194,5 +209,5 @@ class Knowledge:
         reign.committed = reign.commit
 
     def _commit_run(self, reign: ShownReign, first: int, last: int, term: int, place: Place) -> None:
-        if max(last, term, reign.term) < LARGEST:
+        if last < LARGEST and term < LARGEST and reign.term < LARGEST:
             self.log.commit_run(first, last, term, reign.leader, reign.term, place)

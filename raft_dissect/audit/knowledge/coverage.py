@@ -63,6 +63,7 @@ class Coverage:
         "matched",
         "messages",
         "next_offset",
+        "number",
         "reason",
         "receiver",
         "resent",
@@ -74,6 +75,7 @@ class Coverage:
 
     def __init__(self, stream: Stream, place: Place) -> None:
         self.stream = stream
+        self.number = stream.number
         self.sender: int | None = None
         self.receiver: int | None = None
         self.from_start = stream.handshake is not None
@@ -119,6 +121,15 @@ class Coverage:
         """Whether that was certain of its last message already."""
         return self.framed > _SYNCHRONOUS
 
+    def shows(self, term: int, place: Place) -> None:
+        """Its last message has a term that its sender has reached."""
+        if self.messages == 1:
+            self.first_term = term
+        if term > self.highest_term or self.messages == 1:
+            self.highest_term, self.highest_place = term, place
+        if self.lowest_term is None or term < self.lowest_term:
+            self.lowest_term, self.lowest_place = term, place
+
     def synchronous(self, offset: int | None) -> bool:
         """Whether a message must begin at this offset of the stream, so that other bytes there are nobody's mistake."""
         return self.framed >= _SYNCHRONOUS and (offset is None or offset == self.next_offset)
@@ -136,6 +147,8 @@ class ClusterCoverage:
         self._unknown: dict[int, Coverage] = {}  # those of which an end is not known
         self._forgotten_ns: dict[tuple[int, int], int] = {}  # when the last one between two servers was over
         self._forgotten_unknown_ns = _NEVER_NS  # when the last one was over of which an end was not known
+        self.changes = 0
+        """Counts how often the connections between some two servers became others."""
         self.unordered_ns = 0
         """By how much the times of messages of one connection fall at most."""
 
@@ -153,9 +166,10 @@ class ClusterCoverage:
     def _join(self, line: Coverage, sender: int | None, receiver: int | None) -> None:
         if line.sender is not None and line.receiver is not None:
             self._between[line.sender][line.receiver].remove(line)
+        self.changes += 1
         line.sender, line.receiver = sender, receiver
         if sender is not None and receiver is not None:
-            self._unknown.pop(line.stream.number, None)
+            self._unknown.pop(line.number, None)
             lines = self._between.setdefault(sender, {}).setdefault(receiver, [])
             lines.append(line)
             if len(lines) > _MAX_OVER:
@@ -166,7 +180,7 @@ class ClusterCoverage:
         for line in lines:
             if line.end is not None:
                 lines.remove(line)
-                self._lines.pop(line.stream.number, None)
+                self._lines.pop(line.number, None)
                 self._forgotten_ns[pair] = max(line.end.time_ns, self._forgotten_ns.get(pair, _NEVER_NS))
                 return
 
@@ -211,12 +225,8 @@ class ClusterCoverage:
             line.last = place
         elif line.messages > 1:
             self.unordered_ns = max(self.unordered_ns, line.last.time_ns - place.time_ns, 1)
-        if line.messages == 1:
-            line.first_term = term
-        if term is not None and (term > line.highest_term or line.messages == 1):
-            line.highest_term, line.highest_place = term, place
-        if term is not None and (line.lowest_term is None or term < line.lowest_term):
-            line.lowest_term, line.lowest_place = term, place
+        if term is not None and (term != line.highest_term or not term):
+            line.shows(term, place)
         if step.type == table.APPEND_ENTRIES:
             line.appended_ns = place.time_ns
             line.commit.rise(step.term, step.commit, place)
@@ -258,8 +268,8 @@ class ClusterCoverage:
             self.lost(line, place)
         if reason != "capture_end":
             line.end, line.reason = place, reason
-            if None in (line.sender, line.receiver) and line.stream.number not in self._unknown:
-                self._lines.pop(line.stream.number, None)
+            if None in (line.sender, line.receiver) and line.number not in self._unknown:
+                self._lines.pop(line.number, None)
 
     def misses(self, sender: int, receiver: int, began_ns: int, until: Place) -> Reason | None:
         """Why it is not known all that a server sent to another from a time to some place; None if it is.
@@ -280,11 +290,12 @@ class ClusterCoverage:
         return next((reason for reason in reasons if reason is not None), None)
 
     def forget_past(self) -> None:
+        self.changes += 1
         for of_sender in self._between.values():
             for lines in of_sender.values():
                 for line in [line for line in lines if line.end is not None]:
                     lines.remove(line)
-                    self._lines.pop(line.stream.number, None)
+                    self._lines.pop(line.number, None)
 
     def hides(self, terms: ShownTerms, sender: int, receiver: int, term: int, until: Place) -> Reason | None:
         """Why it is not known all that a server sent to another in a term, before some place; None if it is.

@@ -18,3 +18,8 @@ cdef class Indexes:
 
     @cython.locals(named=list, at=Py_ssize_t, known=Named)
     cdef Named _take(self, unsigned long long index)
+
+
+cdef class Ends:
+    cdef list _spans
+    cdef bint _forgets

@@ -277,7 +277,7 @@ class ClusterLog:
 
     def commit_run(self, first: int, last: int, term: int, leader: int, leader_term: int, place: Place) -> None:
         """The entries from one index to another, which are of one term, are known to be committed."""
-        index = self.mark(first, last - 1, term, leader, leader_term, *place)
+        index = self.mark(first, last - 1, term, leader, leader_term, place[0], place[1], place[2])
         while index <= last:
             self.commit(Committed(index, term, leader, leader_term, place))
             index += 1

@@ -6,7 +6,7 @@ from raft_dissect.values import Place
 
 
 class Seen:
-    """Where something was seen."""
+    """Where something was seen. Derived classes set that themselves: a call would take longer than all they do."""
 
     __slots__ = ("file", "frame", "time_ns")
 
@@ -24,7 +24,7 @@ class Named(Seen):
     __slots__ = ("log_index",)
 
     def __init__(self, log_index: int, place: Place) -> None:
-        Seen.__init__(self, place)
+        self.time_ns, self.frame, self.file = place
         self.log_index = log_index
 
 
@@ -34,7 +34,8 @@ class Told(Named):
     __slots__ = ("term",)
 
     def __init__(self, term: int, log_index: int, place: Place) -> None:
-        Named.__init__(self, log_index, place)
+        self.time_ns, self.frame, self.file = place
+        self.log_index = log_index
         self.term = term
 
 
@@ -44,7 +45,9 @@ class Acknowledged(Told):
     __slots__ = ("since_ns",)
 
     def __init__(self, term: int, log_index: int, place: Place, since_ns: int) -> None:
-        Told.__init__(self, term, log_index, place)
+        self.time_ns, self.frame, self.file = place
+        self.log_index = log_index
+        self.term = term
         self.since_ns = since_ns
         """When it was not acknowledged yet; that is the time of the message itself, unless that was passed over."""
 
@@ -55,6 +58,6 @@ class Span(Seen):
     __slots__ = ("first", "last")
 
     def __init__(self, first: int, last: int, place: Place) -> None:
-        Seen.__init__(self, place)
+        self.time_ns, self.frame, self.file = place
         self.first = first
         self.last = last

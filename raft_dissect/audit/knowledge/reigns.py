@@ -49,7 +49,7 @@ class Sent:
     @property
     def highest(self) -> int:
         """The highest index that the follower can have from this leader; -1 if none is known."""
-        return max(self.end, self.snapshot)
+        return self.end if self.end > self.snapshot else self.snapshot
 
 
 class ShownReign:

@@ -16,8 +16,13 @@ class Runs:
         self._ends: list[int] = []
         self._terms: list[int] = []
 
+    def _at(self, index: int) -> int:
+        """The last run that does not begin behind an index, mostly the last of all; -1 if there is none."""
+        last = len(self._starts) - 1
+        return last if last < 0 or self._starts[last] <= index else bisect_right(self._starts, index) - 1
+
     def get(self, index: int) -> int | None:
-        at = bisect_right(self._starts, index) - 1
+        at = self._at(index)
         return self._terms[at] if at >= 0 and index <= self._ends[at] else None
 
     def missing(self, first: int, last: int, term: int) -> int:
@@ -42,7 +47,7 @@ class Runs:
     def put(self, index: int, term: int) -> None:
         """The entry at an index has a term, unless another one is known of it."""
         starts, ends, terms = self._starts, self._ends, self._terms
-        at = bisect_right(starts, index) - 1
+        at = self._at(index)
         if at >= 0 and index <= ends[at]:
             return
         if at >= 0 and index == ends[at] + 1 and term == terms[at]:
@@ -68,7 +73,7 @@ class Runs:
 
     def between(self, first: int, last: int) -> list[tuple[int, int, int]]:
         """What is known from one index to another: first and last index of each run, and its term."""
-        at = max(bisect_right(self._starts, first) - 1, 0)
+        at = max(self._at(first), 0)
         found = []
         while at < len(self._starts) and self._starts[at] <= last:
             if self._ends[at] >= first:

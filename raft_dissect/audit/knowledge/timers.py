@@ -125,8 +125,8 @@ class Timers:
 
     def shortest_ns(self) -> int | None:
         """The shortest pace of all leaders; None when no leader shows one."""
-        found = map(self._own_pace, self._intervals)
-        return min((pace for pace in found if pace is not None), default=None)
+        paces = [pace for known in self._intervals.values() if (pace := known.pace_ns) is not None]
+        return min(paces) if paces else None
 
     def election_ns(self, leader: int | None = None) -> int | None:
         """The election timeout, not too short; None when no leader shows its heartbeat interval."""

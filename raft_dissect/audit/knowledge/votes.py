@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, TypeVar
+from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.audit.knowledge.bounded import kept, of_term, put
 from raft_dissect.wire import table
@@ -24,19 +24,23 @@ _MAX_REQUESTS = 512
 """Requests of one connection that can be counted; of a connection with more the answers cannot be told apart."""
 
 
-class Asked(NamedTuple):
+class Asked:
     """A RequestVote message."""
 
-    candidate: int
-    line: Coverage
-    term: int
-    pre_vote: bool
-    disrupt: bool
-    last: tuple[int, int] | None
-    """(term, index) of the candidate's last entry; None when it was not captured."""
-    place: Place
-    sure: bool
-    """Whether the candidate is known by a handshake or a configuration, and the message names itself so."""
+    __slots__ = ("candidate", "disrupt", "last", "line", "place", "pre_vote", "sure", "term")
+
+    def __init__(self, step: Step, candidate: int, term: int) -> None:
+        fields = step.fields
+        self.candidate = candidate
+        self.line: Coverage = step.line
+        self.term = term
+        self.pre_vote = bool(fields.get("pre_vote"))
+        self.disrupt = bool(fields.get("disrupt_leader"))
+        self.last = (fields["last_log_term"], fields["last_log_index"]) if "last_log_term" in fields else None
+        """(term, index) of the candidate's last entry; None when it was not captured."""
+        self.place: Place = step.place
+        self.sure: bool = step.sure and fields.get("candidate_id") == candidate
+        """Whether the candidate is known by a handshake or a configuration, and the message names itself so."""
 
     @property
     def voter(self) -> int | None:
@@ -44,23 +48,27 @@ class Asked(NamedTuple):
         return self.line.receiver
 
 
-class VoteAnswer(NamedTuple):
+class VoteAnswer:
     """A RequestVoteResult message."""
 
-    voter: int
-    candidate: int
-    term: int
-    granted: bool
-    pre_vote: bool | None
-    """None when the message does not say it: no release before v0.11.3 does."""
-    line: Coverage
-    number: int
-    """Counts the results of its connection from 0."""
-    place: Place
-    sure: bool
-    """Whether the voter is known by a handshake or a configuration."""
-    layouts: frozenset[str]
-    """Of which one is the voter's own."""
+    __slots__ = ("candidate", "granted", "layouts", "line", "number", "place", "pre_vote", "sure", "term", "voter")
+
+    def __init__(self, step: Step, voter: int, candidate: int, term: int) -> None:
+        fields = step.fields
+        self.voter = voter
+        self.candidate = candidate
+        self.term = term
+        self.granted = bool(fields["vote_granted"])
+        self.pre_vote = bool(fields["pre_vote"]) if "pre_vote" in fields else None
+        """None when the message does not say it: no release before v0.11.3 does."""
+        self.line: Coverage = step.line
+        self.number: int = step.line.voted
+        """Counts the results of its connection from 0."""
+        self.place: Place = step.place
+        self.sure: bool = step.sure
+        """Whether the voter is known by a handshake or a configuration."""
+        self.layouts: frozenset[str] = step.layouts
+        """Of which one is the voter's own."""
 
 
 class Round:
@@ -73,11 +81,16 @@ class Round:
         self.first = asked.place
         self.asked: dict[int, Asked] = {}
         """By the number of the stream; a pre-vote may be repeated in a term, and the last one counts."""
+        self.last = asked.last
+        """The highest (term, index) that the candidate named in these as its last entry."""
 
-    @property
-    def last(self) -> tuple[int, int] | None:
-        """The highest (term, index) that the candidate named as its last entry."""
-        return max((asked.last for asked in self.asked.values() if asked.last is not None), default=None)
+    def add(self, asked: Asked) -> None:
+        if asked.place < self.first:
+            self.first = asked.place
+        if asked.line.number in self.asked or len(self.asked) < _MAX_ASKED:
+            self.asked[asked.line.number] = asked
+        if asked.last != self.last:
+            self.last = max((one.last for one in self.asked.values() if one.last is not None), default=None)
 
     @property
     def sure(self) -> bool:
@@ -124,20 +137,18 @@ class Votes:
         number = self._numbers.pop(step, None)
         answer = None if number is None else answer_of(step)
         if answer is not None and answer.granted and number is not None:
-            self._grant(answer._replace(number=number))
+            answer.number = number
+            self._grant(answer)
 
     def _ask(self, asked: Asked) -> None:
-        number = asked.line.stream.number
         if asked.pre_vote:
             put(self._pre_voters, asked.candidate, None)
-            put(self._pre_asked, number, asked)
+            put(self._pre_asked, asked.line.number, asked)
         rounds = self._rounds.get(asked.term) or self._of_term(self._rounds, asked.term)
         key = asked.candidate, asked.pre_vote
-        round_ = rounds.get(key) or kept(rounds, key, lambda: Round(asked), _MAX_CANDIDATES)
-        if asked.place < round_.first:
-            round_.first = asked.place
-        if number in round_.asked or len(round_.asked) < _MAX_ASKED:
-            round_.asked[number] = asked
+        if key not in rounds:
+            put(rounds, key, Round(asked), _MAX_CANDIDATES)
+        rounds[key].add(asked)
 
     def _grant(self, answer: VoteAnswer) -> None:
         if answer.pre_vote:
@@ -172,9 +183,12 @@ class Votes:
         It asks the voters of its own configuration, so there are no fewer of them. Some requests may not be in the
         capture, so this is good for a suspicion, and for no proof.
         """
-        asked = {each.line.receiver for each in self.asked_in(candidate, term)}
-        others = {voter for voter in asked if voter is not None}
-        return frozenset({candidate, *others}) if len(others) == len(asked) > 1 else frozenset()
+        others = set()
+        for asked in self.asked_in(candidate, term):
+            if asked.line.receiver is None:
+                return frozenset()
+            others.add(asked.line.receiver)
+        return frozenset({candidate, *others}) if len(others) > 1 else frozenset()
 
     def forgotten(self, term: int) -> bool:
         """Whether it is not remembered who asked for votes in a term, or who granted them."""
@@ -182,12 +196,13 @@ class Votes:
 
     def _of_term(self, known: dict[int, dict[K, V]], term: int) -> dict[K, V]:
         found, forgotten = of_term(known, term)
-        self._forgotten = max(self._forgotten, forgotten)
+        if forgotten > self._forgotten:
+            self._forgotten = forgotten
         return found
 
     def pre_asked(self, candidate: int, voter: int) -> Asked | None:
         lines = self._lines.between(candidate, voter)
-        found = (self._pre_asked.get(line.stream.number) for line in lines)
+        found = (self._pre_asked.get(line.number) for line in lines)
         return max((asked for asked in found if asked is not None), default=None, key=lambda asked: asked.place)
 
     def asked_unread(self, candidate: int, voter: int) -> bool:
@@ -276,39 +291,13 @@ def _first(line: Coverage) -> Place:
 
 def asked_by(step: Step) -> Asked | None:
     """What a request asks; None when it is not known who asks, or what was captured does not say."""
-    fields = step.fields
-    if step.sender is None or step.term is None:
+    if step.sender is None or step.term is None or not (step.whole or "pre_vote" in step.fields):
         return None
-    if "pre_vote" not in fields and not step.whole:
-        return None
-    last = (fields["last_log_term"], fields["last_log_index"]) if "last_log_term" in fields else None
-    return Asked(
-        step.sender,
-        step.line,
-        step.term,
-        bool(fields.get("pre_vote")),
-        bool(fields.get("disrupt_leader")),
-        last,
-        step.place,
-        step.sure and fields.get("candidate_id") == step.sender,
-    )
+    return Asked(step, step.sender, step.term)
 
 
 def answer_of(step: Step) -> VoteAnswer | None:
     """What a result says, before it is learned from; None when it is not known from whom to whom, or not all."""
-    fields = step.fields
-    if step.sender is None or step.receiver is None or step.term is None or "vote_granted" not in fields:
+    if step.sender is None or step.receiver is None or step.term is None or "vote_granted" not in step.fields:
         return None
-    flag = fields.get("pre_vote")
-    return VoteAnswer(
-        step.sender,
-        step.receiver,
-        step.term,
-        bool(fields["vote_granted"]),
-        None if flag is None else bool(flag),
-        step.line,
-        step.line.voted,
-        step.place,
-        step.sure,
-        step.layouts,
-    )
+    return VoteAnswer(step, step.sender, step.receiver, step.term)

@@ -178,7 +178,7 @@ class AnswerRules(Group):
         if sent is None or asked is None or rejected == sent.snapshot:
             self.judge.skip(HINT, "begun_midway")
             return
-        old = step.message.preamble.version < _COWSQL
+        old = step.version < _COWSQL
         self.judge.find(
             HINT,
             step.place,
@@ -259,7 +259,7 @@ class AnswerRules(Group):
         if step.sent is not None and last <= step.sent.highest:
             self.judge.hold(CHECKED)
         else:
-            self.judge.later(lambda: self._unchecked(step, leader, follower, term, last), step.place)
+            self.judge.later(partial(self._unchecked, step, leader, follower, term, last), step.place)
 
     def _unchecked(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
         """Judge an acknowledgement of more than was known to be sent."""
@@ -276,7 +276,7 @@ class AnswerRules(Group):
         behind = reign is not None and _has_own(step, reign, pair, last) and self._goes_on_before(step, sent, last)
         if not behind and self.judge.skips(CHECKED, reason):
             return
-        old = step.message.preamble.version < _COWSQL
+        old = step.version < _COWSQL
         message = (
             f"Server {follower} acknowledges entries up to {last} in term {term}, where leader {leader} has sent it "
             f"none behind {end}."

@@ -155,11 +155,11 @@ class CandidateRules(Group):
         Each round goes to all voters, so one of them tells. Their connection must have been open all the while.
         """
         candidate, voter, term = real.candidate, real.voter, real.term
+        if voter is None or self.knowledge.votes.asked(candidate, voter, term, pre_vote=True) is not None:
+            return False
         reign = self._followed(candidate, term - 1)
         heard = None if reign is None else reign.sent[candidate].heard
-        if voter is None or heard is None or real.line.first >= heard:
-            return False
-        if self.knowledge.votes.asked(candidate, voter, term, pre_vote=True) is not None:
+        if heard is None or real.line.first >= heard:
             return False
         until = real.place._replace(time_ns=real.place.time_ns - 1)
         return self.knowledge.lines.hides_since(candidate, voter, heard, until) is None

@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
+from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
-from raft_dissect.audit.knowledge.bounded import MOST, put
+from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import listed
@@ -105,13 +106,8 @@ _COWSQL = 2
 """The version of a result that has features of 16 bits."""
 
 
-class _Tail(NamedTuple):
-    """What a follower acknowledged last to the leader of the highest term."""
-
-    leader: int
-    term: int
-    log_index: int
-    place: Place
+_Tail = tuple[int, int, int, "Place"]
+"""What a follower acknowledged last to the leader of the highest term: leader, term, index and place."""
 
 
 class _Commit(NamedTuple):
@@ -130,28 +126,24 @@ class CommitRules(Group):
 
     def begin(self) -> None:
         self._claimed: dict[int, _Commit] = {}  # by stream: the last one beyond the log as it was known then
-        self._modern: set[int] = set()  # servers whose release counts entries of their own term alone
-        self._capped: set[int] = set()  # servers that do not take a commit index beyond what they were sent
+        self._releases: dict[int, tuple[int, int | None]] = {}  # by server: version and features of its last result
         self._tails: dict[int, _Tail] = {}
         self._highest: tuple[int, int, int, Place] | None = None  # commit index, leader, term
         self._behind: tuple[int, int] = -1, -1  # the latest reign that was found to begin lower
 
     def patience_ns(self, step: Step) -> int | None:
-        return None if step.line.stream.number in self._claimed else NEVER_NS
+        return None if step.line.number in self._claimed else NEVER_NS
 
     def append_entries_result(self, step: Step) -> None:
         fields, server = step.fields, step.sender
         if server is None or step.receiver is None or step.term is None or "last_log_index" not in fields:
             return
-        if len(self._tails) < MOST:
-            (self._modern.add if "features" in fields else self._modern.discard)(server)
-            cowsql = step.message.preamble.version >= _COWSQL and fields.get("features", 0) & 1
-            (self._capped.add if cowsql else self._capped.discard)(server)
+        put(self._releases, server, (step.version, fields.get("features")))
         if fields.get("rejected"):
             return
         tail, last = self._tails.get(server), fields["last_log_index"]
-        if tail is None or tail.term <= step.term:
-            put(self._tails, server, _Tail(step.receiver, step.term, last, step.place))
+        if tail is None or tail[1] <= step.term:
+            put(self._tails, server, (step.receiver, step.term, last, step.place))
 
     def append_entries(self, step: Step) -> None:
         index, ends, leader, term = step.fields.get("leader_commit"), step.ends, step.sender, step.term
@@ -172,9 +164,9 @@ class CommitRules(Group):
             return
         self._refute(step, leader, term)
         if not self.judge.holds(IN_LOG, index <= ends or self.knowledge.log_ends.is_known(step)):
-            stream = step.line.stream.number
+            stream = step.line.number
             put(self._claimed, stream, commit)
-            self.judge.later(lambda: self._beyond(commit, stream), commit.place)
+            self.judge.later(partial(self._beyond, commit, stream), commit.place)
             return
         if index > ends:
             self._exposed(step, commit, reign, ends)
@@ -189,15 +181,24 @@ class CommitRules(Group):
         if self._highest is None or index > self._highest[0]:
             self._highest = index, leader, term, step.place
 
+    def _is_modern(self, server: int) -> bool:
+        """Whether its release counts entries of its own term alone."""
+        return self._releases.get(server, (0, None))[1] is not None
+
+    def _is_capped(self, server: int) -> bool:
+        """Whether its release takes no commit index beyond what it was sent."""
+        version, features = self._releases.get(server, (0, None))
+        return version >= _COWSQL and bool((features or 0) & 1)
+
     # CM-01
 
     def _refute(self, step: Step, leader: int, term: int) -> None:
         """See whether a leader's log ends before what it has called committed on the same connection."""
-        claimed = self._claimed.get(step.line.stream.number)
+        claimed = self._claimed.get(step.line.number)
         end = None if claimed is None or claimed.term != term else self.knowledge.log_ends.end(step)
         if claimed is None or end is None:
             return
-        del self._claimed[step.line.stream.number]
+        del self._claimed[step.line.number]
         if end < claimed.log_index:
             message = (
                 f"Leader {leader} sends commit index {claimed.log_index} in term {term}, and its log ends at {end} "
@@ -279,7 +280,7 @@ class CommitRules(Group):
             if not inherited:
                 message = f"{_raises(commit, lowest)}, while its log has entries of earlier terms up to {reign.old}."
                 sure = commit.sure and reign.sure
-                old = commit.leader not in self._modern
+                old = not self._is_modern(commit.leader)
                 self._find(BARRIER, commit, message, place, sure=sure, note=old)
         elif final:
             self.judge.skip(OWN_TERM, "begun_midway")
@@ -411,10 +412,11 @@ class CommitRules(Group):
         if tail is None or reign is None:
             self.judge.skip(EXPOSED, "begun_midway")
             return
-        if tail.term >= commit.term or tail.log_index <= ends or commit.follower in self._capped:
+        leader, term, last, place = tail
+        if term >= commit.term or last <= ends or self._is_capped(commit.follower):
             self.judge.hold(EXPOSED)
             return
-        before = self.knowledge.reigns.of(tail.leader, tail.term)
+        before = self.knowledge.reigns.of(leader, term)
         terms = Runs() if before is None else before.terms
         previous, there, here = step.fields["prev_log_index"], terms.get(ends + 1), reign.terms.get(ends + 1)
         if there is None or here is None or terms.get(previous) != step.fields["prev_log_term"] or there == here:
@@ -422,10 +424,10 @@ class CommitRules(Group):
             return
         message = (
             f"Leader {commit.leader} sends server {commit.follower} commit index {commit.log_index} behind entry "
-            f"{ends} in term {commit.term}, where server {commit.follower} has other entries up to {tail.log_index} "
-            f"(frame {tail.place.frame})."
+            f"{ends} in term {commit.term}, where server {commit.follower} has other entries up to {last} "
+            f"(frame {place.frame})."
         )
-        self._find(EXPOSED, commit, message, tail.place, sure=True)
+        self._find(EXPOSED, commit, message, place, sure=True)
 
     # CM-06
 

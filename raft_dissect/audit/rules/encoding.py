@@ -188,6 +188,9 @@ _LIMITED = {
     for form in message.forms
 }
 """By type, version and length of the headers that releases write."""
+_OF_PREAMBLES = TYPE, LENGTH, VERSION
+_RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
+"""Types of entries, and the bytes of their data beyond a multiple of 8."""
 
 
 class EncodingRules(Group):
@@ -208,9 +211,9 @@ class EncodingRules(Group):
         if self._doubtful:
             self._doubtful.discard(message.stream.number)
         if message.payload_length:
-            self._carriers[message.stream.number] = step.place, step.type, message.payload_length
+            self._carriers[step.line.number] = step.place, step.type, message.payload_length
         elif self._carriers:
-            self._carriers.pop(message.stream.number, None)
+            self._carriers.pop(step.line.number, None)
         if not step.synchronous:
             self.judge.skip_all("begun_midway" if step.line.lost is None else "gap", TYPE, LENGTH, VERSION)
             return
@@ -218,9 +221,7 @@ class EncodingRules(Group):
         if above is None:
             self._preamble(step)
         else:
-            self.judge.hold(TYPE)
-            self.judge.hold(LENGTH)
-            self.judge.hold(VERSION)
+            self.judge.hold_all(_OF_PREAMBLES)
         if step.type == table.APPEND_ENTRIES:
             self._append(step)
         elif step.type == table.INSTALL_SNAPSHOT:
@@ -231,8 +232,8 @@ class EncodingRules(Group):
             self.judge.hold(FLAGS)
 
     def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # what every group is told
-        self._carriers.pop(line.stream.number, None)
-        self._doubtful.discard(line.stream.number)
+        self._carriers.pop(line.number, None)
+        self._doubtful.discard(line.number)
 
     def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
         malformed, message = diagnostic.malformed, diagnostic.message
@@ -308,10 +309,10 @@ class EncodingRules(Group):
 
     def _malformed(self, line: Coverage, diagnostic: Diagnostic, malformed: Malformed, preamble: wire.Preamble) -> None:
         rule = _broken_rule(malformed, preamble)
-        if not line.synchronous(diagnostic.offset) or line.stream.number in self._doubtful:
+        if not line.synchronous(diagnostic.offset) or line.number in self._doubtful:
             self.judge.skip(rule, "begun_midway" if line.lost is None else "gap")
             return
-        carrier = self._carriers.get(line.stream.number)
+        carrier = self._carriers.get(line.number)
         text = f"{capital(sender_of(line))} sends {receiver_of(line)} {_broken_words(diagnostic.detail)}."
         evidence: tuple[Place, ...] = ()
         if rule is TYPE and carrier is not None and not _is_sane(preamble):
@@ -358,19 +359,28 @@ class EncodingRules(Group):
             self.judge.skip_all("cut_short", ENTRY_TYPE, ALIGNMENT, PAYLOAD)
         else:
             self._payload(step, f"{n_entries} entries")
+        kinds = {(type_, size % 8) for _, type_, size in entries}
+        if known == n_entries and kinds <= _RIGHT_ENTRIES:
+            self.judge.hold(ENTRY_TYPE)
+            self.judge.hold(ALIGNMENT)
+        else:
+            self._types(step, n_entries, first)
+            self._alignment(step, n_entries, first)
+        for number, (_, type_, size) in enumerate(entries):
+            if type_ == table.BARRIER:
+                self._barrier(step, first + number, size)
+            elif type_ == table.CHANGE:
+                self._change(step, number, first + number, size)
+
+    def _types(self, step: Step, n_entries: int, first: int) -> None:
+        entries = step.entries
         wrong = [number for number, entry in enumerate(entries) if entry.type not in table.ENTRY_TYPES]
         if wrong:
             entry = entries[wrong[0]]
             what = f"entry {first + wrong[0]} of term {entry.term} with type {entry.type}"
             self._find(ENTRY_TYPE, step, what, about=entry.type)
-        elif known == n_entries:
+        elif len(entries) == n_entries:
             self.judge.hold(ENTRY_TYPE)
-        self._alignment(step, n_entries, first)
-        for number, entry in enumerate(entries):
-            if entry.type == table.BARRIER:
-                self._barrier(step, first + number, entry.size)
-            elif entry.type == table.CHANGE:
-                self._change(step, number, first + number, entry.size)
 
     def _alignment(self, step: Step, n_entries: int, first: int) -> None:
         odd = [number for number, entry in enumerate(step.entries) if entry.size % 8]

@@ -183,7 +183,9 @@ class LeaderRules(Group):
         """Whether a vote came only after the leader had sent that voter its first message as leader."""
         leader, voter = grant.candidate, grant.voter
         sent = self.knowledge.reigns.sent(leader, voter, grant.term)
-        return sent is not None and self.knowledge.order.is_too_late(grant.place, sent.first, leader, voter)
+        if sent is None or grant.place <= sent.first:
+            return False
+        return self.knowledge.order.is_too_late(grant.place, sent.first, leader, voter)
 
     def _complete(self, leader: int, term: int, place: Place, last: tuple[int, int], asked: Place, sure: bool) -> None:
         committed = self.knowledge.log.committed_before(term)

@@ -7,10 +7,12 @@ from typing import TYPE_CHECKING
 from raft_dissect import wire
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
+from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.audit.knowledge.leaks import Leaks
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
 from raft_dissect.continuing import GOING_ON
+from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -42,22 +44,37 @@ class LeakRules(Group):
 
     def begin(self) -> None:
         self._leaks: dict[int | str, Leaks] = {}
+        self._masks: dict[wire.Preamble, int] = {}
 
     def message(self, step: Step) -> None:
         if not step.synchronous:
             return
         message = step.message
-        type_, version, length, _ = message.preamble
         if not step.whole:
             self.judge.skip(UNUSED, "cut_short")
-        elif int.from_bytes(message.header, "little") & wire.unused_mask(type_, version, length, len(step.entries)):
-            self._unused(step)
         else:
-            self.judge.hold(UNUSED)
+            mask = self._masks.get(message.preamble)
+            if mask != 0 and int.from_bytes(message.header, "little") & (mask or self._mask(step)):
+                self._unused(step)
+            else:
+                self.judge.hold(UNUSED)
+        if message.changes:
+            self._configurations(step)
+
+    def _mask(self, step: Step) -> int:
+        """The unused bits of a header, which are kept where its preamble alone says which they are."""
+        type_, version, length, _ = preamble = step.message.preamble
+        mask = wire.unused_mask(type_, version, length, len(step.entries))
+        if type_ != table.APPEND_ENTRIES:
+            put(self._masks, preamble, mask)
+        return mask
+
+    def _configurations(self, step: Step) -> None:
+        message = step.message
         for number, data in message.changes.items():
             if message.change(number) is not None:
                 padding = wire.configuration_padding(data)
-                self._leaked(step.sender, step.message.stream, "configuration", padding, step.place)
+                self._leaked(step.sender, message.stream, "configuration", padding, step.place)
 
     def opened(self, line: Coverage, place: Place) -> None:
         handshake = line.stream.handshake

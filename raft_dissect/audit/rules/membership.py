@@ -443,7 +443,7 @@ class MembershipRules(Group):
         left = self._left.get((leader, term))
         if left is None or left.found or step.fields.get("leader_commit", -1) < left.index:
             return
-        number = step.line.stream.number
+        number = step.line.number
         if number not in left.counts and len(left.counts) >= _MAX_KNOWN:
             return
         left.counts[number] = left.counts.get(number, 0) + 1

@@ -156,7 +156,7 @@ class MonotonicityRules(Group):
         self._commit(step)
         if step.entries:
             self._entries(step)
-        if step.line.stream.number in self._named:
+        if step.line.number in self._named:
             self._ends_before(step)
 
     def append_entries_result(self, step: Step) -> None:
@@ -243,7 +243,7 @@ class MonotonicityRules(Group):
             return
         if sent.snapshot >= 0 or sent.previous.place(rejected) is None:
             return  # it refuses a request of an earlier term, or its log was replaced
-        if step.message.preamble.version >= _COWSQL and last == rejected - 1:
+        if step.version >= _COWSQL and last == rejected - 1:
             return  # that is named where the log goes on, too
         known, committed = self.knowledge.durable.acknowledged(step.sender, term), None
         if known is not None:
@@ -348,11 +348,11 @@ class MonotonicityRules(Group):
 
     def _ends_before(self, step: Step) -> None:
         """See whether a leader's log ends before the entry that it has named in TimeoutNow on the same connection."""
-        told = self._named[step.line.stream.number]
+        told = self._named[step.line.number]
         last, end = told.fields["last_log_index"], self.knowledge.log_ends.end(step)
         if end is None and told.term == step.term:
             return
-        del self._named[step.line.stream.number]
+        del self._named[step.line.number]
         if end is None or told.term != step.term or self.judge.holds(APPEND_ONLY, end >= last):
             return
         self.judge.find(
@@ -366,11 +366,11 @@ class MonotonicityRules(Group):
         )
 
     def patience_ns(self, step: Step) -> int | None:
-        return None if step.line.stream.number in self._named else NEVER_NS
+        return None if step.line.number in self._named else NEVER_NS
 
     def _last(self, step: Step) -> None:
         if "last_log_index" in step.fields:
-            put(self._named, step.line.stream.number, step)
+            put(self._named, step.line.number, step)
         last, ends = step.fields.get("last_log_index"), step.line.ends
         if self._falls(APPEND_ONLY, step, last, ends):
             sent = f"after it has sent entries up to {ends.index} in the same term {step.term}"

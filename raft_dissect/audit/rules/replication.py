@@ -194,7 +194,7 @@ class ReplicationRules(Group):
 
     def _versioned(self, step: Step) -> None:
         """The version in the preamble of a message tells whether its sender's release has flow control."""
-        new = step.message.preamble.version >= _COWSQL
+        new = step.version >= _COWSQL
         if step.sender is not None and new != (step.sender in self._cowsql) and len(self._cowsql) < MOST:
             (self._cowsql.add if new else self._cowsql.discard)(step.sender)
 
@@ -384,7 +384,8 @@ class ReplicationRules(Group):
         talk.refused = talk.refused_times = 0
         if talk.installing is not None and last >= talk.installing:
             talk.installing = None
-        talk.acknowledged = max(last, talk.acknowledged)
+        if last > talk.acknowledged:
+            talk.acknowledged = last
         for beyond in talk.beyond:
             if step.place.time_ns <= beyond.step.place.time_ns:
                 beyond.acknowledged = max(last, beyond.acknowledged)

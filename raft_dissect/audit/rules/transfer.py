@@ -123,7 +123,7 @@ class TransferRules(Group):
             self._appends(step)
 
     def patience_ns(self, step: Step) -> int | None:
-        return None if step.line.stream.number in self._on else NEVER_NS
+        return None if step.line.number in self._on else NEVER_NS
 
     def timeout_now(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
@@ -136,7 +136,7 @@ class TransferRules(Group):
         handover = Handover(step.sender, step.receiver, step.term, last, place, since, step.sure)
         other = self._latest.get((step.sender, step.term))
         put(self._latest, (step.sender, step.term), handover, _MAX)
-        put(self._on, step.line.stream.number, handover, _MAX)
+        put(self._on, step.line.number, handover, _MAX)
         self.judge.later(partial(self._one_target, handover, other), place)
         self.judge.later(partial(self._to_voter, handover), place)
         self.judge.later(partial(self._caught_up, handover), place)
@@ -277,7 +277,7 @@ class TransferRules(Group):
         return ""
 
     def _appends(self, step: Step) -> None:
-        handover = self._on.get(step.line.stream.number)
+        handover = self._on.get(step.line.number)
         if handover is None or step.term != handover.term or step.ends is None or handover.last is None:
             return
         if step.fields.get("n_entries") and step.ends > handover.last[1] and handover not in self._spoke:
@@ -285,4 +285,4 @@ class TransferRules(Group):
 
     def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:
         del place, reason
-        self._on.pop(line.stream.number, None)
+        self._on.pop(line.number, None)

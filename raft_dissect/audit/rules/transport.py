@@ -14,6 +14,7 @@ from raft_dissect.audit.words import receiver_of, sender_of
 from raft_dissect.cluster.addresses import is_loopback
 from raft_dissect.continuing import GOING_ON
 from raft_dissect.diagnosis.words import capital
+from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Hashable
@@ -178,10 +179,10 @@ class TransportRules(Group):
         line = step.line
         if not line.messages:
             self._speaks(line, step.place)
-        attempt = self._open.get(line.stream.number)
+        attempt = self._open.get(line.number)
         if attempt is not None:
             attempt.messages += 1
-            attempt.last = step.message.name
+            attempt.last = table.MESSAGE_NAMES[step.type]
 
     def request_vote(self, step: Step) -> None:
         handshake = step.message.stream.handshake
@@ -202,7 +203,7 @@ class TransportRules(Group):
             self.judge.find(CANDIDATE, step.place, text, step.subject(), about=candidate)
 
     def passed(self, step: Step, times: int) -> None:
-        attempt = self._open.get(step.line.stream.number)
+        attempt = self._open.get(step.line.number)
         if attempt is not None:
             attempt.messages += times
 
@@ -306,7 +307,7 @@ class TransportRules(Group):
     # Connections
 
     def _speaks(self, line: Coverage, place: Place) -> None:
-        number = line.stream.number
+        number = line.number
         speaking = self._speaking.setdefault(number // 2, number)
         if speaking not in (number, _BOTH):
             self._speaking[number // 2] = _BOTH
@@ -410,7 +411,7 @@ class TransportRules(Group):
     # What the capture lacks
 
     def _missing(self, line: Coverage, diagnostic: Diagnostic) -> None:
-        self._incomplete.add(line.stream.number)
+        self._incomplete.add(line.number)
         text = f"{diagnostic.size} bytes from {sender_of(line)} to {receiver_of(line)} are {diagnostic.detail}."
         subject = Subject(line.sender, line.receiver)
         before = None if diagnostic.gap is None else diagnostic.gap.before

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
-from raft_dissect.audit.knowledge.bounded import MOST, kept, put_last
+from raft_dissect.audit.knowledge.bounded import MOST, kept
 from raft_dissect.audit.rule import Rule
 from raft_dissect.continuing import GOING_ON
 from raft_dissect.wire import table
@@ -45,6 +45,8 @@ RESULTS = Rule(
     "The leader may take what is said once more for something new, and count a copy that is not there.",
 )
 _MOST_KEPT = 1024
+_AT_ONCE = 64
+"""Requests that are forgotten together: each time all others are moved."""
 _REQUESTS = {
     table.APPEND_ENTRIES_RESULT: (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT),
     table.REQUEST_VOTE_RESULT: (table.REQUEST_VOTE,),
@@ -71,11 +73,13 @@ class _Said:
 class _Sent:
     """How many messages of each type one server has sent another."""
 
-    __slots__ = ("counts", "lines")
+    __slots__ = ("changes", "counts", "lines")
 
     def __init__(self) -> None:
         self.lines: list[Coverage] = []
         """The connections that they came on."""
+        self.changes = -1
+        """Those of all connections when these were compared with them."""
         self.counts = dict.fromkeys(_TYPES, 0)
 
 
@@ -91,7 +95,9 @@ class UnaskedRules(Group):
         """It asks for an answer, as other requests do."""
         said = self._says(step)
         if said.latest is not None:
-            put_last(said.latest, (step.place.time_ns, said.count - 1), _MOST_KEPT)
+            said.latest.append((step.place.time_ns, said.count - 1))
+            if len(said.latest) > _MOST_KEPT + _AT_ONCE:
+                del said.latest[:-_MOST_KEPT]
 
     install_snapshot = append_entries
     request_vote = append_entries
@@ -104,7 +110,7 @@ class UnaskedRules(Group):
 
     def _says(self, step: Step, times: int = 1) -> _Said:
         """Count a message, or so many like it."""
-        key = step.line.stream.number, step.type
+        key = step.line.number, step.type
         said = self._said.get(key)
         if said is None:
             said = self._said[key] = _Said(step.line)
@@ -128,7 +134,7 @@ class UnaskedRules(Group):
     def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # what every group is told
         """Of what is over only the counts matter."""
         for type_ in _TYPES:
-            said = self._said.get((line.stream.number, type_))
+            said = self._said.get((line.number, type_))
             if said is not None:
                 said.latest = None
 
@@ -137,25 +143,26 @@ class UnaskedRules(Group):
         count = 0
         for line in lines:
             for type_ in types:
-                said = self._said.get((line.stream.number, type_))
+                said = self._said.get((line.number, type_))
                 if said is not None:
                     count += said.until(until_ns)
         return count
 
     def _counts(self, sender: int, receiver: int) -> dict[int, int]:
         """How many messages of each type one server has sent another by now."""
-        lines, pair = self.knowledge.lines.between(sender, receiver), (sender, receiver)
+        known, pair = self.knowledge.lines, (sender, receiver)
         sent = self._sent.get(pair) or kept(self._sent, pair, _Sent)
-        if sent.lines != lines:
+        if sent.changes != known.changes:
+            lines = known.between(sender, receiver)
             self._add(sent, set(lines).difference(sent.lines), 1)
             self._add(sent, set(sent.lines).difference(lines), -1)
-            sent.lines = list(lines)
+            sent.lines, sent.changes = list(lines), known.changes
         return sent.counts
 
     def _add(self, sent: _Sent, lines: set[Coverage], times: int) -> None:
         for line in lines:
             for type_ in _TYPES:
-                said = self._said.get((line.stream.number, type_))
+                said = self._said.get((line.number, type_))
                 if said is not None:
                     sent.counts[type_] += said.count * times
 

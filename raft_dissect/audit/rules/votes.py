@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from collections import deque
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -100,7 +99,7 @@ class VoteRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._replies: dict[int, deque[Reply]] = {}
+        self._replies: dict[int, list[Reply]] = {}  # these lists only grow, so that their length tells what was known
 
     def request_vote(self, step: Step) -> None:
         """A candidate asks for real votes: all that belongs to it is known some time later."""
@@ -122,9 +121,9 @@ class VoteRules(Group):
     def append_entries_result(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
             return
-        replies = self._replies.get(step.sender) or kept(
-            self._replies, step.sender, partial(deque, maxlen=_MAX_REPLIES)
-        )
+        replies = self._replies.get(step.sender) or kept(self._replies, step.sender, list)
+        if len(replies) == 2 * _MAX_REPLIES:
+            replies = self._replies[step.sender] = replies[_MAX_REPLIES:]
         replies.append((step.place.time_ns, step.receiver, step.term, step.place, step.line))
 
     def request_vote_result(self, step: Step) -> None:
@@ -133,10 +132,11 @@ class VoteRules(Group):
             self.judge.skip_all("cut_short" if step.known else "unknown_server", ONE_VOTE, UP_TO_DATE, ANSWERS)
             return
         if answer.granted or answer.pre_vote:
-            replies = tuple(self._replies.get(answer.voter, ()))
-            self.judge.later(partial(self._answered, answer, replies), answer.place)
+            replies = self._replies.get(answer.voter, [])
+            self.judge.later(partial(self._answered, answer, replies, len(replies)), answer.place)
 
-    def _answered(self, answer: VoteAnswer, replies: tuple[Reply, ...]) -> None:
+    def _answered(self, answer: VoteAnswer, replies: list[Reply], before: int) -> None:
+        """Judge an answer; its voter had sent so many of these results before it."""
         votes = self.knowledge.votes
         pre_vote = votes.is_pre_vote(answer) if answer.pre_vote is None else answer.pre_vote
         if pre_vote is None:
@@ -153,7 +153,7 @@ class VoteRules(Group):
             return
         if asked is None and pre_vote:
             asked = votes.request(answer) or votes.pre_asked(answer.candidate, answer.voter)
-        self._loyal(answer, asked, replies)
+        self._loyal(answer, asked, replies, range(before - 1, -1, -1)[:_MAX_REPLIES])
         if pre_vote:
             return
         known = self.knowledge.durable.has(answer.voter, answer.term)
@@ -308,18 +308,20 @@ class VoteRules(Group):
             evidence=(asked.place,),
         )
 
-    def _loyal(self, answer: VoteAnswer, asked: Asked | None, replies: tuple[Reply, ...]) -> None:
+    def _loyal(self, answer: VoteAnswer, asked: Asked | None, replies: list[Reply], latest_first: range) -> None:
         if asked is None:
             self.judge.skip(LOYAL, "other_direction")
             return
         if asked.disrupt:
             return
         now = answer.place.time_ns
-        last = next((reply for reply in reversed(replies) if reply[0] < now and reply[1] != answer.candidate), None)
-        if last is None:
+        for number in latest_first:
+            latest, leader, term, place, line = replies[number]
+            if latest < now and leader != answer.candidate:
+                break
+        else:
             self.judge.hold(LOYAL)
             return
-        latest, leader, term, place, line = last
         heartbeat = self.knowledge.timers.pace_ns(leader)
         if heartbeat is None:
             self.judge.skip(LOYAL, "unknown_timers")
@@ -330,7 +332,7 @@ class VoteRules(Group):
             return
         follows = any(
             reply[1:3] == (leader, term) and latest - reply[0] >= heartbeat // 2 and now - reply[0] <= 3 * heartbeat
-            for reply in replies
+            for reply in map(replies.__getitem__, latest_first)
         )
         if self.judge.holds(LOYAL, not follows):
             return
