@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, insort
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.addresses import is_literal, split
@@ -42,7 +43,11 @@ class _Connections:
         self.closed += other.closed
         self.doubt |= other.doubt
         self.place = self.place or other.place
-        self.proven += other.proven
+        self.proven = sorted(self.proven + other.proven)
+
+    def was_started(self, place: Place) -> bool:
+        number = bisect_left(self.proven, place)
+        return place in self.proven[number : number + 1]
 
 
 class Restarts:
@@ -112,7 +117,7 @@ class Restarts:
     def _prove(self, connections: _Connections) -> bool:
         if connections.place is None or connections.doubt:
             return False
-        connections.proven.append(connections.place)
+        insort(connections.proven, connections.place)
         connections.place = None
         return True
 
@@ -133,7 +138,7 @@ class Restarts:
 
     def proven(self, server: int, place: Place) -> bool:
         """Whether the server with an id was started anew, and a place is in its first packets after that."""
-        return any(known.resolved.id == server and place in reversed(of.proven) for known, of in self._servers.items())
+        return any(known.resolved.id == server and of.was_started(place) for known, of in self._servers.items())
 
     def places(self, since_ns: int | None = None) -> dict[Server, tuple[Place, ...]]:
         """By server that was started anew: the first packets after each time, or after the last since a time."""

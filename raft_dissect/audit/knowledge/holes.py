@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from bisect import bisect_left, bisect_right, insort
+from operator import itemgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.replication.facts import loses_messages
@@ -11,12 +13,14 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic
 
 _MAX_HOLES = 4096
+_end_of = itemgetter(1)
 
 
 class Holes:
     def __init__(self) -> None:
-        self._holes: list[tuple[int, int, Coverage]] = []
+        self._holes: list[tuple[int, int, Coverage]] = []  # from when to when, in the order of their ends
         self._too_many = False
+        self._longest_ns = 0
 
     def add(self, line: Coverage, diagnostic: Diagnostic) -> None:
         """Learn from what is missing or wrong on a connection."""
@@ -26,7 +30,8 @@ class Holes:
             self._too_many = True
             return
         begin = diagnostic.place if diagnostic.gap is None else diagnostic.gap.before
-        self._holes.append((begin.time_ns, diagnostic.place.time_ns, line))
+        insort(self._holes, (begin.time_ns, diagnostic.place.time_ns, line), key=_end_of)
+        self._longest_ns = max(self._longest_ns, diagnostic.place.time_ns - begin.time_ns)
 
     def hide(self, first_ns: int, last_ns: int, line: Coverage | None = None) -> bool:
         """Whether messages of some time are missing, of one connection or of any."""
@@ -37,4 +42,6 @@ class Holes:
         return self._too_many or any(of.sender in (None, sender) for of in self._between(first_ns, last_ns))
 
     def _between(self, first_ns: int, last_ns: int) -> list[Coverage]:
-        return [line for begin, end, line in self._holes if begin <= last_ns and end >= first_ns]
+        first = bisect_left(self._holes, first_ns, key=_end_of)
+        last = bisect_right(self._holes, last_ns + self._longest_ns, key=_end_of)
+        return [line for begin, _, line in self._holes[first:last] if begin <= last_ns]
