@@ -165,6 +165,7 @@ CAPTURES: dict[str, Callable[[Path, float], Made]] = {
     "storm": lambda path, scale: _write_timed(path, shapes.storm(int(1000 * scale / 3))),
     "connections": lambda path, scale: _write_timed(path, shapes.connections(int(1000 * scale / 3))),
     "flaps": lambda path, scale: _write_timed(path, shapes.flaps(int(200 * scale / 3))),
+    "roles": lambda path, scale: _write_timed(path, shapes.roles(int(1000 * scale / 3))),
     "entries": lambda path, scale: _write_timed(path, shapes.entries(int(10_000 * scale / 3))),
     "servers": lambda path, scale: _write_timed(path, shapes.servers(max(3, int(10 * scale)))),
     **{name: partial(_write_hostile, kind) for name, kind in hostile.KINDS.items()},

@@ -34,9 +34,11 @@ class _Peers:
         self._term = 1
         self._index = 1
         self._last_term = 1
+        self.entry = table.COMMAND, b"command!"
+        """Type and data of the entries that are sent."""
 
     def say(self, sender: int, receiver: int, kind: int, fields: dict[str, int], entries: int = 0) -> Timed:
-        """One message, the next thing 20 microseconds later; AppendEntries may have entries of eight bytes."""
+        """One message, the next thing 20 microseconds later; AppendEntries may have entries."""
         flow = self._flows.get((sender, receiver))
         if flow is None:
             port = _FIRST_PORT + self._opened % _PORTS
@@ -46,7 +48,7 @@ class _Peers:
             yield from (
                 (self.now, packet, 0) for packet in (flow.syn(), flow.syn_ack(), flow.packet(handshake(sender)))
             )
-        content = [(self._term, table.COMMAND, b"command!")] * entries
+        content = [(self._term, *self.entry)] * entries
         data = wire.encode_message(kind, fields, layout=LAYOUT, entries=content)
         for start in range(0, len(data), 1448):
             yield self.now, flow.packet(data[start : start + 1448]), start + 1448 >= len(data)
@@ -125,6 +127,19 @@ def flaps(count: int) -> Timed:
                 yield from peers.lose(leader, other)
                 yield from peers.lose(other, leader)
         peers.now += _SECOND
+
+
+def roles(count: int) -> Timed:
+    """The third server is demoted and promoted again and again, once a second."""
+    peers = _Peers()
+    yield from peers.elect(1)
+    for number in range(count):
+        now = table.VOTER, table.VOTER, table.VOTER if number % 2 else table.STANDBY
+        members = [wire.ConfigurationServer(id_, f"10.0.0.{id_}:9001", role) for id_, role in enumerate(now, 1)]
+        peers.entry = table.CHANGE, wire.encode_configuration(members)
+        for brought in (1, 0):
+            yield from peers.beat(brought)
+            peers.now += _HEARTBEAT
 
 
 def entries(each: int) -> Timed:
