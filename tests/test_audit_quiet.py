@@ -21,6 +21,7 @@ from tests.capture_files import pcap
 from tests.effort import EVERY
 from tests.scenarios import SCENARIOS, load
 from tests.scripts import VOTER, Script, change, command
+from tests.test_cluster_scenarios import beat, elect
 from tests.transformations import cut, numbered, renamed
 
 if TYPE_CHECKING:
@@ -43,6 +44,16 @@ SITUATIONS = [
 def check(packets: Sequence[Packet], path: Path) -> None:
     path.write_bytes(pcap(*packets))
     assert audit(str(path)) == audit(packets)
+
+
+def test_reigns_of_any_length_are_judged_as_message_by_message(tmp_path: Path) -> None:
+    script = Script()
+    for heartbeats in range(9):
+        leader, term = heartbeats % 3 + 1, heartbeats + 2
+        elect(script.wait(1500), leader, term)
+        for _ in range(heartbeats):
+            beat(script.wait(100), leader, term)
+    check(script.packets(), tmp_path / "reigns.pcap")
 
 
 def busy(

@@ -13,7 +13,7 @@ from raft_dissect.events.watch import BEAT_NS
 from tests.captures import SITUATIONS
 from tests.effort import EVERY
 from tests.packets import MILLISECOND
-from tests.scripts import Script
+from tests.scripts import Script, change
 from tests.test_cluster_absences import opened, unacknowledged, without_server_2
 from tests.test_cluster_silences import beat
 from tests.test_streams_transport import sent_at
@@ -89,6 +89,17 @@ def test_who_looks_again_and_again_finds_what_a_first_look_finds(path) -> None:
 def test_the_same_while_leaders_change_all_the_time(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(lately, "LEAST", STEPS)  # else a first look lacks what had happened before
     assert_same_at_any_look(flapping(seed).packets(), looks=12)
+
+
+@pytest.mark.parametrize("seed", range(40 if EVERY else 4))
+def test_the_same_while_configurations_come_and_are_decided_in_any_order(seed: int) -> None:
+    random, script = Random(seed), Script()
+    for _ in range(STEPS):
+        entry = change(random.choice([2, 3]), {1: 1, 2: 1, 3: random.randrange(3)}, {3: random.choice(["a:1", "b:1"])})
+        fields = {"term": 3, "prev_log_index": random.randint(1, 9), "leader_commit": random.randint(1, 7)}
+        script.wait(300).say(1, 2, "AppendEntries", {**fields, "prev_log_term": 2}, entries=[entry])
+    assert script.facts().address_changes
+    assert_same_at_any_look(script.packets(), looks=12)
 
 
 def test_a_leader_that_goes_on_after_another_was_elected_is_heard_of_at_the_next_look() -> None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
+from unittest.mock import patch
 
 import pytest
 from hypothesis import given
@@ -35,11 +36,18 @@ Step = tuple[str, int, int, dict[str, int], int, int]
 def short_way(
     events: Sequence[Event], size: int = 100, batch_of: Callable[[Sequence[Event]], MessageBatch] = MessageBatch.of
 ) -> ClusterFacts | None:
-    """The short way with batches of so many events."""
-    analysis = Analysis()
-    for begin in range(0, len(events), size):
-        feed_batch(analysis, batch_of(events[begin : begin + size]))
-    return analysis.facts(END_NS)
+    """The short way with batches of so many events; it is the same when it is taken for the shortest runs, too."""
+
+    def found() -> ClusterFacts | None:
+        analysis = Analysis()
+        for begin in range(0, len(events), size):
+            feed_batch(analysis, batch_of(events[begin : begin + size]))
+        return analysis.facts(END_NS)
+
+    facts = found()
+    with patch("raft_dissect.cluster.analysis.lasting", lambda _batch, row, _end: row):
+        assert found() == facts
+    return facts
 
 
 def in_rows(events: Sequence[Event]) -> MessageBatch:

@@ -14,6 +14,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 import raft_dissect
+from raft_dissect.audit.knowledge import runs
 from raft_dissect.capture import record_writing
 from raft_dissect.capture.interfaces import ring_scan
 from raft_dissect.dissection import Dissection
@@ -158,6 +159,18 @@ def scanned(module: Any, packets: Sequence[RingPacket], numbers: dict[int, int] 
 @given(st.lists(RING_PACKETS, max_size=12), st.sampled_from([None, {1: 0, 2: 7, 4: 2**40}, {}]))
 def test_any_block_of_a_ring(packets: list[RingPacket], numbers: dict[int, int] | None) -> None:
     assert scanned(ring_scan, packets, numbers) == scanned(uncompiled(ring_scan.__name__), packets, numbers)
+
+
+@compares
+@given(st.lists(st.tuples(EDGES, st.integers(0, 3), EDGES), max_size=8))
+def test_any_runs_of_terms(sent: list[tuple[int, int, int]]) -> None:
+    def known(module: Any) -> object:
+        terms = module.Runs()
+        for first, more, term in sent:
+            terms.put_run(first, first + more, term)
+        return terms.between(0, 2**65), [terms.fitting(first, first + 4, term) for first, _, term in sent]
+
+    assert known(runs) == known(uncompiled(runs.__name__))
 
 
 @compares
