@@ -292,15 +292,16 @@ def test_a_scan_of_ports_does_not_hide_the_failures_between_servers() -> None:
     assert len(scene.paths._failures) <= 1000
 
 
-def test_the_first_thousand_events_are_given() -> None:
+def test_of_very_many_events_the_first_thousand_and_the_last_are_given() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)
-    scene.tell(stream, "retransmission", *range(2000, 2000 * 1500, 2000))
+    scene.tell(stream, "retransmission", *range(2000, 2000 * 11_000, 2000))
     fact = scene.fact(1, 2)
-    assert len(fact.events) == MAX_EVENTS
-    assert fact.events[-1].place == place(2000 * (MAX_EVENTS - 1))
-    assert fact.retransmissions == 1499
+    assert len(fact.events) <= MAX_EVENTS
+    assert (fact.first_events[-1].place, fact.events[-1].place) == (place(2000 * 999), place(2000 * 10_999))
+    assert fact.whole_since is None
+    assert fact.retransmissions == 10_999
 
 
 def test_what_happens_after_the_end_of_a_stream_is_counted_with_it() -> None:

@@ -63,16 +63,20 @@ class _Connections(NamedTuple):
     own_ended: Sequence[Place]
     peers: Sequence[tuple[int, str]]
     """With whom it had those that ended, behind the time of that in nanoseconds since the epoch."""
-    whole_since: Place | None
-    """Before it, some may be missing here; None if none are."""
+    holes: Sequence[tuple[Place, Place]]
+    """The times of which some may be missing here."""
+
+    def is_whole(self, first: Place, last: Place | None) -> bool:
+        """Whether none are missing from one place to another, or to the end."""
+        return all(first >= end or (last is not None and last <= begin) for begin, end in self.holes)
 
     def next_begun(self, place: Place) -> Place | None:
         """When the next one began behind a place; None if there was none, or if that is not known."""
-        is_known = self.whole_since is None or place >= self.whole_since
-        return _next(self.begun, place) if is_known else None
+        begun = _next(self.begun, place)
+        return begun if self.is_whole(place, begun) else None
 
 
-_NONE = _Connections((), (), (), (), (), None)
+_NONE = _Connections((), (), (), (), (), ())
 
 
 class _Network:
@@ -90,18 +94,18 @@ class _Network:
     @cached_property
     def _all(self) -> dict[ServerName, _Connections]:
         events: dict[ServerName, list[tuple[Place, bool, str, ServerName]]] = {}
-        whole: dict[ServerName, Place] = {}
+        holes: dict[ServerName, list[tuple[Place, Place]]] = {}
         for path in self.paths:
             brief = path.brief()
             if path.whole_since is not None:
                 # What a proxy has turned away says nothing of the server behind it.
                 for name in (path.sender, *(() if brief else (path.receiver,))):
-                    whole[name] = max(path.whole_since, whole.get(name, path.whole_since))
+                    holes.setdefault(name, []).append((path.whole_until or Place(0, 0), path.whole_since))
             for event in path.events:
                 events.setdefault(path.sender, []).append((event.place, True, event.kind, path.receiver))
                 if path.receiver != path.sender and event.stream not in brief:
                     events.setdefault(path.receiver, []).append((event.place, False, event.kind, path.sender))
-        return {name: _connections(of, whole.get(name)) for name, of in events.items()}
+        return {name: _connections(of, holes.get(name, ())) for name, of in events.items()}
 
 
 class Absences:
@@ -167,7 +171,7 @@ def _found(
         away = _merged(sorted((*_down(facts, name, lost, network), *gone), key=_begin_of))
         silent = (*_hung(facts, name), *_stuck(facts, name), *_deaf(facts, name, lost, answers_since_ns))
         hung = [one for one in _apart(silent, away) if _takes(facts, one)]
-        cut = _apart((_behind(one, away) for one in parted), (*away, *hung))
+        cut = _apart([_behind(one, away) for one in parted], (*away, *hung))
         found += [*away, *_merged(sorted(hung, key=_begin_of)), *_merged(sorted(cut, key=_begin_of))]
     return sorted(_without_those_for_another(facts, found, network) if found else [], key=_begin_of)
 
@@ -215,7 +219,7 @@ def _down(facts: ClusterFacts, name: ServerName, left: Iterable[Left], network: 
     ]
     if not signs:
         return
-    begun, ended, own, own_ended, _, whole_since = network.connections(name)
+    begun, ended, own, own_ended, *_ = connections = network.connections(name)
     seen = _last_seen(facts, name)
     for since, place, refused in signs:
         # Who was started anew has opened its first connections just before it said something on one.
@@ -230,7 +234,7 @@ def _down(facts: ClusterFacts, name: ServerName, left: Iterable[Left], network: 
         replaced = None if refused is None else refused.back
         for down, back in _outages(first, last, ended, begun):
             back = back or replaced
-            is_whole = whole_since is None or down >= whole_since  # or it may have been back before
+            is_whole = connections.is_whole(down, back)  # or it may have been back before
             if back is None and seen is not None and seen.time_ns - down.time_ns > _JUST_NOW_NS:
                 continue  # who is heard on connections of before was never down: it is looked for where it is not
             if is_whole and (on_one_machine or _is_seen(facts, down, back, refusals)):
@@ -254,18 +258,26 @@ def _without_those_for_another(facts: ClusterFacts, found: Iterable[Absence], ne
     """Leave out who refused nobody, and lost only its connections to one that went down, which lost others as well."""
     lost = {one: _near(network.connections(one.server).peers, one) for one in found if one.kind == "down"}
     certain = sorted((one.begun.time_ns, str(one.server)) for one, peers in lost.items() if len(peers) > 1)
-
-    def is_for_another(one: Absence) -> bool:
-        return (
-            len(lost.get(one, ())) == 1 and bool(lost[one] & _near(certain, one)) and not _refuses(facts, one, network)
-        )
-
-    return [one for one in found if not is_for_another(one)]
+    doubtful = [one for one, peers in lost.items() if len(peers) == 1 and peers & _near(certain, one)]
+    refusing = {name: _refusing(facts, name, network) for name in {one.server for one in doubtful}}
+    for_another = {one for one in doubtful if not refusing[one.server].touch(one.begun.time_ns, _until_ns(one))}
+    return [one for one in found if one not in for_another]
 
 
-def _refuses(facts: ClusterFacts, absence: Absence, network: _Network) -> bool:
-    """Whether connections to a server were refused while it was down."""
-    return any(absence.overlaps(one.place, one.last) for one in _refusals(facts, absence.server, network))
+def _refusing(facts: ClusterFacts, name: ServerName, network: _Network) -> Spans:
+    """When connections to a server were refused.
+
+    A sign goes on over the seconds in which the server was back: paths tell these times apart, where they are known.
+    """
+    paths = [path for path in facts.paths if path.receiver == name and path.refused]
+    signs = _refusals(facts, name, network)
+    times = [(one.place, one.last) for one in signs if one.times == 1 or all(one.sender != p.sender for p in paths)]
+    times += [(one.place, one.last) for path in paths for one in path.events if one.kind == "refused" and signs]
+    return Spans((first.time_ns, last.time_ns) for first, last in times)
+
+
+def _until_ns(absence: Absence) -> int:
+    return _NEVER_NS if absence.ended is None else absence.ended.time_ns
 
 
 def _refusals(facts: ClusterFacts, name: ServerName, network: _Network) -> list[Unreached]:
@@ -298,7 +310,9 @@ def _is_seen(facts: ClusterFacts, down: Place, back: Place | None, refusals: lis
     return down.time_ns >= since_ns or any(one.place < until and one.last.time_ns >= since_ns for one in refusals)
 
 
-def _connections(events: Sequence[tuple[Place, bool, str, ServerName]], whole_since: Place | None) -> _Connections:
+def _connections(
+    events: Sequence[tuple[Place, bool, str, ServerName]], holes: Sequence[tuple[Place, Place]]
+) -> _Connections:
     """Of what happened to the connections of a server, with whether it had opened them and with whom it had them."""
     begun = [event for event in events if event[2] == "opened"]
     ended = [event for event in events if event[2] in ("closed", "reset")]
@@ -308,7 +322,7 @@ def _connections(events: Sequence[tuple[Place, bool, str, ServerName]], whole_si
         sorted([place for place, is_own, *_ in begun if is_own]),
         sorted([place for place, is_own, *_ in ended if is_own]),
         sorted([(place.time_ns, str(other)) for place, _, _, other in ended]),
-        whole_since,
+        holes,
     )
 
 
@@ -533,11 +547,12 @@ def _had_begun(absence: Absence, other: Absence) -> bool:
     return absence.begun < other.begun and absence.overlaps(other.begun, other.begun)
 
 
-def _apart(found: Iterable[Absence], others: Iterable[Absence]) -> list[Absence]:
+def _apart(found: Sequence[Absence], others: Iterable[Absence]) -> list[Absence]:
     """Those that do not overlap with any of others."""
+    if not found:
+        return []
     taken = Spans((one.begun.time_ns, (one.ended or one.begun).time_ns) for one in others)
-    times = ((one, _NEVER_NS if one.ended is None else one.ended.time_ns) for one in found)
-    return [one for one, until_ns in times if not taken.touch(one.begun.time_ns, until_ns)]
+    return [one for one in found if not taken.touch(one.begun.time_ns, _until_ns(one))]
 
 
 def _together(one: Absence, other: Absence) -> bool:

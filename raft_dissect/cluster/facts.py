@@ -404,6 +404,8 @@ class ReplicationFact(NamedTuple):
     """What the leader had sent to anybody a second before the end, and the follower has not acknowledged."""
 
 
+FIRST_EVENTS = 1000
+"""Events of a path that are given however many follow."""
 _BRIEF_SECONDS = 0.05
 """No server that runs ends a connection so soon."""
 
@@ -443,10 +445,17 @@ class PathFact(NamedTuple):
     round_trip_seconds: Spread | None
     """From a segment with data to its acknowledgement, at the place of the capture."""
     events: tuple[PathEvent, ...]
-    """In the order of time; the first 1000."""
+    """In the order of time; of very many the first 1000, and the last thousands."""
     place: Place
     whole_since: Place | None = None
-    """The first of the events, if older ones of its connections are not given; None if all are."""
+    """From here on all events of its connections are given, if older ones are not; None if all are."""
+    whole_until: Place | None = None
+    """Up to here all are given as well, if those that are not came later."""
+
+    @property
+    def first_events(self) -> tuple[PathEvent, ...]:
+        """The first 1000 of its events."""
+        return self.events[:FIRST_EVENTS]
 
     def lives(self) -> dict[int | None, float]:
         """Seconds that each connection lasted which was seen to begin and to end, by its stream."""

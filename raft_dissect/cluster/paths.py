@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from bisect import bisect_left, bisect_right, insort
+from itertools import chain
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.facts import PathEvent, PathFact
+from raft_dissect.cluster.facts import FIRST_EVENTS, PathEvent, PathFact
 from raft_dissect.cluster.lately import lately
 from raft_dissect.cluster.tenants import Tenants
 from raft_dissect.percentiles import Histogram
@@ -18,8 +20,9 @@ if TYPE_CHECKING:
     from raft_dissect.percentiles import Spread
     from raft_dissect.values import Endpoint, Place, Stream, TransportEvent
 
-MAX_EVENTS = 1000
-"""Events of one path that are kept."""
+MAX_EVENTS = 10_000
+"""Events of one path that are kept: of more the first ones, which say how it began, and the last half."""
+_OF_SEGMENTS = ("retransmissions", "zero_window")
 _MAX_TIMES = 1 << 16
 """Retransmissions of one path of which the time is known, the latest ones."""
 _LEAST = 16
@@ -33,12 +36,14 @@ _TOGETHER_NS = 1_000_000_000
 
 
 class _Events:
-    """The first events of a path or of a pair of addresses, those that belong together as one."""
+    """The events of a path or of a pair of addresses, those that belong together as one."""
 
-    __slots__ = ("counts", "interrupted", "kept")
+    __slots__ = ("counts", "hole", "interrupted", "kept")
 
     def __init__(self) -> None:
         self.kept: list[PathEvent] = []
+        self.hole: tuple[Place, Place] | None = None
+        """Between these places events of connections are not kept."""
         self.counts: dict[PathEventKind, int] = {}
         self.interrupted = False
         """Whether something else has happened since the last one."""
@@ -46,15 +51,26 @@ class _Events:
     def add(self, event: PathEvent, *, join: bool = False) -> None:
         """Take the next event; `join` if it belongs to the last one when that is of the same kind."""
         self.counts[event.kind] = self.counts.get(event.kind, 0) + 1
-        if len(self.kept) > MAX_EVENTS:
-            return
         last = self.kept[-1] if self.kept else None
         if join and not self.interrupted and last is not None and last.kind == event.kind:
             shut_seconds = max(last.shut_seconds, event.shut_seconds)
             self.kept[-1] = last._replace(times=last.times + 1, last=event.last, shut_seconds=shut_seconds)
         else:
-            self.kept.append(event)  # one more than is given, so that nothing is joined to the last that is
+            self.kept.append(event)
         self.interrupted = False
+        if len(self.kept) > MAX_EVENTS:
+            self._thin_out()
+
+    def _thin_out(self) -> None:
+        """Drop what befell segments in the middle and, if that makes too little room, whole connections there."""
+        middle = slice(FIRST_EVENTS, -MAX_EVENTS // 2)
+        events = [event for event in self.kept[middle] if event.kind not in _OF_SEGMENTS]
+        if len(events) > MAX_EVENTS // 4:
+            opened = [number for number, event in enumerate(events) if event.kind == "opened"]
+            first, last = (opened[0], opened[-1]) if len(opened) > len(events) // 4 else (0, -1)
+            self.hole = events[first].place if self.hole is None else self.hole[0], events[last].place
+            del events[first:last]
+        self.kept[middle] = events
 
 
 class _Path:
@@ -82,7 +98,7 @@ class _Path:
         self.seen(event.place)
         last = self.events.kept[-1] if self.events.kept else None
         together = (
-            event.kind in ("retransmissions", "zero_window")
+            event.kind in _OF_SEGMENTS
             and last is not None
             and last.stream == event.stream
             and event.place.time_ns - last.last.time_ns <= _TOGETHER_NS
@@ -305,8 +321,9 @@ def _fact(
     parts = [*(path.events for path in paths), *failed]
     given = [lately(part.kept, _last_of, since_ns, _LEAST) for part in parts]
     cut = [some[0].place for path, some in zip(paths, given, strict=False) if len(some) < len(path.events.kept)]
-    events = sorted((event for some in given for event in some), key=lambda event: event.place)
-    places = [path.first for path in paths if path.first is not None] + [event.place for event in events]
+    holes = [path.events.hole for path in paths if path.events.hole is not None]
+    events = sorted(chain.from_iterable(given), key=attrgetter("place"))
+    places = [path.first for path in paths if path.first is not None] + [event.place for event in events[:1]]
 
     def count(kind: PathEventKind) -> int:
         return sum(part.counts.get(kind, 0) for part in parts)
@@ -324,9 +341,10 @@ def _fact(
         count("retransmissions"),
         count("zero_window"),
         _round_trips(paths, streams).spread(1e9) if timed else None,
-        tuple(events[:MAX_EVENTS]),
+        tuple(events),
         min(places, default=end),
-        max(cut, default=None),
+        max(cut + [last for _, last in holes], default=None),
+        min(holes)[0] if holes and not cut else None,
     )
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Unreached
@@ -17,7 +18,7 @@ _OF_ATTEMPTS = ("refused", "unanswered", "unresolved", "unreachable")
 """How it shows that nobody is where somebody is looked for."""
 _MAX_PAIRS = 1000
 """Pairs of a host and an address that it could not reach; a scan of ports makes many."""
-_MAX_TIMES = 100
+MAX_TIMES = 100
 """Times of one pair that are kept, the latest ones."""
 _TOGETHER_NS = 10_000_000_000
 """Nanoseconds between two signs of the same kind that belong to one time."""
@@ -36,6 +37,8 @@ class Reach:
         """When the other host was heard last, as the last sign of the same said, with where that had begun."""
         self._counted: dict[Place, int] = {}
         """How often something was tried, by the first time."""
+        self._named: dict[tuple[str, str, int | None], tuple[object, list[Unreached]]] = {}
+        """Those that were found as they were given last, behind what that depends on."""
 
     def event(self, event: TransportEvent) -> None:
         """Take what TCP did."""
@@ -100,7 +103,7 @@ class Reach:
         is_over = old is None or old.ended is not None or old.elsewhere != new.elsewhere
         if old is None or is_over or new.place.time_ns - old.last.time_ns > _TOGETHER_NS:
             kept.append(new)
-            del kept[:-_MAX_TIMES]
+            del kept[:-MAX_TIMES]
         else:
             times = old.times + new.times - before
             size = old.size if old.size == 0 else new.size
@@ -124,12 +127,15 @@ class Reach:
 
     def facts(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
         """What is known between servers, in the order of time; `server_at` gives the one at a host and port."""
-        found = []
-        for (source, host, port), kept in self._found.items():
-            sender, receiver = server_at(source, None), server_at(host, port)
+        before, self._named = self._named, {}
+        for key, kept in self._found.items():
+            sender, receiver = server_at(key[0], None), server_at(*key[1:])
             if sender is not None and receiver is not None and sender != receiver:
-                found += [one._replace(sender=sender, receiver=receiver) for one in kept]
-        return tuple(sorted(found, key=lambda one: one.place))
+                known, named = (sender, receiver, *kept), before.get(key)
+                if named is None or named[0] != known:
+                    named = known, [Unreached(sender, receiver, *one[2:]) for one in kept]
+                self._named[key] = named
+        return tuple(sorted([one for _, signs in self._named.values() for one in signs], key=attrgetter("place")))
 
 
 def _is_alive(heard_ns: int | None, since: Place) -> bool:

@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.quorum import quorum
+from raft_dissect.cluster.reach import MAX_TIMES
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, left_of, seconds_between, server
 from raft_dissect.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator
+    from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, Rejection, ServerName
     from raft_dissect.values import Place
@@ -34,7 +36,7 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
     for (name, kind), times in groups.items():
         last = times[-1]
         longest = duration(max(seconds_of(facts, one) for one in times))
-        long = f"for {longest}" if len(times) == 1 else f"{len(times)} times, for up to {longest}"
+        long = f"for {longest}" if len(times) == 1 else f"{how_often(facts, times)}, for up to {longest}"
         still = "" if last.ended else ", up to the end of the capture"
         members = quorum(facts, facts.end or last.place)
         left = f"; {left_of(members)}" if not last.ended and name in members.voters else ""
@@ -48,6 +50,17 @@ def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
             tuple(one.place for one in times[:10]),
             ended=last.ended and max(last.ended, last.reached or last.ended),
         )
+
+
+def how_often(facts: ClusterFacts, times: Sequence[Absence]) -> str:
+    """How often a server was missing in one way; of very many times not all that shows them is kept."""
+    name, kind = times[0].server, times[0].kind
+    if kind == "down":
+        is_part = any(one.whole_until is not None and name in (one.sender, one.receiver) for one in facts.paths)
+    else:
+        signs = Counter((one.sender, one.address) for one in facts.unreached if name in (one.sender, one.receiver))
+        is_part = MAX_TIMES in signs.values()
+    return f"{'at least ' if is_part else ''}{len(times)} times"
 
 
 def seconds_of(facts: ClusterFacts, absence: Absence) -> float:

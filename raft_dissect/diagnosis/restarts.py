@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.missing import SHORT_SECONDS, seconds_of
+from raft_dissect.diagnosis.missing import SHORT_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
 from raft_dissect.units import duration
 
@@ -98,7 +98,7 @@ def _soon_back(facts: ClusterFacts, name: ServerName, times: Sequence[Absence], 
     longest = duration(max(seconds_of(facts, one) for one in times))
     often = ""
     if len(times) > 1:
-        often, longest = f" {len(times)} times", f"{longest} at most"
+        often, longest = f" {how_often(facts, times)}", f"{longest} at most"
     if was_restarted:
         text = f"{capital(server(name))} was restarted{often}, and away for {longest}."
         advice = "Nothing to do, if somebody meant to."

@@ -22,7 +22,7 @@ _PARTS = {
     "refusals": ("elections", "refused"),
     "configurations": ("configurations", "servers"),
     "lag": ("replication", "lag"),
-    "path_events": ("paths", "events"),
+    "path_events": ("paths", "first_events"),
 }
 """Tables whose rows are parts of facts: which facts, and the attribute with their parts."""
 

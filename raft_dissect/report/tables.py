@@ -262,7 +262,7 @@ FACTS: dict[str, Fact] = {
         _both("sender", "receiver", "opened", "refused", "unanswered", "resets", "closed", "segments"),
         _both("retransmissions", "zero_windows"),
         _spread("round_trip_seconds"),
-        _json("events"),
+        _json(events="first_events"),
     ),
     "path_events": _fact(
         "PathEvent", "", _csv("sender", "receiver"), _both("kind", "times", to="last.time"), _both("stream")
