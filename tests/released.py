@@ -6,6 +6,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
+from raft_dissect.diagnosis.kinds import KINDS
 from tests.capture_files import pcap
 from tests.captures import FILES
 from tests.scenarios import scenario
@@ -40,8 +41,12 @@ def quick_surface(folder: Path) -> set[str]:
 
 
 def surface_of_all_captures() -> set[str]:
-    """What the outputs have for the example captures; this takes minutes."""
-    return {fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)}
+    """What the outputs have for the example captures; this takes minutes.
+
+    Which finding a capture has, and under which other one, changes as the diagnosis is corrected: their words stay.
+    """
+    words = {f"json report .findings[]{under}.kind = {kind}" for kind in KINDS for under in ("", ".effects[]")}
+    return words | {fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)}
 
 
 def gone(file: Path, now: set[str]) -> list[str]:
