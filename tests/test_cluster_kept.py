@@ -32,7 +32,7 @@ CAPTURES = [
     SITUATIONS / "one-of-three-alone.pcap",
     SITUATIONS / "unplugged-same-network.pcap",
 ]
-SAMPLE = CAPTURES if EVERY else CAPTURES[:2]
+SAMPLE = CAPTURES if EVERY else CAPTURES[:3]
 
 
 def flapping(seed: int) -> Script:

@@ -130,6 +130,7 @@ class Absences:
         suspects = _suspects(facts, left) | self._network.turned_away
         if not suspects:
             return ()
+        end_ns = 0 if facts.end is None else facts.end.time_ns
         depends = (
             facts.paths,
             facts.unreached,
@@ -137,6 +138,7 @@ class Absences:
             facts.rejections,
             answers_since_ns,
             left,
+            [end_ns - one.asked.time_ns >= _TAKEN_NS for one in left if one and one.asked],
             [(one.name, one.addresses, one.restarts) for one in facts.servers],
         )
         if depends != self._depends:
@@ -144,7 +146,6 @@ class Absences:
             # How long nothing has come also says when somebody is back, but for those that lost connections alone.
             is_over = all(one.ended for one in facts.silences) and all(one.ended for one in self._found)
             self._depends = depends if is_over and not facts.unreached else None
-        end_ns = 0 if facts.end is None else facts.end.time_ns
         return tuple(one for one in self._found if one.ended is not None or end_ns - one.begun.time_ns >= _JUST_NOW_NS)
 
 
