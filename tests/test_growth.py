@@ -14,6 +14,8 @@ from raft_dissect.commands.choice import Printer
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import folded
 from raft_dissect.percentiles import Histogram
+from raft_dissect.report import as_trace
+from raft_dissect.report.as_json import report_json
 from raft_dissect.report.as_text import report_text
 from raft_dissect.report.builder import ReportBuilder
 from raft_dissect.report.terminal import Style
@@ -167,6 +169,25 @@ def test_times_that_are_alike_take_hardly_any_memory() -> None:
     finally:
         tracemalloc.stop()
     assert size < 200_000
+
+
+def test_json_of_a_storm_is_written_without_ever_being_whole_in_memory() -> None:
+    report = analyze(storm(300).packets())
+    tracemalloc.start()
+    try:
+        written = sum(map(len, report_json(report, Clock())))
+        most = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert most < written / 2
+
+
+def test_a_timeline_that_is_sorted_in_parts_is_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+    report = analyze(storm(5).packets())
+    at_once = list(as_trace.trace_json(report, Clock()))
+    monkeypatch.setattr(as_trace, "_SORTED", 7)
+    monkeypatch.setattr(as_trace, "_PACKED", 3)
+    assert list(as_trace.trace_json(report, Clock())) == at_once
 
 
 def test_long_lines_are_printed_before_there_are_many(capsys: pytest.CaptureFixture[str]) -> None:

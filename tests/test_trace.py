@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from raft_dissect.report import Report
-from raft_dissect.report.as_trace import report_trace
+from raft_dissect.report.as_trace import trace_json
 from raft_dissect.report.times import Clock
 from tests import made
 from tests.captures import PCAPS
@@ -127,7 +127,7 @@ def test_lag_repairs_and_restarts_are_on_the_timeline() -> None:
         catch_ups=(made.CATCH_UP, made.CATCH_UP._replace(follower=3)),
         truncations=(made.TRUNCATION,),
     )
-    made_up = report_trace(Report(made.CAPTURE, (facts,)), Clock())
+    made_up = json.loads("".join(trace_json(Report(made.CAPTURE, (facts,)), Clock())))
     check_form(made_up)
     events = made_up["traceEvents"]
     counters = [(event["name"], event["ts"], event["args"]) for event in events if event["ph"] == "C"]

@@ -65,7 +65,7 @@ def run(options: argparse.Namespace) -> int:
     period = Period(*period_of(options))
     run = Run(options, watch_sealed=True, analyzes=True, period=period, samples=SAMPLES, waits=True)
     report = _report(run, watcher, with_rows=options.values)
-    if outputs:
+    if outputs or options.json:
         gc.collect()  # what the analysis knew may be more than what is written now
     asked = _asked_for(report, options, run)
     with for_whoever_reads():
@@ -105,11 +105,9 @@ def _asked_for(report: Report, options: argparse.Namespace, run: Run) -> Report:
 def _print_report(report: Report, whole: Report, options: argparse.Namespace, run: Run) -> None:
     """Print a report, which may be a part of the whole one."""
     if options.json:
-        import json  # start-up counts: most reports are text
+        from raft_dissect.report.as_json import report_json  # start-up counts: most reports are text
 
-        from raft_dissect.report.as_json import report_record
-
-        pieces = json.JSONEncoder(indent=2).iterencode(report_record(report, run.clock))
+        pieces = report_json(report, run.clock)
         while text := "".join(islice(pieces, _PIECES)):
             print(text, end="")
         print()
@@ -182,9 +180,7 @@ def _write_page(watcher: Watcher, given: Mapping[str, str], report: Report, cloc
 
 
 def _write_trace(report: Report, clock: Clock, file: TextIO) -> None:
-    import json  # as above
+    from raft_dissect.report.as_trace import trace_json
 
-    from raft_dissect.report.as_trace import report_trace
-
-    json.dump(report_trace(report, clock), file)
+    file.writelines(trace_json(report, clock))
     file.write("\n")

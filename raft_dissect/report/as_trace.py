@@ -5,7 +5,12 @@ Source: "Trace Event Format" of the Chromium project, its JSON object format.
 
 from __future__ import annotations
 
+import json
+import zlib
 from bisect import bisect_left, bisect_right
+from heapq import merge
+from itertools import chain, islice
+from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.report.escape import visible
@@ -21,6 +26,8 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 Event = dict[str, Any]
+_SORTED, _PACKED = 4096, 64
+"""Events that are sorted together, and compressed together."""
 
 
 class Slice(NamedTuple):
@@ -30,17 +37,25 @@ class Slice(NamedTuple):
     arguments: Event
 
 
-def report_trace(report: Report, clock: Clock) -> Event:
-    """The whole report as one JSON object; its times are microseconds from the begin of the capture."""
+def trace_json(report: Report, clock: Clock) -> Iterator[str]:
+    """The whole report as the pieces of one JSON object; its times are microseconds from the begin of the capture."""
     begin_ns = report.capture.first_ns or 0
     several = len(report.capture.files) > 1
-    events: list[Event] = []
-    for number, facts in enumerate(report.clusters, start=1):
-        events += _Process(facts, number, begin_ns, several).events()
-    return {  # without displayTimeUnit, which Perfetto took for the unit of the times until 2022
-        "traceEvents": events,
-        "otherData": {"begin": clock.iso(begin_ns), "files": ", ".join(report.capture.files)},
-    }
+    processes = (_Process(facts, number, begin_ns, several) for number, facts in enumerate(report.clusters, start=1))
+    yield '{"traceEvents": ['  # without displayTimeUnit, which Perfetto took for the unit of the times until 2022
+    for number, event in enumerate(event for process in processes for event in process.events()):
+        yield (", " if number else "") + json.dumps(event)
+    other = {"begin": clock.iso(begin_ns), "files": ", ".join(report.capture.files)}
+    yield f'], "otherData": {json.dumps(other)}}}'
+
+
+def _by_time(events: Iterator[Event]) -> Iterator[Event]:
+    """Take all events now, and give them in their order. They wait compressed: a storm has hundreds of thousands."""
+    runs = []
+    while run := sorted(islice(events, _SORTED), key=itemgetter("ts")):
+        blocks = [zlib.compress(json.dumps(run[at : at + _PACKED]).encode()) for at in range(0, len(run), _PACKED)]
+        runs.append(chain.from_iterable(json.loads(zlib.decompress(block)) for block in blocks))
+    return iter(merge(*runs, key=itemgetter("ts")))
 
 
 class _Process:
@@ -57,12 +72,12 @@ class _Process:
             self._threads[server.name] = self._thread(f"server {_name(server.name)}")
 
     def events(self) -> Iterator[Event]:
-        events = [*self._roles(), *self._tracks(), *self._instants(), *self._counters()]
+        events = _by_time(chain(self._roles(), self._tracks(), self._instants(), self._counters()))
         yield self._metadata("process_name", 0, {"name": f"cluster {self._number}"})
         for thread, name in enumerate(self._names, start=1):
             yield self._metadata("thread_name", thread, {"name": name})
             yield self._metadata("thread_sort_index", thread, {"sort_index": thread})
-        yield from sorted(events, key=lambda event: event["ts"])
+        yield from events
 
     def _thread(self, name: str) -> int:
         self._names.append(name)
