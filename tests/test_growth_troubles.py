@@ -5,9 +5,11 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect import Dissection, analyze
+from raft_dissect.api import audit
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.events import Watch
 from raft_dissect.events.watch import BEAT_NS
+from tests.capture_files import pcap
 from tests.packets import MILLISECOND, START
 from tests.scripts import SPARE, VOTER, Script, change
 from tests.test_cluster_scenarios import beat, elect
@@ -77,6 +79,19 @@ def test_twice_as_many_configurations_take_twice_the_work():
     few, twice = (repeated(other_roles, times).packets() for times in (100, 200))
     assert len(analyze(few).clusters[0].configurations) == 100
     assert steps(lambda: analyze(twice)) < 2.05 * steps(lambda: analyze(few))
+
+
+def test_twice_as_many_votes_of_servers_without_names_take_the_audit_twice_the_work(tmp_path):
+    def work(votes):
+        script, path = Script(handshakes=False), tmp_path / f"{votes}.pcap"
+        script.append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+        for term in range(3, votes + 3):
+            script.wait(1000).vote(2, 1, term, 0)
+        path.write_bytes(pcap(*script.packets()))
+        assert audit(path).messages == votes + 2
+        return steps(lambda: audit(path))
+
+    assert work(400) < 2.1 * work(200)
 
 
 def test_leaders_that_were_only_answered_are_forgotten_as_others_are():

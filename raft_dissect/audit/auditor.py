@@ -88,8 +88,8 @@ class ClusterAudit:
 
     def _tell_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Tell the rules of a row, and of those behind it among which none is worth passing over; give the next."""
-        until = lasting(batch, row, end)
-        if until == row or self._hosts.active:
+        until = row if self._hosts.active else lasting(batch, row, end)
+        if until == row:
             self._message(batch.shared(row))
             return row + 1
         self._quiet.end()
