@@ -32,7 +32,7 @@ _MOST_PREAMBLES = 4096
 _MOST_SHARED = 8192
 _APPEND_ENTRIES = table.APPEND_ENTRIES
 _new_tuple = tuple.__new__
-"""Makes a named tuple in half the time that its class takes."""
+"""Makes a named tuple without the call of Python code that its class would make."""
 
 
 def column(room: int, code: str = "q") -> list[int]:

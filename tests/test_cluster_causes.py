@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 import pytest
@@ -10,10 +9,10 @@ import pytest
 from raft_dissect import wire
 from raft_dissect.api import analyze
 from raft_dissect.cluster.questions import leader_at
-from raft_dissect.report.as_json import report_record
 from raft_dissect.report.times import Clock
 from raft_dissect.values import Packet
 from tests.packets import ACK, FIN, MILLISECOND, RST, START, Address, Connection
+from tests.reports import report_record
 from tests.scripts import STANDBY, VOTER, Script, address, change, command
 from tests.test_cluster_scenarios import beat, elect, milliseconds, reasons, transfer
 from tests.transformations import by_time
@@ -445,7 +444,7 @@ def test_every_kind_of_message_that_a_release_cannot_decode_is_named() -> None:
 def test_json_says_the_same() -> None:
     script = led().at(1201).ask(3, 2, 3)
     report = analyze(script.packets())
-    (cluster,) = json.loads(json.dumps(report_record(report, Clock())))["clusters"]
+    (cluster,) = report_record(report, Clock())["clusters"]
     election = cluster["elections"][-1]
     assert (election["leader"], election["silent_seconds"], election["retransmissions"]) == (1, 1.0, 0)
     gap = cluster["leaderless"][0]

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import json
 from io import StringIO
 from typing import TYPE_CHECKING
 
@@ -11,10 +10,10 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.report.as_csv import write_table
-from raft_dissect.report.as_json import report_record
 from raft_dissect.report.as_text import report_text
 from raft_dissect.report.terminal import Style
 from raft_dissect.report.times import Clock
+from tests.reports import report_record
 from tests.scripts import PORT, SPARE, VOTER, EntryData, Script, change, command
 from tests.test_cluster_scenarios import elect, milliseconds
 from tests.test_cluster_silences import ms
@@ -238,7 +237,7 @@ def test_json_and_csv_say_the_same(committed: bool | None) -> None:
     if committed is not None:
         append(script.at(2500), *((1, 2, 2, (2, 2)) if committed else (3, 2, 3, (3, 2))), commit=2)
     report = analyze(script.packets())
-    (record,) = json.loads(json.dumps(report_record(report, Clock())))["clusters"][0]["configurations"]
+    (record,) = report_record(report, Clock())["clusters"][0]["configurations"]
     frame = None if committed is None else len(script.packets())
     assert record["committed"] is committed
     assert (record["decided_at"] or {}).get("frame") == frame

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import shutil
 import subprocess
 from collections import Counter
@@ -17,12 +16,12 @@ from raft_dissect.cluster import Analysis
 from raft_dissect.cluster.paths import MAX_EVENTS, Paths
 from raft_dissect.cluster.servers import Servers
 from raft_dissect.dissection import Dissection
-from raft_dissect.report.as_json import report_record
 from raft_dissect.report.times import Clock
 from raft_dissect.values import ConnectionOpening, Endpoint, Place, Stream, StreamClosed, TransportEvent
 from tests import captures
 from tests.effort import EVERY
 from tests.packets import ACK, MILLISECOND, RST, SECOND, START, SYN
+from tests.reports import report_record
 from tests.runs import load
 
 if TYPE_CHECKING:
@@ -325,7 +324,7 @@ def test_a_capture_that_has_no_messages_has_no_facts() -> None:
 
 def test_paths_are_in_the_json_report() -> None:
     report = load(KILLED).report
-    (cluster,) = json.loads(json.dumps(report_record(report, Clock())))["clusters"]
+    (cluster,) = report_record(report, Clock())["clusters"]
     path = next(path for path in cluster["paths"] if (path["sender"], path["receiver"]) == (3, 1))
     counts = ("opened", "refused", "unanswered", "resets", "closed", "zero_windows")
     assert [path[name] for name in counts] == [2, 2, 0, 1, 1, 0]

@@ -2,17 +2,16 @@
 
 from __future__ import annotations
 
-import json
 from typing import TYPE_CHECKING
 
 import pytest
 
 from raft_dissect import analyze
 from raft_dissect.cluster.facts import Refusal
-from raft_dissect.report.as_json import report_record
 from raft_dissect.report.as_text import report_text
 from raft_dissect.report.terminal import Style
 from raft_dissect.report.times import Clock
+from tests.reports import report_record
 from tests.scripts import STANDBY, VOTER, Script, change, command
 from tests.test_cluster_scenarios import beat, elect
 
@@ -150,7 +149,7 @@ def test_campaign_that_the_capture_ends_in_has_not_failed() -> None:
 
 def test_json_and_text_say_the_same() -> None:
     report = analyze(outvoted().packets())
-    (record,) = json.loads(json.dumps(report_record(report, Clock())))["clusters"][0]["transfers"]
+    (record,) = report_record(report, Clock())["clusters"][0]["transfers"]
     assert (record["outcome"], record["reason"], record["seconds"]) == ("failed", "refused", None)
     reasons = [{"voter": 3, "reason": "log_behind"}, {"voter": 1, "reason": "log_behind"}]
     assert record["refused"] == reasons

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import csv
-import json
 from io import StringIO
 from itertools import chain
 from typing import TYPE_CHECKING
@@ -12,7 +11,6 @@ import pytest
 
 from raft_dissect import analyze, messages
 from raft_dissect.report.as_csv import write_table
-from raft_dissect.report.as_json import report_record
 from raft_dissect.report.as_text import report_text
 from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.markup import serialized
@@ -22,6 +20,7 @@ from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames
 from raft_dissect.values import Message
 from tests.packets import MILLISECOND, SECOND
+from tests.reports import report_record
 from tests.runs import InBlocks
 from tests.scripts import Script
 from tests.test_cluster_scenarios import beat, elect, milliseconds
@@ -216,7 +215,7 @@ def test_leaders_that_are_known_by_answers_are_those_of_the_whole_capture(captur
 
 def test_all_formats_say_it() -> None:
     report = analyze(followers_answer().packets())
-    cluster = json.loads(json.dumps(report_record(report, Clock())))["clusters"][0]
+    cluster = report_record(report, Clock())["clusters"][0]
     assert cluster["leaders"] == cluster["leaderless"] == []
     (unseen,) = cluster["unseen_leaders"]
     assert (unseen["term"], unseen["leader"], unseen["from"]) == (2, "10.0.0.1", unseen["time"])

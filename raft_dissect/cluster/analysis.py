@@ -161,7 +161,7 @@ class Analysis:
             self.replication.dropped()
 
     def _messages(self, messages: Sequence[Message]) -> None:
-        for message in messages:  # decoding is faster in a loop of its own, which stays in the processor's cache
+        for message in messages:  # all are decoded first, so that this code stays in the processor's cache
             self._share_term(message.fields)
         for message in messages:
             self._message(message)

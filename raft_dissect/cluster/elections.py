@@ -420,7 +420,7 @@ class Elections:
 
 
 def _answered(waiting: Sequence[Request], fields: Mapping[str, int]) -> Request | None:
-    """Which of the requests that wait a result with these fields fits best."""
+    """The waiting request that a result with these fields most likely answers."""
     flag, term = fields.get("pre_vote"), fields.get("term")
     if len(waiting) == 1:
         return waiting[0] if flag is None or waiting[0].round.pre_vote == flag else None

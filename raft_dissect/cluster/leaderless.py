@@ -144,7 +144,7 @@ def _gaps(presences: Iterable[_Presence], heard: Place, reign: Reign | None, end
 
 
 def _presences(reigns: Iterable[Reign], since: Place) -> Iterator[_Presence]:
-    """The times in which leaders were heard of, without those of their pauses that were not over before a place."""
+    """The times in which leaders were heard of, between their pauses; pauses that ended before a place are ignored."""
     for reign in reigns:
         first, shown, pauses = reign.first, reign.shown, reign.pauses
         for last, next_ in pauses[bisect_left(pauses, since, key=itemgetter(1)) :] if pauses else ():

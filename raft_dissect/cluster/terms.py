@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from bisect import bisect
 from itertools import chain, pairwise
 from operator import attrgetter
 from typing import TYPE_CHECKING
@@ -95,10 +94,9 @@ class Terms:
         highest, proofs = self._highest.get(sender, 0), self._proofs.setdefault(sender, {})
         old = highest or None
         if term < highest:  # it comes late, and stands between two others
-            terms = sorted(proofs)
-            later = bisect(terms, term)
-            old = terms[later - 1] if later else None
-            proofs[terms[later]] = proofs[terms[later]]._replace(old=term)
+            old = max((one for one in proofs if one < term), default=None)
+            later = min(one for one in proofs if one > term)
+            proofs[later] = proofs[later]._replace(old=term)
         cause = self._cause(message, sender, term, highest == 0)
         proofs[term] = TermChange(sender.name, old, term, cause, message.place)
         if term > highest:

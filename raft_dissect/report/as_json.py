@@ -14,7 +14,7 @@ from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.tables import FACTS
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import ServerName
@@ -26,18 +26,14 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 
-def report_record(report: Report, clock: Clock) -> Record:
-    """The whole report; times are ISO 8601 in the clock's time zone, durations seconds, sizes bytes."""
-    return _record(report, _Writer(report.capture.files, clock, call))
-
-
 def report_json(report: Report, clock: Clock) -> Iterator[str]:
-    """The same as pieces of text. The record of a fact is made when it is written: together they take much memory."""
-    record = _record(report, _Writer(report.capture.files, clock, partial))
-    return json.JSONEncoder(indent=2, default=call).iterencode(record)
+    """The whole report in pieces; times are ISO 8601 in the clock's time zone, durations seconds, sizes bytes."""
+    return json.JSONEncoder(indent=2, default=call).iterencode(_record(report, clock))
 
 
-def _record(report: Report, writer: _Writer) -> Record:
+def _record(report: Report, clock: Clock) -> Record:
+    """Facts stand in it as functions that give their records: all records at once would take much memory."""
+    writer = _Writer(report.capture.files, clock)
     return {
         "schema": SCHEMA,
         "capture": writer.capture(report.capture),
@@ -48,9 +44,7 @@ def _record(report: Report, writer: _Writer) -> Record:
 
 
 class _Writer:
-    def __init__(self, files: tuple[str, ...], clock: Clock, make: Callable[..., object]) -> None:
-        """`make` is given a function and its arguments, and calls it or leaves that for later."""
-        self._make = make
+    def __init__(self, files: tuple[str, ...], clock: Clock) -> None:
         self._clock = clock
         self._facts = FactRecords(files, clock)
         self._records = MessageRecords(files, clock)
@@ -118,12 +112,12 @@ class _Writer:
         }
 
     def cluster(self, facts: ClusterFacts) -> Record:
-        lists = {name: self._make(self._each, getattr(facts, name)) for name in FACTS if hasattr(facts, name)}
-        return {"servers": lists.pop("servers"), "terms": self._make(self._terms, facts), **lists}
+        lists = {name: partial(self._each, getattr(facts, name)) for name in FACTS if hasattr(facts, name)}
+        return {"servers": lists.pop("servers"), "terms": partial(self._terms, facts), **lists}
 
     def _each(self, facts: Sequence[object]) -> list[object]:
         record = self._facts.fact
-        return [self._make(record, fact) for fact in facts]
+        return [partial(record, fact) for fact in facts]
 
     def _terms(self, facts: ClusterFacts) -> list[Record]:
         """Each term that a server proved, from the first packet of it."""

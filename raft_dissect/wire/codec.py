@@ -267,7 +267,8 @@ def _select_variable(plans: tuple[_Plan, ...], header: bytes) -> _Plan:
 
 
 def _decode_head(plan: _Plan, header: bytes) -> dict[str, int]:
-    fields: dict[str, int] = dict(zip(plan.head_names, plan.head.unpack_from(header)))  # noqa: B905  # one plan has made both
+    # Names and values come from the same fields, and `strict` would cost each message a keyword call.
+    fields: dict[str, int] = dict(zip(plan.head_names, plan.head.unpack_from(header)))  # noqa: B905  # see above
     for name in plan.booleans:
         fields[name] = fields[name] != 0
     for name, meanings in plan.bits:

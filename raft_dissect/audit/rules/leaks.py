@@ -7,12 +7,10 @@ from typing import TYPE_CHECKING
 from raft_dissect import wire
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.audit.knowledge.leaks import Leaks
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
 from raft_dissect.continuing import GOING_ON
-from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -44,7 +42,6 @@ class LeakRules(Group):
 
     def begin(self) -> None:
         self._leaks: dict[int | str, Leaks] = {}
-        self._masks: dict[wire.Preamble, int] = {}
 
     def message(self, step: Step) -> None:
         if not step.synchronous:
@@ -53,21 +50,13 @@ class LeakRules(Group):
         if not step.whole:
             self.judge.skip(UNUSED, "cut_short")
         else:
-            mask = self._masks.get(message.preamble)
-            if mask != 0 and int.from_bytes(message.header, "little") & (mask or self._mask(step)):
+            mask = wire.unused_mask(step.type, step.version, message.preamble.header_length, len(step.entries))
+            if mask and int.from_bytes(message.header, "little") & mask:
                 self._unused(step)
             else:
                 self.judge.hold(UNUSED)
         if message.changes:
             self._configurations(step)
-
-    def _mask(self, step: Step) -> int:
-        """The unused bits of a header, which are kept where its preamble alone says which they are."""
-        type_, version, length, _ = preamble = step.message.preamble
-        mask = wire.unused_mask(type_, version, length, len(step.entries))
-        if type_ != table.APPEND_ENTRIES:
-            put(self._masks, preamble, mask)
-        return mask
 
     def _configurations(self, step: Step) -> None:
         message = step.message

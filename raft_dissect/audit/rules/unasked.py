@@ -79,7 +79,7 @@ class _Sent:
         self.lines: list[Coverage] = []
         """The connections that they came on."""
         self.changes = -1
-        """Those of all connections when these were compared with them."""
+        """`ClusterCoverage.changes` when `lines` was last brought up to date."""
         self.counts = dict.fromkeys(_TYPES, 0)
 
 
