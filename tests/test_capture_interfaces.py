@@ -447,7 +447,9 @@ def test_an_interface_that_is_renamed_has_its_new_name_from_then_on() -> None:
 
 def test_a_container_that_ends_takes_its_interface_away() -> None:
     veth()
-    with subprocess.Popen(["unshare", "--net", "sh", "-c", "echo; exec sleep 60"], stdout=subprocess.PIPE) as container:
+    # With IPv6 its kernel would send packets of its own as soon as the link is up.
+    script = "echo 1 >/proc/sys/net/ipv6/conf/default/disable_ipv6; echo; exec sleep 60"
+    with subprocess.Popen(["unshare", "--net", "sh", "-c", script], stdout=subprocess.PIPE) as container:
         assert container.stdout is not None
         container.stdout.readline()
         ip(f"link set v1 netns {container.pid}")
