@@ -21,7 +21,7 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.screen import ScreenView
 from raft_dissect.live.screen.app import ScreenApp
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.values import Packet
 
 if TYPE_CHECKING:

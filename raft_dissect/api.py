@@ -5,8 +5,8 @@ from __future__ import annotations
 import sys
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture_time import RunningTime
 from raft_dissect.dissection import Dissection
+from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -31,7 +31,7 @@ def analyze(
     Raises CaptureError when a file cannot be read; what is damaged inside a file is in the report's diagnostics.
     """
     from raft_dissect.content.writes import SAMPLES  # start-up counts: each function imports its own
-    from raft_dissect.report.builder import ReportBuilder
+    from raft_dissect.results.builder import ReportBuilder
 
     dissection = Dissection(
         source,

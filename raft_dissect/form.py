@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _PACKAGE = Path(__file__).parent
-_INLINED = ("raft_dissect.octets",)
+_INLINED = ("raft_dissect.util.octets",)
 """Modules whose .pxd holds their compiled form, which is inlined where it is used."""
 
 

@@ -17,9 +17,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import zstandard
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture import open_capture
 from raft_dissect.values import CaptureProblem, Packet, TlsSecrets
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -9,10 +9,10 @@ from functools import lru_cache
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raft_dissect.batches import PacketBlock, PacketColumns
 from raft_dissect.capture import open_capture
 from raft_dissect.streams import Engine, Statistics
 from raft_dissect.values import Diagnostic, HostNotice, Message, Packet
+from raft_dissect.values.batches import PacketBlock, PacketColumns
 from tests.effort import EVERY
 from tests.packets import Address
 

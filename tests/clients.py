@@ -8,10 +8,10 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.capture import open_capture
-from raft_dissect.client_values import ClientExchange
 from raft_dissect.streams import Engine
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.values import Packet
+from raft_dissect.values.clients import ClientExchange
 from raft_dissect.wire.client_codec import encode_request, encode_response
 from tests.captures import block
 from tests.packets import Connection, capture
@@ -19,7 +19,7 @@ from tests.packets import Connection, capture
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from raft_dissect.client_values import ClientEvent
+    from raft_dissect.values.clients import ClientEvent
 
 CLIENTS = Path(__file__).parent / "data" / "clients"
 LXD = str(CLIENTS / "lxd.pcap")

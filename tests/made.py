@@ -14,8 +14,8 @@ from raft_dissect.cluster.facts import (
     Truncation,
 )
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.percentiles import Spread
 from raft_dissect.report import CaptureFacts
+from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
 
 SECOND = 10**9

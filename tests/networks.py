@@ -14,8 +14,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.values import CaptureProblem, Packet, TimePassed
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

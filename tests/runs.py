@@ -6,18 +6,18 @@ from functools import cache, cached_property
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.dissection import Dissection
-from raft_dissect.report.builder import ReportBuilder
+from raft_dissect.results.builder import ReportBuilder
 from raft_dissect.values import Message
 from tests.captures import PCAPS, RUNS, block, run_of, truth
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.report import Report
     from raft_dissect.values import Packet, Place
+    from raft_dissect.values.batches import PacketBlock
 
 COMPLETE = sorted(
     run for run in RUNS if (PCAPS / f"{run}.pcap").exists() and not run.startswith("tls") and "snaplen" not in run

@@ -10,7 +10,7 @@ from urllib.request import Request, urlopen
 from prometheus_client.openmetrics.parser import text_string_to_metric_families as openmetrics
 from prometheus_client.parser import text_string_to_metric_families as prometheus
 
-from raft_dissect.cluster.server_states import ClusterState, ServerState
+from raft_dissect.cluster.state.server_states import ClusterState, ServerState
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.metrics import Address, MetricsView

@@ -13,7 +13,7 @@ from io import StringIO
 from typing import TYPE_CHECKING, Any
 from xml.etree import ElementTree
 
-from raft_dissect import audit, cli, percentiles, report, values, wire
+from raft_dissect import audit, cli, report, values, wire
 from raft_dissect.audit import defects, rule, verdicts
 from raft_dissect.cluster import facts
 from raft_dissect.diagnosis import findings, kinds
@@ -24,6 +24,7 @@ from raft_dissect.report.as_csv import write_table
 from raft_dissect.report.tables import TABLES
 from raft_dissect.report.times import Clock
 from raft_dissect.tls.estimates import facts as sealed
+from raft_dissect.util import percentiles
 from raft_dissect.wireshark.generate import EXPERTS, filters
 from tests.command import run
 from tests.forms import uncompiled

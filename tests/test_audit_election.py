@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect.api import audit
-from raft_dissect.audit.knowledge import bounded
+from raft_dissect.util import bounded
 from tests import captures
 from tests.audits import accusations, of_file, of_scenario, said, skipped, times_held
 from tests.scenarios import scenario

@@ -8,8 +8,9 @@ import pytest
 
 from raft_dissect.api import audit
 from raft_dissect.audit.auditor import ClusterAudit
-from raft_dissect.audit.knowledge import bounded, coverage, reigns
+from raft_dissect.audit.knowledge import coverage, reigns
 from raft_dissect.streams import engine
+from raft_dissect.util import bounded
 from raft_dissect.values import CaptureProblem
 from tests.audits import THREE, findings, skipped, tally
 from tests.packets import MILLISECOND, START

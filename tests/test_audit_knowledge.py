@@ -9,11 +9,11 @@ import pytest
 
 from raft_dissect.audit.catalogue import RULES
 from raft_dissect.audit.judge import Judge
-from raft_dissect.audit.knowledge.bounded import MOST_TERMS, put_highest
 from raft_dissect.audit.knowledge.committed import Committed, LastCommitted
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
 from raft_dissect.audit.knowledge.named import Named
 from raft_dissect.audit.knowledge.runs import Runs
+from raft_dissect.util.bounded import MOST_TERMS, put_highest
 from raft_dissect.values import Place
 from tests.packets import START
 

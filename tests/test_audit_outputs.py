@@ -18,7 +18,7 @@ from raft_dissect.report.audit.records import AuditRecords
 from raft_dissect.report.audit.sarif import audit_sarif
 from raft_dissect.report.audit.text import audit_text
 from raft_dissect.report.audit.words import Audited, FailOn, fails
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from tests.captures import FILES, PCAPS
 from tests.command import run

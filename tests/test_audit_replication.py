@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.audit.knowledge import bounded
+from raft_dissect.util import bounded
 from tests.audits import THREE, after_start, errors_at, findings, one, skipped, tally
 from tests.mutations import transcript
 from tests.scenarios import load, scenario

@@ -5,8 +5,8 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect import Dissection, messages
-from raft_dissect.batches import MessageBatch
 from raft_dissect.values import Diagnostic, Message
+from raft_dissect.values.batches import MessageBatch
 from tests.captures import PCAPS, SAMPLE, told
 
 

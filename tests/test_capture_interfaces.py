@@ -16,13 +16,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture import CaptureError, open_capture
 from raft_dissect.capture.interfaces import open_interfaces
 from raft_dissect.capture.interfaces.ring import BLOCK_SIZE
 from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.values import CaptureProblem, Packet, StreamClosed, TimePassed
+from raft_dissect.values.batches import PacketBlock
 from tests import networks
 from tests.effort import EVERY, thorough
 from tests.networks import capture_until, exchange, ip, needs_root, packets_of, send, tag, veth, wait_for

@@ -101,7 +101,7 @@ from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces import open_interfaces
 from raft_dissect.capture.interfaces.privileges import drop_privileges
 from raft_dissect.capture.writer import CaptureWriter, Rotation
-from raft_dissect.batches import PacketBlock
+from raft_dissect.values.batches import PacketBlock
 
 def refused(action):
     try:

@@ -16,12 +16,12 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect import wire
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.processes import bpf, build, open_processes
 from raft_dissect.capture.processes.program import Program
 from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.values import Diagnostic, Message, StreamClosed, TimePassed, TransportEvent
+from raft_dissect.values.batches import PacketBlock
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request
 from tests import networks

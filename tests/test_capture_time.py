@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, Any
 
 import pytest
 
-from raft_dissect.capture_time import Beats, Item, RunningTime
 from raft_dissect.values import CaptureProblem, Packet, TimePassed
+from raft_dissect.values.capture_time import Beats, Item, RunningTime
 from tests import captures
 from tests.capture_files import FIRST, SECOND, packet, pcap
 from tests.command import run

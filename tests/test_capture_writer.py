@@ -14,12 +14,12 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture import CaptureError, open_capture
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces import open_interfaces
 from raft_dissect.capture.writer import CaptureWriter, Rotation
 from raft_dissect.values import Packet
+from raft_dissect.values.batches import PacketBlock
 from tests import networks
 from tests.effort import EVERY
 from tests.networks import exchange, ip, needs_root, send, veth

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect.capture import open_capture
-from raft_dissect.client_values import ClientClosed, ClientExchange, ClientGap
 from raft_dissect.values import Packet
+from raft_dissect.values.clients import ClientClosed, ClientExchange, ClientGap
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 from raft_dissect.wire.table import HTTP_UPGRADE_RESPONSE
 from tests.captures import PCAPS, run

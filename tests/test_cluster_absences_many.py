@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raft_dissect.cluster import paths
+from raft_dissect.cluster.network import paths
 from raft_dissect.diagnosis import diagnose
 from tests.scripts import Script
 from tests.test_cluster_absences import facts, missing, refused, without_server_2

@@ -10,8 +10,8 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.report.as_csv import write_table
-from raft_dissect.report.as_text import report_text
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from tests.reports import report_record
 from tests.scripts import PORT, SPARE, VOTER, EntryData, Script, change, command

@@ -6,11 +6,11 @@ from random import Random
 
 import pytest
 
-from raft_dissect.cluster.extents import Extent
 from raft_dissect.cluster.replication.commits import LeaderLog, Voters
 from raft_dissect.cluster.replication.decisions import Decisions
+from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.lags import Lags, merged
-from raft_dissect.cluster.servers import Server
+from raft_dissect.cluster.servers.registry import Server
 
 SECOND = 1_000_000_000
 

@@ -13,8 +13,8 @@ import pytest
 
 from raft_dissect import wire
 from raft_dissect.cluster import Analysis
-from raft_dissect.cluster.paths import MAX_EVENTS, Paths
-from raft_dissect.cluster.servers import Servers
+from raft_dissect.cluster.network.paths import MAX_EVENTS, Paths
+from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.dissection import Dissection
 from raft_dissect.report.times import Clock
 from raft_dissect.values import ConnectionOpening, Endpoint, Place, Stream, StreamClosed, TransportEvent

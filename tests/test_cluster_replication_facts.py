@@ -7,13 +7,13 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.cluster.extents import Extent
 from raft_dissect.cluster.replication.commits import LeaderLog, Voters
 from raft_dissect.cluster.replication.decisions import Decisions
+from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.facts import replicated
 from raft_dissect.cluster.replication.progress import Progress
 from raft_dissect.cluster.replication.silences import Silences
-from raft_dissect.cluster.servers import Server
+from raft_dissect.cluster.servers.registry import Server
 from raft_dissect.values import Place
 from tests.scripts import VOTER, Script, change, command
 

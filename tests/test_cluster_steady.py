@@ -10,11 +10,11 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raft_dissect import wire
-from raft_dissect.batches import MessageBatch, shape_column
 from raft_dissect.cluster import Analysis
 from raft_dissect.cluster.clusters import feed_batch
 from raft_dissect.dissection import Dissection
 from raft_dissect.values import Endpoint, Message, Place, Stream, StreamClosed, StreamOpened
+from raft_dissect.values.batches import MessageBatch, shape_column
 from raft_dissect.wire import table
 from tests.captures import FILES, PCAPS, SITUATIONS
 from tests.effort import EVERY, few

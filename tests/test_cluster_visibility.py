@@ -11,11 +11,11 @@ import pytest
 
 from raft_dissect import analyze, messages
 from raft_dissect.report.as_csv import write_table
-from raft_dissect.report.as_text import report_text
 from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.markup import serialized
 from raft_dissect.report.html.tables import Tables
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames
 from raft_dissect.values import Message

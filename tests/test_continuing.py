@@ -19,8 +19,8 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.cluster import Analysis
 from raft_dissect.cluster.clusters import feed_batch
-from raft_dissect.continuing import GOING_ON
 from raft_dissect.dissection import Dissection
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 from tests.capture_files import pcap
 from tests.effort import EVERY

@@ -5,7 +5,6 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect import analyze, wire
-from raft_dissect.cluster.absences import absences
 from raft_dissect.cluster.facts import (
     Absence,
     CatchUp,
@@ -31,11 +30,12 @@ from raft_dissect.cluster.facts import (
     Truncation,
     Unreached,
 )
+from raft_dissect.cluster.state.absences import absences
 from raft_dissect.diagnosis import Finding
 from raft_dissect.diagnosis import diagnose as diagnose_all
 from raft_dissect.diagnosis.causes import folded
 from raft_dissect.diagnosis.kinds import KINDS
-from raft_dissect.percentiles import Spread
+from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
 from raft_dissect.wire import table
 from tests.captures import packets

@@ -9,7 +9,7 @@ import pytest
 
 from raft_dissect.api import analyze
 from raft_dissect.diagnosis import Finding, diagnose
-from raft_dissect.percentiles import Spread
+from raft_dissect.util.percentiles import Spread
 from tests.made import NOTHING, PATH, REPLICATION
 
 if TYPE_CHECKING:

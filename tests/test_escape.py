@@ -13,7 +13,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raft_dissect.report.escape import cell, mermaid_text, visible
+from raft_dissect.util.escape import cell, mermaid_text, visible
 from tests import hostile
 from tests.command import run, run_on_terminal
 

@@ -11,7 +11,7 @@ from raft_dissect.events import ClusterEvent
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.screen.view import ScreenView
 from raft_dissect.report.events.text import EventText
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.values import Place
 from tests.capture_files import pcap

@@ -8,7 +8,7 @@ from raft_dissect.cluster.facts import Absence, AddressChange, ConfigurationFact
 from raft_dissect.events import ClusterEvent
 from raft_dissect.events.kinds import ConnectionChange, VoterCount
 from raft_dissect.report.events.text import EventText
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.values import Diagnostic, Place
 from raft_dissect.wire import ConfigurationServer

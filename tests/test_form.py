@@ -54,7 +54,7 @@ def test_every_module_with_c_types_is_installed_with_its_source() -> None:
     package = Path(raft_dissect.__file__).parent
     types = sorted(str(path.relative_to(package)) for path in package.rglob("*.pxd"))
     assert "streams/fastpath.pxd" in types
-    types.remove("octets.pxd")  # inlined where it is used
+    types.remove("util/octets.pxd")  # inlined where it is used
     assert sorted(name.replace(".", "/") + ".pxd" for name in module_names()) == [
         f"raft_dissect/{path}" for path in types
     ]

@@ -13,13 +13,13 @@ from raft_dissect.cluster.facts import Transfer, Truncation
 from raft_dissect.commands.choice import Printer
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import folded
-from raft_dissect.percentiles import Histogram
 from raft_dissect.report import as_trace
 from raft_dissect.report.as_json import report_json
-from raft_dissect.report.as_text import report_text
-from raft_dissect.report.builder import ReportBuilder
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
+from raft_dissect.results.builder import ReportBuilder
+from raft_dissect.util.percentiles import Histogram
 from tests.scripts import Script
 from tests.test_cluster_scenarios import beat, elect
 from tests.test_diagnosis import NOTHING, at

@@ -8,13 +8,13 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.audit.knowledge import bounded
 from raft_dissect.cluster import clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import watch
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.view import View
 from raft_dissect.streams import engine
+from raft_dissect.util import bounded
 from tests import days
 from tests.effort import thorough
 from tests.packets import START

@@ -13,7 +13,7 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.live.lines import TextLines
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.view import View
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from tests import captures
 from tests.audits import of_file

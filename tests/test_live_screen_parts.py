@@ -11,9 +11,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from raft_dissect import wire
-from raft_dissect.batches import MessageBatch
 from raft_dissect.cluster.facts import Absence
-from raft_dissect.cluster.quorum import Quorum
+from raft_dissect.cluster.state.quorum import Quorum
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.screen import ScreenView, lines
@@ -22,9 +21,10 @@ from raft_dissect.live.screen.picture import ClusterPicture, EventLine, LeaderSp
 from raft_dissect.live.screen.sampling import PER_BEAT, Sampler
 from raft_dissect.live.screen.timeline import timeline
 from raft_dissect.live.screen.wanted import understand
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.values import Message, Place
+from raft_dissect.values.batches import MessageBatch
 from raft_dissect.wire import table
 from tests import captures
 from tests.effort import EVERY

@@ -6,7 +6,7 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raft_dissect import octets
+from raft_dissect.util import octets
 
 
 @given(st.binary(min_size=8, max_size=24), st.data())

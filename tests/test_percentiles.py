@@ -5,7 +5,7 @@ from __future__ import annotations
 from hypothesis import given
 from hypothesis import strategies as st
 
-from raft_dissect.percentiles import Cumulated, Histogram, Spread
+from raft_dissect.util.percentiles import Cumulated, Histogram, Spread
 
 VALUES = st.lists(st.integers(0, 1 << 62) | st.integers(0, 1000), min_size=1, max_size=200)
 

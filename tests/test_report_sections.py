@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from raft_dissect.cluster.facts import AddressChange, ClusterFacts
 from raft_dissect.report import Report
-from raft_dissect.report.as_text import report_text
 from raft_dissect.report.html.context import NOTHING, Context
 from raft_dissect.report.html.tables import Tables
 from raft_dissect.report.sections import SECTIONS, TOPICS
-from raft_dissect.report.terminal import Style
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames
 from tests import made

@@ -11,12 +11,12 @@ import pytest
 
 from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leadership, LeaderUnknown, Rejection
 from raft_dissect.diagnosis.findings import SEVERITIES, Finding
-from raft_dissect.percentiles import Spread
 from raft_dissect.report import CaptureFacts, Report
-from raft_dissect.report.as_text import report_text
-from raft_dissect.report.terminal import Style, can_write_blocks, cut, table, wrapped
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style, can_write_blocks, cut, table, wrapped
 from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames
+from raft_dissect.util.percentiles import Spread
 from tests.captures import PCAPS
 from tests.command import SHOWN, run, run_on_terminal
 from tests.made import (

@@ -12,7 +12,7 @@ from zoneinfo import ZoneInfo
 
 import pytest
 
-from raft_dissect.selection import Moment, is_called
+from raft_dissect.values.selection import Moment, is_called
 from tests import captures
 from tests.command import run
 

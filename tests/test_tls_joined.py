@@ -10,11 +10,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.tls.joined import open_both
 from raft_dissect.values import Diagnostic, Message, StreamClosed, TransportEvent
+from raft_dissect.values.batches import PacketBlock
 from raft_dissect.wire.client_codec import encode_request
 from tests import networks
 from tests.networks import needs_root

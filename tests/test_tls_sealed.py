@@ -10,7 +10,7 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.dissection import Dissection
-from raft_dissect.report.builder import ReportBuilder
+from raft_dissect.results.builder import ReportBuilder
 from raft_dissect.tls.estimates.estimates import estimate
 from raft_dissect.tls.estimates.traffic import SealedTraffic
 from raft_dissect.values import Packet

@@ -9,8 +9,8 @@ import pytest
 
 from raft_dissect import wireshark
 from raft_dissect.capture import open_capture
-from raft_dissect.client_values import ClientExchange
 from raft_dissect.values import Packet
+from raft_dissect.values.clients import ClientExchange
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 from raft_dissect.wire.client_table import REQUEST_NUMBERS, RESPONSE_NUMBERS
 from tests.captures import PCAPS
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
     from pathlib import Path
 
-    from raft_dissect.client_values import ClientEvent
+    from raft_dissect.values.clients import ClientEvent
 
 pytestmark = needs_tshark
 FIELDS = (

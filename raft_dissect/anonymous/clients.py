@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raft_dissect.anonymous.pseudonyms import Names, Words
-    from raft_dissect.client_values import ClientMessage
+    from raft_dissect.values.clients import ClientMessage
 
 _ERRORS = "surrogateescape"
 _TOKENS = re.compile(rb"'(?:[^']|'')*'?|[0-9][\w.]*|[\w\x80-\xff]+", re.ASCII)

@@ -13,20 +13,20 @@ from raft_dissect.anonymous import clients, messages
 from raft_dissect.anonymous.openings import Openings
 from raft_dissect.anonymous.pages import Pages, is_readable
 from raft_dissect.anonymous.pseudonyms import Words
-from raft_dissect.client_values import ClientExchange
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.streams import Engine
 from raft_dissect.streams.payload import Samples
 from raft_dissect.values import Diagnostic, Message, StreamOpened
+from raft_dissect.values.clients import ClientExchange
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
     from raft_dissect.anonymous.messages import Part
     from raft_dissect.anonymous.pseudonyms import Names
-    from raft_dissect.client_values import ClientMessage
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event, Packet
+    from raft_dissect.values.clients import ClientMessage
 
 _NOWHERE = -1
 _PREAMBLE = 16

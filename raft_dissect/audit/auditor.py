@@ -17,19 +17,19 @@ from raft_dissect.audit.step import Step
 from raft_dissect.audit.verdicts import Tally, Verdicts
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.replication.facts import loses_messages
-from raft_dissect.continuing import lasting
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 from raft_dissect.values import Diagnostic, HostNotice, Message, StreamClosed, StreamOpened, TransportEvent
+from raft_dissect.values.steady import lasting
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Sequence
 
     from raft_dissect.audit.knowledge.coverage import Coverage
     from raft_dissect.audit.verdicts import AuditFinding
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster.facts import ClusterFacts
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import ClockDifference, Event, Place, Stream
+    from raft_dissect.values.batches import MessageBatch
 
 _NO_RULES: frozenset[str] = frozenset()
 

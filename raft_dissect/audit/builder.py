@@ -5,18 +5,18 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.auditor import ClusterAudit, together
-from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.cluster import Clusters
+from raft_dissect.util.bounded import put
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection
 
     from raft_dissect.audit.verdicts import AuditFinding, Verdicts
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster import Analysis
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.dissection import Dissection
     from raft_dissect.values import Stream
+    from raft_dissect.values.batches import MessageBatch
 
 
 _MOST_TOLD = 10_000

@@ -12,12 +12,12 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.audit.group import Group, given_up, listeners
 from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Judge
 from raft_dissect.audit.knowledge import Knowledge
-from raft_dissect.audit.knowledge.bounded import MOST, put
 from raft_dissect.audit.quiet import QuietMessages
 from raft_dissect.audit.rules import answers, commit, leaders, log_matching, monotonicity, replication
 from raft_dissect.audit.step import Step
 from raft_dissect.audit.talks import NONE
-from raft_dissect.cluster.addresses import is_loopback
+from raft_dissect.cluster.servers.addresses import is_loopback
+from raft_dissect.util.bounded import MOST, put
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -27,10 +27,10 @@ if TYPE_CHECKING:
     from raft_dissect.audit.named_judge import NamedJudge
     from raft_dissect.audit.rule import Rule
     from raft_dissect.audit.verdicts import Reason
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster.facts import KnownBy
-    from raft_dissect.cluster.servers import Servers
+    from raft_dissect.cluster.servers.registry import Servers
     from raft_dissect.values import Message, Place, Stream
+    from raft_dissect.values.batches import MessageBatch
     from raft_dissect.wire.unused import UnusedKind
 
 _GROUPS: tuple[type[Group], ...] = (

@@ -1,10 +1,10 @@
 """The many messages that tell rules nothing new are not told to them: it is known how they would end.
 
-A message is quiet when it continues the one before it on its connection (`continuing.py`): AppendEntries with at most
-one entry, a command, behind the last one; or an acknowledgement of what was sent. Nothing in it, nor in what it adds to
-what is known, can make a rule end otherwise than for the last such message that was told: that one is repeated in the
-tallies. Of each connection the last quiet message is told after all before anything else happens, and at the end of
-each batch, so that every group goes on from the present. After which pauses a message is told is up to the groups. A
+A message is quiet when it continues the one before it on its connection (`values/steady.py`): AppendEntries with at
+most one entry, a command, behind the last one; or an acknowledgement of what was sent. Nothing in it, nor in what it
+adds to what is known, can make a rule end otherwise than for the last such message that was told: that one is repeated
+in the tallies. Of each connection the last quiet message is told after all before anything else happens, and at the end
+of each batch, so that every group goes on from the present. After which pauses a message is told is up to the groups. A
 leader's messages are also told while nobody, or no majority, answers it.
 """
 
@@ -16,7 +16,7 @@ from raft_dissect.audit.group import overriding
 from raft_dissect.audit.judge import NEVER_NS
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.talks import NONE, STALE, JudgedAppends, JudgedResults, Lead, Talk, take_rows
-from raft_dissect.continuing import template
+from raft_dissect.values.steady import template
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from raft_dissect.audit.judge import Judge, Sample
     from raft_dissect.audit.knowledge import Knowledge
     from raft_dissect.audit.step import Step
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.values import Message, Stream
+    from raft_dissect.values.batches import MessageBatch
 
 _WORD = 8
 _NOTHING = bytes(8)

@@ -2,11 +2,11 @@
 
 import cython
 
-from raft_dissect cimport octets
+from raft_dissect.util cimport octets
 from raft_dissect.audit.knowledge.log cimport ClusterLog
-from raft_dissect.batches cimport MessageBatch
-from raft_dissect.continuing cimport Template
-from raft_dissect.percentiles cimport Histogram
+from raft_dissect.values.batches cimport MessageBatch
+from raft_dissect.values.steady cimport Template
+from raft_dissect.util.percentiles cimport Histogram
 
 cdef bint COMPILED
 cdef long long _LONGEST_NS, _CHECK_NS, _SHORTEST_NS, _FIRST_ENTRY, _WORD, _PREAMBLE

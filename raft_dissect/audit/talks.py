@@ -6,12 +6,12 @@ import struct
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from raft_dissect import octets
 from raft_dissect.audit.judge import NEVER_NS
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.knowledge.named import Span
 from raft_dissect.audit.knowledge.timers import SHORTEST_NS
-from raft_dissect.batches import column
+from raft_dissect.util import octets
+from raft_dissect.values.batches import column
 from raft_dissect.wire import table
 from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD
 
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.reigns import Sent, ShownReign
     from raft_dissect.audit.knowledge.timers import Intervals
     from raft_dissect.audit.step import Step
-    from raft_dissect.batches import MessageBatch
-    from raft_dissect.continuing import Template
     from raft_dissect.values import Place, Stream
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.steady import Template
 
 COMPILED = not __file__.endswith(".py")
 _LONGEST_NS = 10_000_000

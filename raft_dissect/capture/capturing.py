@@ -9,9 +9,9 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
     from typing import Self
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.capture.interfaces.names import InterfaceNames
     from raft_dissect.values import CaptureProblem, TimePassed
+    from raft_dissect.values.batches import PacketBlock
 
 
 class SourceStatistics(NamedTuple):

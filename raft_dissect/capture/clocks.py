@@ -12,11 +12,11 @@ from contextlib import closing
 from itertools import chain, combinations, islice, product
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
 from raft_dissect.streams.segments import NO_STAMP, Segment, decode_segment, endpoints_of, reverse_key
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 from raft_dissect.values import CaptureProblem, ClockDifference, Place
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterable, Iterator, Mapping, Sequence

@@ -2,8 +2,8 @@
 
 import cython
 
-from raft_dissect cimport octets
-from raft_dissect.batches cimport PacketColumns
+from raft_dissect.util cimport octets
+from raft_dissect.values.batches cimport PacketColumns
 
 cdef bint COMPILED
 cdef Py_ssize_t _HEADER_SIZE

@@ -2,8 +2,8 @@
 
 import cython
 
-from raft_dissect cimport octets
-from raft_dissect.batches cimport PacketColumns
+from raft_dissect.util cimport octets
+from raft_dissect.values.batches cimport PacketColumns
 
 cdef bint COMPILED
 cdef long long _ENHANCED_PACKET, _HEAD_SIZE, _AROUND, _LARGEST, _MOST_NS, _HIGHEST

@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect import octets
 from raft_dissect.capture import pcapng_blocks, records
+from raft_dissect.util import octets
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.batches import PacketColumns
     from raft_dissect.capture.pcapng_blocks import Interface
+    from raft_dissect.values.batches import PacketColumns
 
 # All of these are C constants in the compiled form.
 COMPILED = not __file__.endswith(".py")

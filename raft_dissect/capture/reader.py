@@ -6,11 +6,11 @@ import heapq
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
 from raft_dissect.capture.tellers import Tellers
 from raft_dissect.values import TlsSecrets
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence

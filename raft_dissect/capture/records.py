@@ -5,9 +5,9 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.batches import PacketBlock, PacketColumns
 from raft_dissect.capture.recovery import ENOUGH_RECORDS, MOST_STEPS, STEPS_PER_SEARCH, Search
 from raft_dissect.values import CaptureProblem, Packet, TlsSecrets
+from raft_dissect.values.batches import PacketBlock, PacketColumns
 
 if TYPE_CHECKING:
     from raft_dissect.capture.recovery import Rules

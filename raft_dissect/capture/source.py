@@ -9,7 +9,6 @@ import sys
 from contextlib import closing
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.compression import (
     CompressionError,
     DecompressedStream,
@@ -23,6 +22,7 @@ from raft_dissect.capture.order import in_order
 from raft_dissect.capture.stream import PeekableStream
 from raft_dissect.capture.terminal import FromTerminal, is_only_said, went_through_terminal
 from raft_dissect.values import CaptureProblem
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Generator

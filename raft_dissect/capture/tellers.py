@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.values import Packet
+    from raft_dissect.values.batches import PacketBlock
 
 _HEADER = struct.Struct(">IIBB")
 _NUMBERS = struct.Struct(">II")

@@ -15,9 +15,9 @@ from raft_dissect.capture.record_writing import rows_before
 from raft_dissect.capture.written_formats import Format, Pcap, Pcapng
 
 if TYPE_CHECKING:
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
+    from raft_dissect.values.batches import PacketBlock
 
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _ETHERNET = 1

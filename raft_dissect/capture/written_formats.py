@@ -22,10 +22,10 @@ from raft_dissect.capture.record_writing import (
 )
 
 if TYPE_CHECKING:
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.interfaces.names import CapturedInterface
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
+    from raft_dissect.values.batches import PacketBlock
 
 _PCAP_HEADER = struct.Struct("<IHHiIII")
 _NANOSECONDS_MAGIC = 0xA1B23C4D

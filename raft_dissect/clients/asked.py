@@ -11,8 +11,8 @@ from raft_dissect.wire.client_table import REQUEST_NUMBERS
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from raft_dissect.client_values import ClientMessage
     from raft_dissect.clients.sql import Sql
+    from raft_dissect.values.clients import ClientMessage
 
 _WITH_NUMBER = (REQUEST_NUMBERS["EXEC"], REQUEST_NUMBERS["QUERY"])
 _WORD = 8

@@ -9,8 +9,8 @@ from raft_dissect.clients.writes import Writes
 from raft_dissect.wire.client_table import REQUEST_NUMBERS
 
 if TYPE_CHECKING:
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.clients.statements import Statement
+    from raft_dissect.values.batches import MessageBatch
 
 _PREPARE = REQUEST_NUMBERS["PREPARE"]
 _READING = frozenset(("SELECT", "VALUES", "EXPLAIN"))

@@ -5,10 +5,10 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.client_values import ClientClosed, ClientGap
 from raft_dissect.clients.asked import asked
 from raft_dissect.clients.sql import understand
 from raft_dissect.clients.statements import Failure, Statement, Transaction
+from raft_dissect.values.clients import ClientClosed, ClientGap
 from raft_dissect.wire.client_rows import rows_in
 from raft_dissect.wire.client_table import (
     EMPTY,
@@ -23,10 +23,10 @@ from raft_dissect.wire.errors import MalformedError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.client_values import ClientEvent, ClientExchange, ClientMessage
     from raft_dissect.clients.sql import Sql
     from raft_dissect.clients.statements import StatementOutcome, TransactionEnd
     from raft_dissect.values import Place, Stream
+    from raft_dissect.values.clients import ClientEvent, ClientExchange, ClientMessage
     from raft_dissect.wire.client_codec import Value
 
 _OPEN, _PREPARE, _FINALIZE = (REQUEST_NUMBERS[name] for name in ("OPEN", "PREPARE", "FINALIZE"))

@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.client_values import ClientGap
 from raft_dissect.clients.causes import Causes
 from raft_dissect.clients.follower import Clients
 from raft_dissect.clients.ordering import InOrder
+from raft_dissect.values.clients import ClientGap
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from raft_dissect.batches import MessageBatch
-    from raft_dissect.client_values import ClientEvent
     from raft_dissect.clients.statements import Statement
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.clients import ClientEvent
 
 _ANSWERED_NS = 2_000_000_000
 """Nanoseconds until all streams are heard up to some time: twice what the stream engine waits for a packet."""

@@ -9,9 +9,9 @@ from raft_dissect.clients.sql import without_values
 from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER
 
 if TYPE_CHECKING:
-    from raft_dissect.client_values import ClientMessage
     from raft_dissect.clients.sql import Sql
     from raft_dissect.values import Place, Stream
+    from raft_dissect.values.clients import ClientMessage
     from raft_dissect.wire.client_codec import Value
 
 _PRIMARY = 0xFF

@@ -15,9 +15,9 @@ from raft_dissect.clients.statements import Write
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.clients.statements import Statement
     from raft_dissect.values import Message, Place, Stream
+    from raft_dissect.values.batches import MessageBatch
 
 _MOST_ENTRIES = 10_000
 """Entries of a leader that are remembered until a statement is known to have made them."""

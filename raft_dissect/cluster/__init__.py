@@ -3,6 +3,6 @@
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.clusters import Clusters
 from raft_dissect.cluster.facts import ClusterFacts
-from raft_dissect.cluster.identity import Identities, Identity
+from raft_dissect.cluster.servers.identity import Identities, Identity
 
 __all__ = ["Analysis", "ClusterFacts", "Clusters", "Identities", "Identity"]

@@ -5,43 +5,43 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.absences import Absences, Left, left_by
-from raft_dissect.cluster.compatibility import incompatibilities
-from raft_dissect.cluster.doubles import Doubles
-from raft_dissect.cluster.elections import Elections
 from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknown, Rejection
-from raft_dissect.cluster.lately import lately
-from raft_dissect.cluster.leaderless import LeaderlessTimes
-from raft_dissect.cluster.leaders import Leaders
-from raft_dissect.cluster.logs import Logs
-from raft_dissect.cluster.majority import judged_by_majority
-from raft_dissect.cluster.membership import Membership
-from raft_dissect.cluster.paths import Paths
-from raft_dissect.cluster.reach import Reach
+from raft_dissect.cluster.leadership.elections import Elections
+from raft_dissect.cluster.leadership.leaderless import LeaderlessTimes
+from raft_dissect.cluster.leadership.leaders import Leaders
+from raft_dissect.cluster.leadership.terms import Terms
+from raft_dissect.cluster.leadership.timeouts import election_timeout
+from raft_dissect.cluster.leadership.transfers import Transfers
+from raft_dissect.cluster.network.paths import Paths
+from raft_dissect.cluster.network.reach import Reach
+from raft_dissect.cluster.network.traffic import Flow, Flows
+from raft_dissect.cluster.network.unread import UnreadStreams, seen
 from raft_dissect.cluster.replication.facts import catch_ups, loses_messages, replicated, truncations
+from raft_dissect.cluster.replication.logs import Logs
+from raft_dissect.cluster.replication.membership import Membership
+from raft_dissect.cluster.replication.steady import Steady
 from raft_dissect.cluster.replication.tracker import Replication
-from raft_dissect.cluster.server_states import Present
-from raft_dissect.cluster.servers import Servers
-from raft_dissect.cluster.steady import Steady
-from raft_dissect.cluster.terms import Terms
-from raft_dissect.cluster.timeouts import election_timeout
-from raft_dissect.cluster.traffic import Flow, Flows
-from raft_dissect.cluster.transfers import Transfers
-from raft_dissect.cluster.unread import UnreadStreams, seen
-from raft_dissect.cluster.visibility import Visibility
-from raft_dissect.continuing import lasting
+from raft_dissect.cluster.servers.compatibility import incompatibilities
+from raft_dissect.cluster.servers.duplicates import Doubles
+from raft_dissect.cluster.servers.registry import Servers
+from raft_dissect.cluster.state.absences import Absences, Left, left_by
+from raft_dissect.cluster.state.majority import judged_by_majority
+from raft_dissect.cluster.state.server_states import Present
+from raft_dissect.cluster.state.visibility import Visibility
+from raft_dissect.cluster.tail import lately
 from raft_dissect.values import Diagnostic, HostNotice, Message, Place, StreamClosed, StreamOpened, TransportEvent
+from raft_dissect.values.steady import lasting
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster.facts import Leaderless, LeaderUnknownCause, PathFact, ServerName
-    from raft_dissect.cluster.server_states import ClusterState
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
+    from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.cluster.tracking import Hook, Tracker
     from raft_dissect.values import Event, Stream, StreamEnd
+    from raft_dissect.values.batches import MessageBatch
 
 _AWAITED_NS = 30_000_000_000
 """Nanoseconds for which something may be awaited that was sent or asked for before."""

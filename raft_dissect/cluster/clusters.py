@@ -5,16 +5,16 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
-from raft_dissect.cluster.addresses import configured_key, keys_of, port_of
-from raft_dissect.cluster.answers import partners, same_candidate
+from raft_dissect.cluster.servers.addresses import configured_key, keys_of, port_of
+from raft_dissect.cluster.servers.answers import partners, same_candidate
 from raft_dissect.values import Diagnostic, Endpoint, HostNotice, Message, StreamClosed, TransportEvent
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.values import Event, Stream
+    from raft_dissect.values.batches import MessageBatch
 
 _MAX_EVENTS = 4096
 """First events of a cluster that are kept, to be analyzed again if it turns out to be one with another."""

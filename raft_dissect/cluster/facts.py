@@ -7,8 +7,8 @@ from operator import attrgetter
 from typing import Literal, NamedTuple
 
 from raft_dissect import wire
-from raft_dissect.cluster.timeouts import C_RAFT
-from raft_dissect.percentiles import Spread
+from raft_dissect.cluster.leadership.timeouts import C_RAFT
+from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
 
 ServerName = int | str

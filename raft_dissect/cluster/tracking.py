@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Protocol
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Message
 
     Hook = Callable[[Message, Server, Server], None]

@@ -6,22 +6,22 @@ import os
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture import open_capture
 from raft_dissect.capture.source import STANDARD_INPUT
 from raft_dissect.commands.exits import DAMAGED, FINE, complain, usage
 from raft_dissect.commands.outputs import write_private
 from raft_dissect.report.words import other_connections
 from raft_dissect.streams.wrappers import is_wrapped
-from raft_dissect.units import counted
+from raft_dissect.util.units import counted
 from raft_dissect.values import CaptureProblem, Packet
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.capture_time import Item
     from raft_dissect.commands.arguments import Commands
+    from raft_dissect.values.capture_time import Item
 
 _DESCRIPTION = """\
 Write a capture in which addresses, names and all contents are replaced, so that you can send it to somebody who helps.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from raft_dissect import __version__
 from raft_dissect.commands import meanings
 from raft_dissect.commands.exits import usage
-from raft_dissect.selection import Moment, Selection
+from raft_dissect.values.selection import Moment, Selection
 from raft_dissect.wire import LAYOUTS
 
 if TYPE_CHECKING:

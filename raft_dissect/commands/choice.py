@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import Identities
     from raft_dissect.commands.run import Run
     from raft_dissect.report.records import MessageRecords
-    from raft_dissect.selection import Selection
     from raft_dissect.values import Event, Stream
+    from raft_dissect.values.selection import Selection
 
 _AHEAD = 1000
 """Events that are looked ahead in files, to know who is who before a line is printed."""

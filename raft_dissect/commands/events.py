@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, add_period, add_server, period_of
 from raft_dissect.commands.run import Run
-from raft_dissect.period import Period
-from raft_dissect.units import counted
+from raft_dissect.util.units import counted
+from raft_dissect.values.period import Period
 
 if TYPE_CHECKING:
     import argparse
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.commands.arguments import Commands
     from raft_dissect.events import ClusterEvent
     from raft_dissect.events.folding import Folding
-    from raft_dissect.selection import Moment
+    from raft_dissect.values.selection import Moment
 
     LineMaker = Callable[[Sequence[ClusterEvent], int, bool], Iterable[str]]
     """Takes the events of a beat, its time, and whether it is the last."""

@@ -8,13 +8,13 @@ import sys
 from contextlib import contextmanager
 from typing import TYPE_CHECKING, NoReturn
 
-from raft_dissect.report.escape import escaped
+from raft_dissect.util.escape import escaped
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.capture.errors import UnavailableError
-    from raft_dissect.cluster.health import HealthState
+    from raft_dissect.cluster.state.health import HealthState
 
 FINE, FAILED, USAGE, DAMAGED, MISSING = 0, 1, 2, 3, 4
 """Exit codes; USAGE is also what argparse uses."""
@@ -26,7 +26,7 @@ def complain(line: str, code: int = DAMAGED) -> int:
     """Print a line on standard error, on a terminal as several if it is too long; give the exit code."""
     lines = [f"raft-dissect: {escaped(line)}"]
     if sys.stderr.isatty():
-        from raft_dissect.report.terminal import wrapped  # start-up counts, and most runs have nothing to say
+        from raft_dissect.report.text.terminal import wrapped  # start-up counts, and most runs have nothing to say
 
         lines = wrapped(lines[0], shutil.get_terminal_size().columns, "")
     print(*lines, sep="\n", file=sys.stderr)

@@ -13,12 +13,12 @@ from raft_dissect.commands.exits import HEALTH, usage
 if TYPE_CHECKING:
     import argparse
 
-    from raft_dissect.cluster.health import HealthState
+    from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.commands.arguments import Commands
     from raft_dissect.dissection import Dissection
     from raft_dissect.report import Report
-    from raft_dissect.report.condition import Condition
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.condition import Condition
 
 _EPILOG = """\
 FILE is a capture as for the other commands, IFACE the name of an interface, a shell pattern such as 'veth*', or any.
@@ -38,10 +38,10 @@ _IMPORTED_LATER = (
     "hashlib",
     "unicodedata",
     "raft_dissect.dissection",
-    "raft_dissect.report.builder",
-    "raft_dissect.report.condition",
+    "raft_dissect.results.builder",
+    "raft_dissect.results.condition",
     "raft_dissect.report.health",
-    "raft_dissect.report.unread",
+    "raft_dissect.results.unread",
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",
     "raft_dissect.wire.client_codec",
@@ -101,7 +101,7 @@ def run(options: argparse.Namespace) -> int:
 def _read(options: argparse.Namespace) -> int:
     """Say how clusters are at the end of capture files."""
     from raft_dissect.commands.run import Run  # start-up counts: each way imports what it needs
-    from raft_dissect.report.builder import ReportBuilder
+    from raft_dissect.results.builder import ReportBuilder
 
     run = Run(options, watch_sealed=True, analyzes=True)
     builder = ReportBuilder()
@@ -114,9 +114,9 @@ def _read(options: argparse.Namespace) -> int:
 def _capture(options: argparse.Namespace) -> int:
     """Say how clusters are that speak now."""
     from raft_dissect.capture.interfaces.privileges import drop_privileges
-    from raft_dissect.capture_time import RunningTime
     from raft_dissect.dissection import Dissection
     from raft_dissect.report.times import Clock
+    from raft_dissect.values.capture_time import RunningTime
 
     running = RunningTime()
     with open_source(options) as capture:
@@ -140,8 +140,8 @@ def _patience(options: argparse.Namespace) -> _Patience:
 
 def _watched(dissection: Dissection, patience: _Patience, options: argparse.Namespace) -> Report:
     """What is known as soon as there is an answer, or when there was time enough for one."""
-    from raft_dissect.report.builder import ReportBuilder
     from raft_dissect.report.health import worst
+    from raft_dissect.results.builder import ReportBuilder
 
     builder = ReportBuilder()
     begun = time.monotonic()
@@ -158,7 +158,7 @@ def _watched(dissection: Dissection, patience: _Patience, options: argparse.Name
 
 
 def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition, ...]:
-    from raft_dissect.report.condition import conditions
+    from raft_dissect.results.condition import conditions
 
     return conditions(report, options.port or (), options.servers)
 

@@ -40,8 +40,8 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.report.ladder import Ladder, ladder_mermaid, ladder_text
     from raft_dissect.report.records import MessageRecords
+    from raft_dissect.report.text.ladder import Ladder, ladder_mermaid, ladder_text
 
     selection = selection_of(options)
     run = Run(options)
@@ -70,8 +70,8 @@ def run(options: argparse.Namespace) -> int:
 
 def _most_telling(options: argparse.Namespace) -> int | None:
     """The time at which the ladder is worth most, in nanoseconds since the epoch; None where all of it fits."""
-    from raft_dissect.report.builder import ReportBuilder  # as above
     from raft_dissect.report.telling import telling_moments
+    from raft_dissect.results.builder import ReportBuilder  # as above
 
     run = Run(options)
     builder = ReportBuilder()

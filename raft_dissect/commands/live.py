@@ -10,13 +10,13 @@ import time
 from contextlib import ExitStack, closing, contextmanager
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture_time import RunningTime
 from raft_dissect.commands.arguments import add_reading
 from raft_dissect.commands.capturing import add_sources, import_all, open_key_log, open_source, seconds
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavailable, usage
 from raft_dissect.commands.run import screen
-from raft_dissect.report.terminal import wrapped
+from raft_dissect.report.text.terminal import wrapped
 from raft_dissect.report.times import Clock
+from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

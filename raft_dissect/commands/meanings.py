@@ -6,7 +6,7 @@ import argparse
 import re
 from datetime import UTC, timedelta, timezone, tzinfo
 
-from raft_dissect.selection import KINDS
+from raft_dissect.values.selection import KINDS
 
 _OFFSET = r"(?:UTC)?([+-])(\d{1,2}):?(\d\d)?"
 _HIGHEST_TERM = 2**64 - 1

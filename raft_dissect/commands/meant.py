@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.cluster.subjects import is_about
-from raft_dissect.selection import is_called, spelled
+from raft_dissect.values.selection import is_called, spelled
 
 if TYPE_CHECKING:
     import argparse

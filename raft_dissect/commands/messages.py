@@ -25,8 +25,8 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.report.lines import MessageLines  # start-up counts: each command imports its own output
     from raft_dissect.report.records import MessageRecords
+    from raft_dissect.report.text.lines import MessageLines  # start-up counts: each command imports its own output
 
     selection = selection_of(options)
     run = Run(options, hash_payload=options.hash and options.json, prints_lines=True)

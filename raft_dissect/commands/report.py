@@ -12,8 +12,8 @@ from raft_dissect.commands.arguments import add_command, add_json, add_period, a
 from raft_dissect.commands.exits import for_whoever_reads, usage
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of
 from raft_dissect.commands.run import Run
-from raft_dissect.period import Period
 from raft_dissect.report.tables import TABLES
+from raft_dissect.values.period import Period
 
 if TYPE_CHECKING:
     import argparse
@@ -79,7 +79,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _report(run: Run, watcher: Watcher | None, *, with_rows: bool) -> Report:
-    from raft_dissect.report.builder import ReportBuilder  # as above
+    from raft_dissect.results.builder import ReportBuilder  # as above
 
     builder = ReportBuilder(with_rows=with_rows)
     for batch in run.batches():
@@ -112,7 +112,7 @@ def _print_report(report: Report, whole: Report, options: argparse.Namespace, ru
             print(text, end="")
         print()
         return
-    from raft_dissect.report.as_text import report_text
+    from raft_dissect.report.text.as_text import report_text
 
     full = options.full or run.width is None  # only a terminal has a width
     for line in report_text(report, run.clock, run.style, run.width, run.given, full=full, whole=whole):
@@ -120,8 +120,8 @@ def _print_report(report: Report, whole: Report, options: argparse.Namespace, ru
 
 
 def _print_leader(report: Report, time_ns: int, as_json: bool, run: Run) -> None:
-    from raft_dissect.report.moment import leader_record, leader_sentence
-    from raft_dissect.report.terminal import wrapped
+    from raft_dissect.report.text.moment import leader_record, leader_sentence
+    from raft_dissect.report.text.terminal import wrapped
 
     if as_json:
         import json  # as above

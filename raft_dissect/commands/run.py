@@ -11,22 +11,22 @@ from itertools import chain
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.capture import CaptureError
-from raft_dissect.capture_time import RunningTime
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, usage
 from raft_dissect.dissection import Dissection
-from raft_dissect.report.terminal import Style, can_write_blocks
+from raft_dissect.report.text.terminal import Style, can_write_blocks
 from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames, about_wrappers, other_connections
-from raft_dissect.units import counted
+from raft_dissect.util.units import counted
 from raft_dissect.values import Diagnostic
+from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Mapping
 
-    from raft_dissect.batches import MessageBatch
-    from raft_dissect.period import Period
     from raft_dissect.values import Event
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.period import Period
 
     Beaten = tuple[MessageBatch, int | None]
 

@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterable
 
-    from raft_dissect.client_values import ClientGap
     from raft_dissect.clients import Statement
     from raft_dissect.commands.arguments import Commands
+    from raft_dissect.values.clients import ClientGap
 
 _TOP = 20
 """Groups that are shown unless somebody asks for more."""

@@ -8,15 +8,15 @@ from raft_dissect.clients import Heard, Statement
 from raft_dissect.commands.choice import listed, times
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.words import other_connections
-from raft_dissect.units import counted
+from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.client_values import ClientGap
     from raft_dissect.commands.run import Run
-    from raft_dissect.selection import Selection
     from raft_dissect.values import Stream
+    from raft_dissect.values.clients import ClientGap
+    from raft_dissect.values.selection import Selection
 
 
 class Statements:

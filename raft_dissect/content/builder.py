@@ -12,9 +12,9 @@ from raft_dissect.values import Message, StreamOpened
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.content.databases import Database
     from raft_dissect.values import Event, Place
+    from raft_dissect.values.batches import MessageBatch
 
 
 class Content(NamedTuple):

@@ -9,8 +9,8 @@ from raft_dissect.diagnosis.findings import Finding
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.client_waits import Waited
     from raft_dissect.cluster.facts import ClusterFacts, Unreached
+    from raft_dissect.dissection.client_waits import Waited
     from raft_dissect.tls.estimates import SealedFacts
     from raft_dissect.values import ClockDifference
 

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.absences import freed
+from raft_dissect.cluster.state.absences import freed
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import NETWORK_BETWEEN, seconds_between, server, servers
-from raft_dissect.units import duration, size
+from raft_dissect.util.units import duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence

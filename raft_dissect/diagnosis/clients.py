@@ -6,15 +6,15 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import capital, server
-from raft_dissect.units import counted, duration
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.client_waits import Waited
     from raft_dissect.clients import Statement
     from raft_dissect.clients.statements import Holder
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.dissection.client_waits import Waited
     from raft_dissect.values import Endpoint, Place
 
 _LONG_SECONDS = 1.0

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.addresses import split
+from raft_dissect.cluster.servers.addresses import split
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import server
-from raft_dissect.units import counted, duration
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -5,7 +5,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.addresses import is_loopback, is_place, own_alone
+from raft_dissect.cluster.servers.addresses import is_loopback, is_place, own_alone
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server
 

@@ -6,8 +6,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server, servers
-from raft_dissect.percentiles import Spread, median
-from raft_dissect.units import duration
+from raft_dissect.util.percentiles import Spread, median
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence

@@ -6,10 +6,10 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.intervals import between
-from raft_dissect.cluster.quorum import quorum
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import NETWORK_BETWEEN, bring_back, capital, seconds_between, server, servers
-from raft_dissect.units import counted, duration
+from raft_dissect.util.units import counted, duration
 from raft_dissect.values import Place
 from raft_dissect.wire import table
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, Leaderless, Leadership, ServerName
-    from raft_dissect.cluster.quorum import Quorum
+    from raft_dissect.cluster.state.quorum import Quorum
 
 _SHORT_SECONDS = 1.0
 """Shorter times without a leader are no more than any change of leaders takes."""

@@ -10,8 +10,8 @@ from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.leaderless import ADVICE
 from raft_dissect.diagnosis.visibility import shows_leaders
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
-from raft_dissect.percentiles import median
-from raft_dissect.units import counted, duration
+from raft_dissect.util.percentiles import median
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

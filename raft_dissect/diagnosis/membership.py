@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.visibility import ends_of_all
+from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

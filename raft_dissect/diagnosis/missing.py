@@ -5,11 +5,11 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.quorum import quorum
-from raft_dissect.cluster.reach import MAX_TIMES
+from raft_dissect.cluster.network.reach import MAX_TIMES
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, left_of, seconds_between, server
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence

@@ -8,7 +8,7 @@ from raft_dissect.cluster.intervals import Spans
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.visibility import is_seen
 from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
-from raft_dissect.units import counted, duration
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence

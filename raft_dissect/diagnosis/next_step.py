@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
-    from raft_dissect.cluster.health import Health
+    from raft_dissect.cluster.state.health import Health
     from raft_dissect.diagnosis.findings import Finding
 
 _SOON_NS = 10_000_000_000

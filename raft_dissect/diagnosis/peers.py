@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import listed, seconds_between
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.health import FAR_BEHIND
+from raft_dissect.cluster.state.health import FAR_BEHIND
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import capital, seconds_between, server
-from raft_dissect.units import counted, duration, size
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

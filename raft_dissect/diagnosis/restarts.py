@@ -9,7 +9,7 @@ from raft_dissect.cluster.intervals import Spans
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.missing import SHORT_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

@@ -5,9 +5,9 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.absences import absences
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, PathEvent, PathFact, ServerFact
-from raft_dissect.cluster.quorum import quorum
+from raft_dissect.cluster.state.absences import absences
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:

@@ -8,8 +8,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, seconds_between, server
-from raft_dissect.percentiles import median
-from raft_dissect.units import counted, duration, size
+from raft_dissect.util.percentiles import median
+from raft_dissect.util.units import counted, duration, size
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

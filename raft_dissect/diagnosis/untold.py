@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.health import health
+from raft_dissect.cluster.state.health import health
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.diagnosis.words import capital, left_of, seconds_between, server
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

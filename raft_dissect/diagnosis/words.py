@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import RefusalReason, ServerName
-    from raft_dissect.cluster.quorum import Quorum
+    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.values import Place
 
 REASONS: dict[RefusalReason, str] = {

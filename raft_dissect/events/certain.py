@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName, Transfer
-    from raft_dissect.cluster.servers import Servers
+    from raft_dissect.cluster.servers.registry import Servers
     from raft_dissect.events.finished import Finished
     from raft_dissect.values import Message, Place
 

@@ -11,12 +11,12 @@ from raft_dissect.events.watch import BEAT_NS
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster import Analysis, Clusters
     from raft_dissect.dissection import Dissection
     from raft_dissect.events.folding import Folding
     from raft_dissect.events.kinds import ClusterEvent
     from raft_dissect.events.watch import Watch
+    from raft_dissect.values.batches import MessageBatch
 
     Look = tuple[int, list[ClusterEvent]]
     """A beat, and what was told at it."""

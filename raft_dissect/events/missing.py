@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import between
-from raft_dissect.cluster.quorum import quorum
+from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.events.certain import CertainEvent
 from raft_dissect.events.kinds import VoterCount
 from raft_dissect.events.pace import NEVER
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, Leadership, ServerName
-    from raft_dissect.cluster.quorum import Quorum
+    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.events.certain import Listening
 
 _LASTING_NS: dict[AbsenceKind, int] = {

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from raft_dissect.events.kinds import BEGINNINGS
 
 if TYPE_CHECKING:
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.values import Stream
+    from raft_dissect.values.batches import MessageBatch
 
 _OPEN_NS = 60_000_000_000
 """Nanoseconds after which what is open stays so until something new comes."""

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
-from raft_dissect.cluster.health import health
+from raft_dissect.cluster.state.health import health
 from raft_dissect.events.certain import Listening, begun_snapshot, certain_events
 from raft_dissect.events.finished import Finished
 from raft_dissect.events.kinds import ClusterEvent
@@ -18,12 +18,12 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster import Analysis
     from raft_dissect.cluster.facts import ClusterFacts
-    from raft_dissect.cluster.health import Health
+    from raft_dissect.cluster.state.health import Health
     from raft_dissect.events.certain import CertainEvent, Endings
     from raft_dissect.values import Arrival, Message, Stream
+    from raft_dissect.values.batches import MessageBatch
 
 BEAT_NS = 100_000_000
 """Nanoseconds of capture time between one look and the next."""

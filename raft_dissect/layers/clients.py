@@ -11,7 +11,7 @@ from scapy.layers.inet import TCP
 
 from raft_dissect.layers.base import Raft
 from raft_dissect.layers.fields import TypeNumber
-from raft_dissect.report.escape import visible
+from raft_dissect.util.escape import visible
 from raft_dissect.wire import client_codec, client_table
 from raft_dissect.wire.client_codec import Value
 from raft_dissect.wire.errors import MalformedError

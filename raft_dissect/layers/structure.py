@@ -10,7 +10,7 @@ from scapy.volatile import VolatileValue
 
 from raft_dissect import wire
 from raft_dissect.layers.fields import ABSENT, Blob, Content, OptionalField, Several, TerminatedText, part
-from raft_dissect.report.escape import visible
+from raft_dissect.util.escape import visible
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

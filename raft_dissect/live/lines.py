@@ -14,9 +14,9 @@ from raft_dissect.report.audit.text import FindingText
 from raft_dissect.report.audit.words import level
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.events.text import EventText
-from raft_dissect.report.terminal import wrapped
+from raft_dissect.report.text.terminal import wrapped
 from raft_dissect.report.words import about_tls
-from raft_dissect.units import counted, duration
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit import AuditFinding
     from raft_dissect.events import ClusterEvent
     from raft_dissect.live.view import SnapshotInFlight
-    from raft_dissect.report.terminal import Style
+    from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
     from raft_dissect.values import Place
 

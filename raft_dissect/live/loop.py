@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.builder import AuditBuilder
 from raft_dissect.clients import Heard, Statement
-from raft_dissect.cluster.health import health
+from raft_dissect.cluster.state.health import health
 from raft_dissect.events import Watch
 from raft_dissect.events.certain import begun_snapshot
 from raft_dissect.events.watch import BEAT_NS
@@ -18,14 +18,14 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 
     from raft_dissect.audit import AuditFinding
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.capture.interfaces import SourceStatistics
-    from raft_dissect.client_values import ClientGap
-    from raft_dissect.cluster.health import Health
-    from raft_dissect.cluster.server_states import ClusterState
+    from raft_dissect.cluster.state.health import Health
+    from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.dissection import Dissection
     from raft_dissect.live.view import View
     from raft_dissect.values import Arrival
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.clients import ClientGap
 
 _LOOK_NS = 1_000_000_000
 """Nanoseconds between one look and the next for what takes long to find out."""

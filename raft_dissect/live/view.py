@@ -11,15 +11,15 @@ if TYPE_CHECKING:
 
     from raft_dissect.audit import AuditFinding
     from raft_dissect.audit.builder import Whereabouts
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.capture.interfaces import SourceStatistics
-    from raft_dissect.client_values import ClientGap
     from raft_dissect.clients import Statement
     from raft_dissect.cluster.facts import Snapshot as Facts
-    from raft_dissect.cluster.health import Health
-    from raft_dissect.cluster.server_states import ClusterState
+    from raft_dissect.cluster.state.health import Health
+    from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.events import ClusterEvent
     from raft_dissect.values import Stream
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.clients import ClientGap
 
 
 class SnapshotInFlight(NamedTuple):

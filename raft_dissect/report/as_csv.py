@@ -5,8 +5,8 @@ from __future__ import annotations
 import csv
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.report.escape import cell
 from raft_dissect.report.tables import TABLES
+from raft_dissect.util.escape import cell
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from typing import Any, TextIO
 
     from raft_dissect.cluster import ClusterFacts
-    from raft_dissect.report.model import Report
     from raft_dissect.report.tables import Columns
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.model import Report
 
 _PARTS = {
     "refusals": ("elections", "refused"),

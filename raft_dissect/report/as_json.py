@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Any
 
 from raft_dissect.diagnosis.words import seconds_between
 from raft_dissect.report.fact_records import FactRecords
-from raft_dissect.report.model import SCHEMA
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.tables import FACTS
+from raft_dissect.results.model import SCHEMA
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.diagnosis.findings import Finding
     from raft_dissect.report.fact_records import Record
-    from raft_dissect.report.model import CaptureFacts, Report
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.tls.estimates import SealedFacts
     from raft_dissect.values import Place
 

@@ -13,16 +13,16 @@ from itertools import chain, islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raft_dissect.report.escape import visible
 from raft_dissect.report.words import LEADERLESS_CAUSES, REASONS, REJECTIONS, SNAPSHOT_OUTCOMES, TERM_CAUSES
+from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.report.model import Report
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.model import Report
     from raft_dissect.values import Place
 
 Event = dict[str, Any]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect import units
+from raft_dissect.util import units
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

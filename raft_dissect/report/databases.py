@@ -4,17 +4,17 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.report.escape import visible
 from raft_dissect.report.records import place_record
-from raft_dissect.report.terminal import table, wrapped
-from raft_dissect.units import counted, size
+from raft_dissect.report.text.terminal import table, wrapped
+from raft_dissect.util.escape import visible
+from raft_dissect.util.units import counted, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
 
     from raft_dissect.content import Content, Database
     from raft_dissect.report.records import Record
-    from raft_dissect.report.terminal import Style
+    from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
 
     Written = Mapping[tuple[int, str], str]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.cluster.facts import Refusal
-from raft_dissect.percentiles import Spread
 from raft_dissect.report.records import configuration_record
 from raft_dissect.report.tables import FACTS, SEALED
+from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Endpoint, Place
 from raft_dissect.wire import ConfigurationServer
 

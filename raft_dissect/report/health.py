@@ -4,19 +4,19 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.report.escape import visible
-from raft_dissect.report.model import SCHEMA
-from raft_dissect.report.status import ESTIMATED, members_up
+from raft_dissect.report.text.status import ESTIMATED, members_up
+from raft_dissect.results.model import SCHEMA
+from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.health import HealthState
-    from raft_dissect.cluster.quorum import Quorum
-    from raft_dissect.report.condition import Condition
+    from raft_dissect.cluster.state.health import HealthState
+    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.report.fact_records import Record
     from raft_dissect.report.times import Clock
     from raft_dissect.report.words import ServerNames
+    from raft_dissect.results.condition import Condition
 
 _WORST_FIRST: tuple[HealthState, ...] = ("no_leader", "unknown", "degraded", "healthy")
 

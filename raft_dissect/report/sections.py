@@ -6,7 +6,6 @@ from operator import attrgetter
 from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raft_dissect import units
 from raft_dissect.report.cells import (
     column,
     count,
@@ -38,6 +37,7 @@ from raft_dissect.report.words import (
     TRANSFER_REASONS,
     UNREACHED,
 )
+from raft_dissect.util import units
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -58,7 +58,7 @@ if TYPE_CHECKING:
     )
     from raft_dissect.report.cells import Cell, Column
     from raft_dissect.report.html.context import Context
-    from raft_dissect.report.page import Page
+    from raft_dissect.report.text.page import Page
     from raft_dissect.report.writer import Writer
 
 

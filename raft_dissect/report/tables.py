@@ -94,7 +94,9 @@ def _unless_said(name: str) -> Cell:
     """A server's host, unless one of its addresses says the same."""
 
     def cell(fact: ServerFact, writer: Writer, _: object) -> str:
-        from raft_dissect.cluster.addresses import split  # the help of `report` needs these tables, and no analysis
+        from raft_dissect.cluster.servers.addresses import (
+            split,  # the help of `report` needs these tables, and no analysis
+        )
 
         host = getattr(fact, name)
         return writer.nothing if host is None or host in {split(one)[0] for one in fact.addresses} else str(host)

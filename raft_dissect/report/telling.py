@@ -8,7 +8,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster import ClusterFacts
-    from raft_dissect.report.model import Report
+    from raft_dissect.results.model import Report
 
 
 def telling_moments(report: Report, number: int) -> Iterator[int]:

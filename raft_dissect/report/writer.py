@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -11,10 +11,10 @@ from raft_dissect.streams.speakers import Speaker
 from raft_dissect.wire.table import DQLITE_HANDSHAKE
 
 if TYPE_CHECKING:
-    from raft_dissect.client_values import ClientEvent
     from raft_dissect.streams.framing import FramerOptions
     from raft_dissect.streams.reassembly import Chunk
     from raft_dissect.values import Event, Place, Stream, StreamEnd
+    from raft_dissect.values.clients import ClientEvent
 
 _PROTOCOL = DQLITE_HANDSHAKE[0].size
 _MUCH = 64 * 1024

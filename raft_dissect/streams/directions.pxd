@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.values cimport Message, Stream
+from raft_dissect.values.messages cimport Message, Stream
 
 
 cdef long long _PAUSE_NS, _NEVER

@@ -7,7 +7,6 @@ from heapq import heapify, heappop, heappush
 from itertools import count
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import MessageBatch
 from raft_dissect.streams import payload
 from raft_dissect.streams.checksum import tcp_header
 from raft_dissect.streams.connections import Connection, begins_anew, new_direction, worth
@@ -34,14 +33,15 @@ from raft_dissect.streams.segments import (
 from raft_dissect.streams.statistics import Statistics
 from raft_dissect.streams.transport import Transport
 from raft_dissect.values import STREAM_KINDS, Arrival, Diagnostic, Place, Stream
+from raft_dissect.values.batches import MessageBatch
 from raft_dissect.wire import LAYOUTS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.batches import PacketBlock
-    from raft_dissect.client_values import ClientEvent
     from raft_dissect.values import Event, Packet, StreamEnd, Undecrypted
+    from raft_dissect.values.batches import PacketBlock
+    from raft_dissect.values.clients import ClientEvent
 
 GRACE_NS = 1_000_000_000
 """Nanoseconds of capture time that a packet may come late.

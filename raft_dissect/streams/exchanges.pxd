@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.client_values cimport ClientMessage
+from raft_dissect.values.clients cimport ClientMessage
 from raft_dissect.streams.speakers cimport Speaker
 
 

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.client_values import ClientClosed, ClientExchange, ClientGap
 from raft_dissect.streams.speakers import Speaker, is_request, is_response
+from raft_dissect.values.clients import ClientClosed, ClientExchange, ClientGap
 from raft_dissect.wire.client_table import (
     EMPTY,
     FAILURE,
@@ -22,8 +22,8 @@ from raft_dissect.wire.client_table import (
 )
 
 if TYPE_CHECKING:
-    from raft_dissect.client_values import ClientEvent, ClientMessage
     from raft_dissect.values import Place, StreamEnd
+    from raft_dissect.values.clients import ClientEvent, ClientMessage
 
 _ANSWERS = {request.number: RESPONSE_NUMBERS[request.answer] for request in REQUESTS}
 _INTERRUPT = REQUEST_NUMBERS["INTERRUPT"]

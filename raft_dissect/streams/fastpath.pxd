@@ -2,11 +2,11 @@
 
 import cython
 
-from raft_dissect cimport octets
-from raft_dissect.batches cimport MessageBatch, PacketBlock, PacketColumns
+from raft_dissect.util cimport octets
+from raft_dissect.values.batches cimport MessageBatch, PacketBlock, PacketColumns
 from raft_dissect.streams.directions cimport Direction, FramerState, Host
 from raft_dissect.streams.turns cimport Turns
-from raft_dissect.values cimport Message
+from raft_dissect.values.messages cimport Message
 
 cdef bint COMPILED
 cdef int _NOTHING, _NO_DATA, _IN_ORDER, _IGNORED, _MESSAGES, _PAYLOAD, _OTHER, _CLIENT, _PLAIN_IPV4, _TCP, _ENDS, _SYN, _ACK

@@ -9,22 +9,22 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from raft_dissect import octets
-from raft_dissect.batches import WORDS
 from raft_dissect.streams import directions as state
 from raft_dissect.streams import doubts, segments
 from raft_dissect.streams.link import LINK_TYPES
 from raft_dissect.streams.reassembly import Chunk
 from raft_dissect.streams.turns import Turns
+from raft_dissect.util import octets
 from raft_dissect.values import Message
+from raft_dissect.values.batches import WORDS
 from raft_dissect.wire import Preamble, table
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raft_dissect.batches import MessageBatch, PacketBlock
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.payload import Samples
+    from raft_dissect.values.batches import MessageBatch, PacketBlock
 
 COMPILED = not __file__.endswith(".py")
 

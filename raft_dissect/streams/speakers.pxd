@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.client_values cimport ClientMessage
+from raft_dissect.values.clients cimport ClientMessage
 
 cdef Py_ssize_t _HEAD, _WORD
 cdef long long _COST, _MAX_BODY

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.client_values import ClientMessage
+from raft_dissect.values.clients import ClientMessage
 from raft_dissect.wire.client_codec import HEAD, decode_request, decode_response
 from raft_dissect.wire.client_table import CLIENT_HEAD_LENGTH, REQUEST_NUMBERS, RESPONSE_NUMBERS
 from raft_dissect.wire.errors import MalformedError

@@ -10,7 +10,7 @@ from raft_dissect.streams.segments import decode_segment
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from raft_dissect.batches import PacketBlock
+    from raft_dissect.values.batches import PacketBlock
 
 FEW = 50
 """Packets that tell whether a whole capture is wrapped."""

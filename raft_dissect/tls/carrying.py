@@ -19,10 +19,10 @@ from raft_dissect.tls.rewriting import Positions, rewritten
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.capture.processes.finding import Address
     from raft_dissect.capture.processes.packets import OnWire
     from raft_dissect.values import Packet
+    from raft_dissect.values.batches import PacketBlock
 
 HOLD_NS = 500_000_000
 """How long packets wait for it to be known what is in them, and what is known for the packets that carry it."""

@@ -12,7 +12,6 @@ import time
 from collections import Counter, deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.tshark import TsharkError, TsharkProcess
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.fragments import Fragments
@@ -22,13 +21,14 @@ from raft_dissect.tls import records
 from raft_dissect.tls.keylog import Secrets
 from raft_dissect.tls.rewriting import Positions, rewritten
 from raft_dissect.values import Packet, Place, TimePassed, TlsSecrets, Undecrypted
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
 
     from raft_dissect.capture.tshark import Answer
-    from raft_dissect.capture_time import Item
     from raft_dissect.tls.keylog import KeyLog
+    from raft_dissect.values.capture_time import Item
 
 GRACE_NS = 1_000_000_000
 """Nanoseconds of capture time that a packet may come late, as in the engine."""

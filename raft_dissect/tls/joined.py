@@ -4,13 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 from raft_dissect.capture.interfaces.ring_scan import LINK_RAW, RingColumns
 from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.tls.carrying import HOLD_NS, Carrying
 from raft_dissect.values import TimePassed
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, Iterator, Sequence

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.units import counted
+from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
     from raft_dissect.tls.decryption import Decryption

@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect cimport octets
+from raft_dissect.util cimport octets
 
 cdef bint COMPILED
 cdef Py_ssize_t _WORD

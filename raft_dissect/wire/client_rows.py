@@ -5,7 +5,7 @@ from __future__ import annotations
 import struct
 from functools import lru_cache
 
-from raft_dissect import octets
+from raft_dissect.util import octets
 from raft_dissect.wire.client_table import ROWS_ENDS, ROWS_GO_ON, VALUE_TYPES
 from raft_dissect.wire.errors import MalformedError
 

@@ -23,7 +23,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.reigns import ShownReign
     from raft_dissect.audit.step import Step
-    from raft_dissect.cluster.servers import Servers
+    from raft_dissect.cluster.servers.registry import Servers
     from raft_dissect.values import Place
 
 _VOTES = table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT

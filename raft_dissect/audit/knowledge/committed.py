@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.audit.knowledge.bounded import MOST_TERMS
+from raft_dissect.util.bounded import MOST_TERMS
 
 if TYPE_CHECKING:
     from raft_dissect.values import Place

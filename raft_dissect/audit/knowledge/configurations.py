@@ -6,8 +6,8 @@ from operator import attrgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect import wire
-from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.cluster.replication.commits import Voters
+from raft_dissect.util.bounded import put
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

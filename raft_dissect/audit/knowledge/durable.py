@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.audit.knowledge.bounded import put, put_highest
+from raft_dissect.util.bounded import put, put_highest
 from raft_dissect.wire import table
 from raft_dissect.wire.releases import COWSQL, Versions, layouts_of
 

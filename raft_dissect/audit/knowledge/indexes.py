@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.knowledge.bounded import put_last
 from raft_dissect.audit.knowledge.named import Span
+from raft_dissect.util.bounded import put_last
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.named import Named

@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.audit.knowledge.bounded import kept, put_highest, put_last
 from raft_dissect.audit.knowledge.indexes import Indexes
 from raft_dissect.audit.knowledge.named import Acknowledged, Named, Told
 from raft_dissect.audit.knowledge.order import SLACK_NS
+from raft_dissect.util.bounded import kept, put_highest, put_last
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

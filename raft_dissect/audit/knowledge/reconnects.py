@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.audit.knowledge.bounded import kept, put_last
+from raft_dissect.util.bounded import kept, put_last
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.knowledge.bounded import of_term
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
 from raft_dissect.audit.knowledge.named import Named
 from raft_dissect.audit.knowledge.runs import Runs
+from raft_dissect.util.bounded import of_term
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

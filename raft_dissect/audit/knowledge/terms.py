@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.knowledge.bounded import put_highest
+from raft_dissect.util.bounded import put_highest
 
 if TYPE_CHECKING:
     from raft_dissect.values import Place

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.percentiles import Histogram
+from raft_dissect.util.percentiles import Histogram
 
 if TYPE_CHECKING:
     from raft_dissect.audit.step import Step

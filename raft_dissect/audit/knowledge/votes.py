@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from raft_dissect.audit.knowledge.bounded import kept, of_term, put
+from raft_dissect.util.bounded import kept, of_term, put
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

@@ -7,12 +7,12 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
-from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.verdicts import NO_DEFECT
-from raft_dissect.continuing import GOING_ON
-from raft_dissect.units import duration
+from raft_dissect.util.bounded import put
+from raft_dissect.util.units import duration
 from raft_dissect.values import Place
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

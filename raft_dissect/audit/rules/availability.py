@@ -11,13 +11,13 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import ELECTION, TIMEOUT_TOLD
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
-from raft_dissect.cluster.visibility import ends_of_all
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.leaderless import without_leader
 from raft_dissect.diagnosis.replication import is_silent
 from raft_dissect.diagnosis.visibility import shows_leaders
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
-from raft_dissect.units import counted, duration, size
+from raft_dissect.util.units import counted, duration, size
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

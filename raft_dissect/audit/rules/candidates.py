@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
-from raft_dissect.audit.knowledge.bounded import kept
 from raft_dissect.audit.rule import Rule
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.util.bounded import kept
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of
 
 if TYPE_CHECKING:

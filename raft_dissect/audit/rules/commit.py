@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
-from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import listed
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.util.bounded import put
+from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.reigns import ShownReign

@@ -9,7 +9,7 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.named import Seen
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

@@ -10,7 +10,7 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.leaks import Leaks
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.rule import Rule
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

@@ -9,12 +9,12 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
-from raft_dissect.audit.knowledge.bounded import kept_latest, put
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import listed
-from raft_dissect.cluster.addresses import is_loopback, own_alone
-from raft_dissect.continuing import GOING_ON
-from raft_dissect.units import duration
+from raft_dissect.cluster.servers.addresses import is_loopback, own_alone
+from raft_dissect.util.bounded import kept_latest, put
+from raft_dissect.util.units import duration
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

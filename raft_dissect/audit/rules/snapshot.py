@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.bounded import put
 from raft_dissect.audit.rule import Rule
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.util.bounded import put
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

@@ -6,14 +6,14 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.bounded import put_anew
 from raft_dissect.audit.knowledge.reconnects import WITHIN_NS, Attempt, Reconnects
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.verdicts import NO_DEFECT
 from raft_dissect.audit.words import receiver_of, sender_of
-from raft_dissect.cluster.addresses import is_loopback
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.cluster.servers.addresses import is_loopback
 from raft_dissect.diagnosis.words import capital
+from raft_dissect.util.bounded import put_anew
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

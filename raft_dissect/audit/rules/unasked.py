@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
-from raft_dissect.audit.knowledge.bounded import MOST, kept
 from raft_dissect.audit.rule import Rule
-from raft_dissect.continuing import GOING_ON
+from raft_dissect.util.bounded import MOST, kept
+from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

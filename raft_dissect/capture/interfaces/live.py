@@ -15,9 +15,9 @@ from raft_dissect.values import CaptureProblem, TimePassed
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, Sequence
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.capture.interfaces.devices import Devices
     from raft_dissect.capture.interfaces.sources import Change, InterfaceSource
+    from raft_dissect.values.batches import PacketBlock
 
 RING_SIZE = 64 * 1024 * 1024
 """Bytes of all rings together."""

@@ -12,11 +12,11 @@ import struct
 from array import array
 from typing import NamedTuple
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.errors import CaptureError, UnavailableError
 from raft_dissect.capture.interfaces.kernel_filter import empty_filter
 from raft_dissect.capture.interfaces.permission import not_permitted
 from raft_dissect.capture.interfaces.ring_scan import RingScan
+from raft_dissect.values.batches import PacketBlock
 
 BLOCK_SIZE = 256 * 1024
 """Bytes of a block, which holds the longest packet; a small one, since one packet may be all that a block holds."""

@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.batches cimport PacketColumns
+from raft_dissect.values.batches cimport PacketColumns
 
 cdef bint COMPILED, _LITTLE
 cdef long long _TAG_IS_THERE, _TAG_TYPE_IS_THERE, _TAG_TYPE, _ETHERNET, _LOOPBACK, _PROTOCOL, _TAG_SIZE, _ADDRESSES

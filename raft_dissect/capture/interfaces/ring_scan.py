@@ -10,7 +10,7 @@ import sys
 from array import array
 from typing import cast
 
-from raft_dissect.batches import PacketColumns
+from raft_dissect.values.batches import PacketColumns
 
 # What stands here under a name of its own is a C constant in the compiled form.
 COMPILED = not __file__.endswith(".py")

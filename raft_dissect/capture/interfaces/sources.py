@@ -16,9 +16,9 @@ from raft_dissect.capture.interfaces.ring_scan import LINK_COOKED
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.capture.interfaces.devices import Device
     from raft_dissect.capture.interfaces.names import InterfaceNames
+    from raft_dissect.values.batches import PacketBlock
 
 _GONE_SECONDS = 1.0
 """When an interface is told of as gone at the latest; before that its last packets are waited for."""

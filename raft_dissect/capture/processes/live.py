@@ -16,8 +16,8 @@ from raft_dissect.values import TimePassed
 if TYPE_CHECKING:
     from collections.abc import Generator, Sequence
 
-    from raft_dissect.batches import PacketBlock
     from raft_dissect.values import CaptureProblem
+    from raft_dissect.values.batches import PacketBlock
 
 _PAUSE_SECONDS = 0.25
 """Between two looks into the ring: what waits there together takes less time to read and to analyse."""

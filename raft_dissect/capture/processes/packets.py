@@ -10,8 +10,8 @@ import struct
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.interfaces.ring_scan import LINK_RAW, RingColumns
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from raft_dissect.capture.processes.finding import Address

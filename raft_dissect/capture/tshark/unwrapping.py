@@ -5,16 +5,16 @@ from __future__ import annotations
 import socket
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.capture.tshark.process import TsharkProcess
 from raft_dissect.streams.segments import decode_segment, ip_header
 from raft_dissect.values import Packet
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.capture.tshark.process import Answer
-    from raft_dissect.capture_time import Item
+    from raft_dissect.values.capture_time import Item
 
 _PREFERENCES = (
     "tcp.analyze_sequence_numbers:FALSE",

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import CatchUp
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Place
 
 

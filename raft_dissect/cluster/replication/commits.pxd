@@ -2,8 +2,8 @@
 
 import cython
 
-from raft_dissect.cluster.extents cimport Extent
-from raft_dissect.percentiles cimport Histogram
+from raft_dissect.cluster.replication.extents cimport Extent
+from raft_dissect.util.percentiles cimport Histogram
 
 cdef bint COMPILED
 

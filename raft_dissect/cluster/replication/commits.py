@@ -5,7 +5,7 @@ from __future__ import annotations
 from array import array
 from typing import TYPE_CHECKING, cast
 
-from raft_dissect.percentiles import Histogram
+from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Place
 from raft_dissect.wire import table
 
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect import wire
-    from raft_dissect.cluster.extents import Extent, Words
     from raft_dissect.cluster.replication.decisions import Decisions
+    from raft_dissect.cluster.replication.extents import Extent, Words
     from raft_dissect.cluster.replication.progress import Progress
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
 
 COMPILED = not __file__.endswith(".py")
 _FIRST_ROOM = 64

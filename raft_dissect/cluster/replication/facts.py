@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Lag, ReplicationFact, Truncation
-from raft_dissect.cluster.lately import lately
 from raft_dissect.cluster.replication.lags import merged
-from raft_dissect.percentiles import Histogram, Spread
+from raft_dissect.cluster.tail import lately
+from raft_dissect.util.percentiles import Histogram, Spread
 from raft_dissect.values import Place
 from raft_dissect.wire import table
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import CatchUp, ServerName
     from raft_dissect.cluster.replication.catchups import Catching
     from raft_dissect.cluster.replication.progress import Progress, Replaced
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Diagnostic
 
 _NS = 1e9

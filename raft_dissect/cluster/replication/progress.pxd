@@ -3,10 +3,10 @@
 import cython
 
 from raft_dissect.cluster.replication.commits cimport LeaderLog
-from raft_dissect.cluster.extents cimport Extent
+from raft_dissect.cluster.replication.extents cimport Extent
 from raft_dissect.cluster.replication.lags cimport Lags
 from raft_dissect.cluster.replication.requests cimport Request, Waiting
-from raft_dissect.percentiles cimport Histogram
+from raft_dissect.util.percentiles cimport Histogram
 
 cdef long _COMMAND
 cdef long long _STALL_NS, _MOMENT_NS

@@ -4,22 +4,22 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.cluster.extents import Extent
 from raft_dissect.cluster.replication.catchups import Catching
+from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.lags import Lags
 from raft_dissect.cluster.replication.requests import Waiting
-from raft_dissect.percentiles import Histogram
+from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Place
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.extents import Words
     from raft_dissect.cluster.replication.commits import LeaderLog
+    from raft_dissect.cluster.replication.extents import Words
     from raft_dissect.cluster.replication.requests import Request
     from raft_dissect.cluster.replication.silences import Silences
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
 
 _MAX_UNREQUESTED = 1024
 """Terms of which it is remembered that there were answers without requests."""

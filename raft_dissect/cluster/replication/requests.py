@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.extents import Words
+    from raft_dissect.cluster.replication.extents import Words
 
 _MAX_WAITING = 1024
 """Requests of either sort that wait at most; the oldest are given up first."""

@@ -9,7 +9,7 @@ from raft_dissect.cluster.facts import Silence
 
 if TYPE_CHECKING:
     from raft_dissect.cluster.replication.progress import Progress
-    from raft_dissect.cluster.servers import Server
+    from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Message, Place
 
 

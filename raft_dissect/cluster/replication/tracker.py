@@ -4,14 +4,14 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.extents import Extent
 from raft_dissect.cluster.facts import Rejection, Snapshot
-from raft_dissect.cluster.lately import lately
-from raft_dissect.cluster.recent import Recent
 from raft_dissect.cluster.replication.commits import LeaderLog, Voters
 from raft_dissect.cluster.replication.decisions import Decisions, configurations_of
+from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.progress import Progress
+from raft_dissect.cluster.replication.recent import Recent
 from raft_dissect.cluster.replication.silences import Silences
+from raft_dissect.cluster.tail import lately
 from raft_dissect.wire import table
 from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD, ENTRY_STRUCT
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import RefusalReason, RejectionKind, SnapshotOutcome
-    from raft_dissect.cluster.logs import Logs
+    from raft_dissect.cluster.leadership.terms import Terms
+    from raft_dissect.cluster.replication.logs import Logs
     from raft_dissect.cluster.replication.requests import Request
-    from raft_dissect.cluster.servers import Server
-    from raft_dissect.cluster.terms import Terms
+    from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.cluster.tracking import Hook
     from raft_dissect.values import Message, Place
 

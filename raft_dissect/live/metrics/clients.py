@@ -6,13 +6,13 @@ from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.live.metrics.known import Waits
-from raft_dissect.percentiles import Histogram
+from raft_dissect.util.percentiles import Histogram
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
     from raft_dissect.clients import Statement
-    from raft_dissect.percentiles import Cumulated
+    from raft_dissect.util.percentiles import Cumulated
 
 OUTCOMES = ("done", "failed", "locked", "interrupted", "unanswered")
 """`locked` are those that failed because somebody else was writing."""

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
 
     from raft_dissect.cluster.facts import Election
-    from raft_dissect.cluster.server_states import ClusterState
+    from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.events import ClusterEvent
 
 Key = tuple[str, int, tuple[str, ...]]

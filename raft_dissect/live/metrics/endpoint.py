@@ -15,7 +15,7 @@ from prometheus_client.registry import Collector
 
 from raft_dissect.live.metrics.address import Address
 from raft_dissect.live.metrics.table import BUCKETS, METRICS, HistogramMetric
-from raft_dissect.report.escape import visible
+from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

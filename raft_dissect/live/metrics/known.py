@@ -8,11 +8,11 @@ from typing import TYPE_CHECKING, NamedTuple, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Collection, Hashable, Iterable, Mapping
 
-    from raft_dissect.cluster.server_states import ClusterState, ServerState
+    from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.live.metrics.clients import ClientsKnown
     from raft_dissect.live.metrics.counts import Key
     from raft_dissect.live.view import LiveState
-    from raft_dissect.percentiles import Cumulated, Histogram
+    from raft_dissect.util.percentiles import Cumulated, Histogram
 
     Acknowledged = Mapping[tuple[int, str, str], Cumulated]
     Committed = Mapping[tuple[int, str], Cumulated]

@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from raft_dissect.capture.interfaces import SourceStatistics
-    from raft_dissect.cluster.quorum import Quorum
-    from raft_dissect.cluster.server_states import ClusterState, ServerState
+    from raft_dissect.cluster.state.quorum import Quorum
+    from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.live.metrics.clients import ClientsKnown
     from raft_dissect.live.metrics.known import Known
-    from raft_dissect.percentiles import Cumulated
+    from raft_dissect.util.percentiles import Cumulated
 
     Labels = tuple[str, ...]
     Sample = tuple[Labels, float]

@@ -22,7 +22,7 @@ from raft_dissect.live.screen.panels import List, Panel
 from raft_dissect.live.screen.picture import Picture
 from raft_dissect.live.screen.timeline import SPANS, scale, span, timeline
 from raft_dissect.live.screen.wanted import Wanted, understand
-from raft_dissect.report.terminal import Style, cut
+from raft_dissect.report.text.terminal import Style, cut
 
 if TYPE_CHECKING:
     from collections.abc import Callable

@@ -5,17 +5,17 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.knowledge.bounded import kept, put
 from raft_dissect.clients.groups import Groups
 from raft_dissect.live.screen.picture import ClientsPicture
+from raft_dissect.util.bounded import kept, put
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from raft_dissect.client_values import ClientGap
     from raft_dissect.clients import Statement
     from raft_dissect.live.screen.picture import ClusterPicture
     from raft_dissect.values import Endpoint, Stream
+    from raft_dissect.values.clients import ClientGap
 
 _MOST = 1000
 """Groups of statements that are told apart."""

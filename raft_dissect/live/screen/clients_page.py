@@ -13,8 +13,8 @@ from raft_dissect.live.screen.lines import which
 from raft_dissect.live.screen.panels import Panel
 from raft_dissect.live.screen.picture import ClientsPicture
 from raft_dissect.report.clients.text import group_table, in_all, text_of, where_time_went
-from raft_dissect.report.terminal import Style, cut, table, wrapped
-from raft_dissect.units import counted, duration
+from raft_dissect.report.text.terminal import Style, cut, table, wrapped
+from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect import wire
-from raft_dissect.report.escape import visible
+from raft_dissect.util.escape import visible
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

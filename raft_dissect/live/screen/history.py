@@ -13,9 +13,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.cluster.server_states import ClusterState, ServerState
-    from raft_dissect.percentiles import Histogram
+    from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.report.words import ServerNames
+    from raft_dissect.util.percentiles import Histogram
 
 _SECOND = 1_000_000_000
 _REIGNS = 500

@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING, NamedTuple
 from rich.text import Text
 
 from raft_dissect.live.screen.lines import name_of
-from raft_dissect.report.ladder import Drawing
-from raft_dissect.report.terminal import cut, shortened
+from raft_dissect.report.text.ladder import Drawing
+from raft_dissect.report.text.terminal import cut, shortened
 
 if TYPE_CHECKING:
     from raft_dissect.live.screen.picture import ClusterPicture, Ends, Picture, Seen

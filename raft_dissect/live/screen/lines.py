@@ -6,18 +6,18 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from raft_dissect.cluster.server_states import SILENT_NS
-from raft_dissect.report.escape import visible
+from raft_dissect.cluster.state.server_states import SILENT_NS
 from raft_dissect.report.rates import rate
-from raft_dissect.report.terminal import Style, cut, shortened, table, wrapped
+from raft_dissect.report.text.terminal import Style, cut, shortened, table, wrapped
 from raft_dissect.report.words import about_tls
-from raft_dissect.units import counted, duration, size
+from raft_dissect.util.escape import visible
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.cluster.quorum import Quorum
+    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.live.screen.picture import ClusterPicture, Coming, Ends, Picture, ServerRow
     from raft_dissect.report.times import Clock
 

@@ -11,7 +11,7 @@ from textual.screen import Screen
 from textual.widgets import Static
 
 from raft_dissect.live.screen.fields import fields
-from raft_dissect.report.terminal import cut, wrapped
+from raft_dissect.report.text.terminal import cut, wrapped
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator

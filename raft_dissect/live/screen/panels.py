@@ -9,7 +9,7 @@ from textual.binding import Binding, BindingType
 from textual.message import Message as Signal
 from textual.widget import Widget
 
-from raft_dissect.report.terminal import cut
+from raft_dissect.report.text.terminal import cut
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence

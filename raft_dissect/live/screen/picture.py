@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from raft_dissect.clients.groups import Group
     from raft_dissect.clients.locks import Conflict
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.cluster.quorum import Quorum
-    from raft_dissect.cluster.server_states import State
+    from raft_dissect.cluster.state.quorum import Quorum
+    from raft_dissect.cluster.state.server_states import State
     from raft_dissect.values import Place
 
 

@@ -9,7 +9,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.live.screen.needs import keyboard
-from raft_dissect.report.terminal import Style, can_write_blocks
+from raft_dissect.report.text.terminal import Style, can_write_blocks
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator

@@ -6,14 +6,14 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from raft_dissect.live.screen.picture import MAX_HEADER, Seen
-from raft_dissect.report.lines import colour, details
+from raft_dissect.report.text.lines import colour, details
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.values import Message, Stream
+    from raft_dissect.values.batches import MessageBatch
 
 PER_BEAT = 40
 """Messages of one beat that are looked at."""

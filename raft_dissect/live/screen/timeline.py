@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from raft_dissect.live.screen.lines import name_of
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from raft_dissect.live.screen.picture import ClusterPicture, LeaderSpan

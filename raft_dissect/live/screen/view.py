@@ -15,7 +15,7 @@ from raft_dissect.live.screen.sampling import Sampler
 from raft_dissect.live.view import View
 from raft_dissect.report.audit.words import level
 from raft_dissect.report.events.text import EventText
-from raft_dissect.report.terminal import SEVERITY_COLOURS, Style
+from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style
 from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames
 from raft_dissect.wire import MESSAGE_NAMES, table
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 
     from raft_dissect.audit import AuditFinding
     from raft_dissect.audit.builder import Whereabouts
-    from raft_dissect.batches import MessageBatch
-    from raft_dissect.client_values import ClientGap
     from raft_dissect.clients import Statement
     from raft_dissect.events import ClusterEvent
     from raft_dissect.live.view import LiveState, SnapshotInFlight
     from raft_dissect.values import Place, Stream
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.clients import ClientGap
 
 _SNAPSHOT = MESSAGE_NAMES[table.INSTALL_SNAPSHOT]
 _EVENTS = 500

@@ -6,13 +6,13 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.defects import known_defects
 from raft_dissect.report.audit.words import GROUPS, group
-from raft_dissect.report.terminal import table, wrapped
+from raft_dissect.report.text.terminal import table, wrapped
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.audit import Rule
-    from raft_dissect.report.terminal import Style
+    from raft_dissect.report.text.terminal import Style
 
 
 def rules_text(rules: Sequence[Rule], style: Style, width: int | None) -> Iterator[str]:

@@ -11,8 +11,8 @@ from xml.etree.ElementTree import Element, SubElement, indent, tostring
 
 from raft_dissect.audit import REASONS
 from raft_dissect.report.audit.words import FAIL_ON, GROUPS, evaluations, explained, group, level, sentence
-from raft_dissect.report.escape import escaped
-from raft_dissect.units import counted
+from raft_dissect.util.escape import escaped
+from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence

@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report.audit.words import fingerprint
-from raft_dissect.report.model import SCHEMA
 from raft_dissect.report.records import place_record
+from raft_dissect.results.model import SCHEMA
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

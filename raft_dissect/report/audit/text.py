@@ -9,17 +9,17 @@ from raft_dissect.audit import REASONS
 from raft_dissect.audit.rules.leaks import UNUSED
 from raft_dissect.report.audit.chains import chains
 from raft_dissect.report.audit.words import LEVELS, evaluations, explained, group, level, sentence
-from raft_dissect.report.page import Page
-from raft_dissect.report.terminal import wrapped
+from raft_dissect.report.text.page import Page
+from raft_dissect.report.text.terminal import wrapped
 from raft_dissect.report.words import ServerNames
-from raft_dissect.units import counted
+from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.audit import AuditFinding, Reason, Rule, Tally, Verdicts
     from raft_dissect.report.audit.words import Audited, Level
-    from raft_dissect.report.terminal import Style
+    from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
     from raft_dissect.values import Place
 

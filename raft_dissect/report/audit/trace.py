@@ -12,7 +12,7 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.cluster.clusters import Clusters
-from raft_dissect.cluster.servers import Servers
+from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.report.fact_records import FactRecords
 from raft_dissect.values import Message, StreamOpened
 from raft_dissect.wire import table
@@ -22,9 +22,9 @@ if TYPE_CHECKING:
     from typing import TextIO
 
     from raft_dissect import wire
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.report.times import Clock
     from raft_dissect.values import Event
+    from raft_dissect.values.batches import MessageBatch
 
 Record = dict[str, Any]
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.report.escape import visible
+from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
     from collections.abc import Sequence

@@ -10,8 +10,8 @@ import json
 from io import StringIO
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from raft_dissect.report.escape import cell
 from raft_dissect.report.records import place_record
+from raft_dissect.util.escape import cell
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence

@@ -7,19 +7,19 @@ from functools import lru_cache
 from typing import TYPE_CHECKING
 
 from raft_dissect.report.clients.keys import plain
-from raft_dissect.report.terminal import cut, shortened, table, wrapped
-from raft_dissect.units import counted, duration, size
+from raft_dissect.report.text.terminal import cut, shortened, table, wrapped
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.client_values import ClientGap
     from raft_dissect.clients.groups import Group, Groups
     from raft_dissect.clients.statements import Statement, Waits
-    from raft_dissect.report.terminal import Style
+    from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
     from raft_dissect.report.words import ServerNames
     from raft_dissect.values import Endpoint, Place, Stream
+    from raft_dissect.values.clients import ClientGap
 
 _ROOMY = 120
 """Columns from which on there is room for database, transaction and microseconds."""

@@ -13,8 +13,8 @@ from string import Formatter
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report import words
-from raft_dissect.report.escape import visible
-from raft_dissect.units import counted, duration, size
+from raft_dissect.util.escape import visible
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

@@ -8,8 +8,8 @@ from raft_dissect.cluster.facts import ServerFact
 from raft_dissect.events import KINDS
 from raft_dissect.events.folding import Folding, Repetitions
 from raft_dissect.report.events.sentences import Sentences
-from raft_dissect.report.page import Page
-from raft_dissect.report.terminal import SEVERITY_COLOURS, wrapped
+from raft_dissect.report.text.page import Page
+from raft_dissect.report.text.terminal import SEVERITY_COLOURS, wrapped
 from raft_dissect.report.words import ServerNames
 
 if TYPE_CHECKING:
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.events import ClusterEvent
     from raft_dissect.events.kinds import Kind
-    from raft_dissect.report.terminal import Style
+    from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
 
 _MOST_KINDS = 6

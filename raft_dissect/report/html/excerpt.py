@@ -6,18 +6,18 @@ from collections import Counter, deque
 from typing import TYPE_CHECKING, NamedTuple, TypeGuard
 
 from raft_dissect.report.html.rows import values
-from raft_dissect.report.lines import details
+from raft_dissect.report.text.lines import details
 from raft_dissect.values import Diagnostic, Message
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster import Identities
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.selection import Moment
     from raft_dissect.values import Event, Place, Stream
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.selection import Moment
 
     Of = Callable[[Stream], bool]
 

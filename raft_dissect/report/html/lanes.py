@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from raft_dissect.events.kinds import Restart
 from raft_dissect.report.html.presence import united
 from raft_dissect.report.words import ELECTION_CAUSES, REASONS
-from raft_dissect.units import duration
+from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence

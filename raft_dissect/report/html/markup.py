@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 from xml.etree.ElementTree import Element, tostring
 
-from raft_dissect.report.escape import escaped, visible
+from raft_dissect.util.escape import escaped, visible
 
 if TYPE_CHECKING:
     from collections.abc import Iterable

@@ -15,9 +15,9 @@ from raft_dissect.report.html.scale import TimeScale
 from raft_dissect.report.html.style import SCRIPT, STYLE
 from raft_dissect.report.html.tables import TablePart, Tables, missing, table
 from raft_dissect.report.html.timeline import LEFT, RIGHT, Timeline, definitions
-from raft_dissect.report.status import sealed_status, status
+from raft_dissect.report.text.status import sealed_status, status
 from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
-from raft_dissect.units import counted, duration, size
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping, Sequence
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.diagnosis.findings import Finding
     from raft_dissect.report.html.watching import Watched
-    from raft_dissect.report.model import CaptureFacts, Report
     from raft_dissect.report.times import Clock
+    from raft_dissect.results.model import CaptureFacts, Report
 
 _MOST_EVIDENCE = 12
 """Frames of one finding."""

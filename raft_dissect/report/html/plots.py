@@ -8,7 +8,7 @@ from raft_dissect.report.html.markup import WIDTH, append, element, figure
 from raft_dissect.report.html.scale import LogScale, rounded_up
 from raft_dissect.report.html.timeline import LEFT, RIGHT, time_axis
 from raft_dissect.report.rates import leading_seconds, per_second, rate
-from raft_dissect.units import duration, size
+from raft_dissect.util.units import duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -16,9 +16,9 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import Lag, Leadership, ReplicationFact, ServerName
-    from raft_dissect.percentiles import Spread
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.scale import TimeScale
+    from raft_dissect.util.percentiles import Spread
 
 _AXIS = 26
 _LAG = 64

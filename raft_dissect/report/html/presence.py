@@ -9,10 +9,10 @@ from raft_dissect.report.html.rows import values
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster import Identities
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.values import Stream
+    from raft_dissect.values.batches import MessageBatch
 
 Interval = tuple[int, int]
 """First and last nanosecond."""

@@ -8,7 +8,7 @@ from raft_dissect.report.html.context import NOTHING
 from raft_dissect.report.html.markup import append, element
 from raft_dissect.report.sections import SECTIONS, TOPICS
 from raft_dissect.report.words import LEADER_UNKNOWN
-from raft_dissect.units import counted, size
+from raft_dissect.util.units import counted, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -17,8 +17,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.markup import Child
-    from raft_dissect.report.model import CaptureFacts
     from raft_dissect.report.sections import Section
+    from raft_dissect.results.model import CaptureFacts
 
 _MOST_ROWS = 300
 """Rows of one table; the JSON report has them all."""

@@ -16,11 +16,11 @@ from raft_dissect.values import Diagnostic, Message, StreamOpened
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-    from raft_dissect.batches import MessageBatch
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.report.model import Report
-    from raft_dissect.selection import Moment
+    from raft_dissect.results.model import Report
     from raft_dissect.values import Place, Stream
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.selection import Moment
 
 _NAMING = (wire.table.REQUEST_VOTE, wire.table.INSTALL_SNAPSHOT)
 """Messages that say who a server is."""

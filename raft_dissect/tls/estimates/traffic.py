@@ -6,7 +6,6 @@ from array import array
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.batches import PacketBlock
 from raft_dissect.streams.directions import UNKNOWN
 from raft_dissect.streams.reassembly import Chunk, Reassembly
 from raft_dissect.streams.segments import (
@@ -22,11 +21,12 @@ from raft_dissect.streams.segments import (
 )
 from raft_dissect.tls import records
 from raft_dissect.values import Packet, Place
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Collection
 
-    from raft_dissect.capture_time import Item
+    from raft_dissect.values.capture_time import Item
 
 MOST_RECORDS = 2_000_000
 """Records that are kept; each takes 32 bytes."""

@@ -1,0 +1,1 @@
+"""Terms, leaders, elections, leadership transfers and periods without a leader."""

@@ -1,0 +1,464 @@
+"""Elections: rounds of pre-votes and votes, who granted, who refused and as far as the wire tells why."""
+
+from __future__ import annotations
+
+from bisect import insort
+from collections import deque
+from functools import lru_cache
+from itertools import repeat
+from operator import attrgetter
+from typing import TYPE_CHECKING, Any
+
+from raft_dissect.cluster.cache import Kept
+from raft_dissect.cluster.facts import Election, Refusal, Rejection
+from raft_dissect.cluster.leadership.rounds import Request, Round
+from raft_dissect.cluster.leadership.terms import FROM_LEADERS
+from raft_dissect.cluster.tail import lately
+from raft_dissect.wire import table
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from raft_dissect.cluster.facts import ElectionCause, ElectionOutcome, RefusalReason, RejectionKind, ServerName
+    from raft_dissect.cluster.leadership.leaders import Leaders
+    from raft_dissect.cluster.leadership.terms import Terms
+    from raft_dissect.cluster.network.paths import Paths
+    from raft_dissect.cluster.replication.logs import Logs
+    from raft_dissect.cluster.replication.membership import Membership
+    from raft_dissect.cluster.servers.registry import Server, Servers
+    from raft_dissect.cluster.tracking import Hook
+    from raft_dissect.values import Message, Place
+
+_PENDING_NS = 1_000_000_000
+"""Nanoseconds before the capture's end in which an election without answers may still have gone on."""
+
+_QUEUED_NS = 50_000_000
+"""Nanoseconds; an election timeout is longer, so requests closer to each other were waiting together."""
+
+_MAX_WAITING = 256
+"""Requests of one pair that wait for an answer; the oldest is given up first."""
+
+_MAX_SILENCES = 100
+
+_MOST_GROUPS = 256
+"""Groups of servers that rounds have in common."""
+
+_TERMS_KEPT = 16
+"""Terms before the last one in which somebody asked for votes, of which votes are remembered however old they are."""
+_LATE_NS = 200_000_000
+"""Nanoseconds from a request to its answer after which the answer was waiting, and may be older than it looks."""
+
+
+_NO_ROUNDS: Mapping[int, Round] = {}
+_NO_VOTES: Mapping[int, Server] = {}
+
+
+class Elections:
+    """Follows votes: a request on one connection, its answer on another one, the other way round."""
+
+    def __init__(self, servers: Servers, terms: Terms, leaders: Leaders, logs: Logs, membership: Membership) -> None:
+        self._kept: Kept[Round, Election] = Kept(servers)
+        self._terms = terms
+        self._membership = membership
+        self._leaders = leaders
+        self._logs = logs
+        self._rounds: list[Round] = []
+        self._latest: dict[tuple[Server, bool], dict[int, Round]] = {}  # by candidate and pre-vote, and by term
+        self._open: dict[tuple[Server, Server], list[Request]] = {}
+        self._groups: dict[tuple[Server, ...], tuple[Server, ...]] = {}  # those who were asked, or granted, together
+        self._votes: dict[Server, dict[int, Server]] = {}  # voter: the candidate that it granted a vote, by term
+        self._is_watched = False
+        self._changed: set[int] = set()  # terms of which rounds may be other than when they were asked for last
+        self._campaigned: dict[Server, int] = {}  # candidate: the highest term that it asked for
+        self._following: dict[Server, tuple[Server, Place]] = {}  # follower: leader that it last answered
+        self._heard: dict[tuple[Server, Server], Place] = {}  # (follower, leader): the leader's last message to it
+        self._snapshots: dict[Server, tuple[Server, int, Place]] = {}  # follower: leader, last index, end
+        self._lost: dict[tuple[Server, Server], Place] = {}  # (leader, follower): end of the leader's connection
+        self.rejections: list[tuple[Server, Server, Rejection]] = []
+        self.silences: list[float] = []
+        """Seconds since the last message of their leader, after which servers asked for votes; the shortest first."""
+        self._silences: deque[float] = deque()  # the same in the order in which they came
+
+    def hooks(self, type_: int) -> Iterator[Hook]:
+        if type_ in FROM_LEADERS:
+            yield self._from_leader
+        if type_ == table.INSTALL_SNAPSHOT:
+            yield self._snapshot
+        elif type_ == table.APPEND_ENTRIES_RESULT:
+            yield self._from_follower
+        elif type_ == table.REQUEST_VOTE:
+            yield self._request
+        elif type_ == table.REQUEST_VOTE_RESULT:
+            yield self._result
+
+    def _from_leader(self, message: Message, leader: Server, follower: Server) -> None:
+        self.heard(follower, leader, message.place)
+        if self._is_watched:
+            self._led(message)
+
+    def _snapshot(self, message: Message, leader: Server, follower: Server) -> None:
+        self._snapshots[follower] = leader, message.fields.get("last_index", 0), message.place
+
+    def _from_follower(self, message: Message, follower: Server, leader: Server) -> None:
+        term = message.fields.get("term", 0)
+        if term >= self._terms.current(follower) and self._leaders.leads(leader, term):
+            self.followed(follower, leader, message.place)
+
+    def _led(self, message: Message) -> None:
+        """Somebody leads a term, and perhaps nobody was known to; `Leaders` learns it after this."""
+        term = message.fields.get("term", 0)
+        first = self._leaders.first_of(term)
+        if first is None or message.place < first[1]:
+            self._changes(term)
+
+    def _changes(self, term: int) -> None:
+        """The rounds of a term may be other than when they were asked for last, if they ever were."""
+        if self._is_watched:
+            self._changed.add(term)
+
+    def heard(self, follower: Server, leader: Server, place: Place) -> None:
+        before = self._heard.get((follower, leader))
+        if before is None or place > before:
+            self._heard[follower, leader] = place
+
+    def followed(self, follower: Server, leader: Server, place: Place) -> None:
+        self._following[follower] = (leader, place)
+
+    def closed(self, sender: Server, receiver: Server, place: Place) -> None:
+        self._lost[sender, receiver] = place
+        for pair in ((sender, receiver), (receiver, sender)):
+            for request in self._open.get(pair, []):
+                request.doubts += 1
+
+    def opened(self, sender: Server, receiver: Server) -> None:
+        """A server opened a connection, perhaps because it was started anew: then it knows no leader.
+
+        What it had asked for on the one before may never have arrived.
+        """
+        for request in self._open.get((sender, receiver), ()):
+            request.doubts += 1
+        following = self._following.get(sender)
+        if following is not None and self._was_left(sender, following[0]):
+            del self._following[sender]
+
+    def _was_left(self, follower: Server, leader: Server) -> bool:
+        """Whether a leader's connection to a follower ended, and the leader went on: so the follower ended."""
+        lost, heard = self._lost.get((leader, follower)), self._leaders.last_of(leader)
+        return lost is not None and heard is not None and heard > lost
+
+    def _request(self, message: Message, candidate: Server, voter: Server) -> None:
+        fields = message.fields
+        term = fields.get("term")
+        if term is None:
+            return
+        # A request may have waited for a connection, while its candidate has begun to follow somebody in that term.
+        is_over = candidate in self._following and self._terms.current(candidate) >= term
+        place, pre_vote = message.place, bool(fields.get("pre_vote"))
+        round_ = self._last_round(candidate, term, pre_vote) if is_over else None
+        round_ = round_ or self._round(message, candidate, voter, term, pre_vote)
+        round_.asked_ns = place.time_ns
+        self._changes(term)
+        if voter not in round_.requests:
+            round_.requests = self._joined(round_.requests, voter)
+        waiting = self._open.setdefault((candidate, voter), [])
+        waiting.append(Request(round_, place, fields, is_over))
+        if len(waiting) > _MAX_WAITING:
+            del waiting[0]
+        if not is_over:
+            self._following.pop(candidate, None)
+        if term > self._campaigned.get(candidate, 0):
+            self._campaigned[candidate] = term
+        self._logs.advertised(candidate, fields)
+
+    def _joined(self, group: tuple[Server, ...], server: Server) -> tuple[Server, ...]:
+        """A group and one server more, as the same object in all rounds: a storm has thousands that are alike."""
+        joined = (*group, server)
+        if len(self._groups) >= _MOST_GROUPS:
+            self._groups.clear()
+        return self._groups.setdefault(joined, joined)
+
+    def _round(self, message: Message, candidate: Server, voter: Server, term: int, pre_vote: bool) -> Round:
+        """The round of a request: nobody is asked twice in one, unless requests waited for an unreachable voter."""
+        rounds = self._latest.setdefault((candidate, pre_vote), {})
+        round_ = rounds.get(term)
+        again = round_ is not None and voter in round_.requests
+        if round_ is None or (again and message.place.time_ns - round_.asked_ns > _QUEUED_NS):
+            following = self._following.get(candidate)
+            before = self._before(candidate, term) if following is None else None
+            cause = self._cause(message, candidate, following, before)
+            round_ = Round(term, candidate, pre_vote, cause, message.place)
+            self._follow(round_, following, before)
+            rounds[term] = round_
+            self._rounds.append(round_)
+        return round_
+
+    def _follow(self, round_: Round, following: tuple[Server, Place] | None, before: Round | None) -> None:
+        """Say whom the candidate of a round had followed, and for how long that leader had been silent to it."""
+        candidate = round_.candidate
+        if following is not None:
+            round_.leader = following[0]
+        elif before is not None:
+            round_.leader = before.leader
+        if round_.leader is None:
+            return
+        heard = self._heard.get((candidate, round_.leader))
+        if heard is None:
+            return
+        round_.silence_ns = max(round_.first.time_ns - heard.time_ns, 0)
+        if following is not None:
+            if round_.cause != "transfer":
+                self._was_silent(round_.silence_ns / 1e9)
+            self._leaders.missed(round_.leader, round_.silence_ns, round_.first)
+
+    def _was_silent(self, seconds: float) -> None:
+        if len(self._silences) == _MAX_SILENCES:
+            self.silences.remove(self._silences.popleft())
+        self._silences.append(seconds)
+        insort(self.silences, seconds)
+
+    def _before(self, candidate: Server, term: int) -> Round | None:
+        """The round that a round in a term goes on from, if the candidate went on for want of a winner."""
+        for of_term, pre_vote in ((term, True), (term, False), (term - 1, False)):
+            before = self._last_round(candidate, of_term, pre_vote)
+            if before is not None and not self._leaders.leads(candidate, of_term):
+                return before
+        return None
+
+    def _last_round(self, candidate: Server, term: int, pre_vote: bool) -> Round | None:
+        return self._latest.get((candidate, pre_vote), _NO_ROUNDS).get(term)
+
+    def _vote(self, voter: Server, term: int) -> Server | None:
+        """Whom a server voted for in a term: a candidate has its own vote, unless it had granted it before."""
+        granted = self._votes.get(voter, _NO_VOTES).get(term)
+        return voter if granted is None and self._last_round(voter, term, False) is not None else granted
+
+    def _cause(
+        self, message: Message, candidate: Server, following: tuple[Server, Place] | None, before: Round | None
+    ) -> ElectionCause:
+        if message.fields.get("disrupt_leader"):
+            return "transfer"
+        if following is not None:
+            lost = self._lost.get((following[0], candidate))
+            return "connection_lost" if lost is not None and lost > following[1] else "heartbeats_absent"
+        # A candidate goes on until somebody wins: a round without news has the cause of the one before it.
+        anybody_led = self._leaders.any_seen or self._logs.highest(candidate)  # it acknowledged what a leader sent
+        nobody_led: ElectionCause = "unknown" if anybody_led else "start"
+        return nobody_led if before is None or before.cause == "start" else before.cause
+
+    def _result(self, message: Message, voter: Server, candidate: Server) -> None:
+        request = self._match(message, voter, candidate)
+        fields = message.fields
+        too_late = request is not None and self._goes_on_without(request, candidate, message.place)
+        round_ = None if request is None or too_late else request.round
+        if round_ is not None:
+            self._changes(round_.term)
+        granted = fields.get("vote_granted")
+        if granted is None:
+            if round_ is not None:
+                round_.unread += (voter,)
+            return
+        pre_vote = request.round.pre_vote if request is not None else bool(fields.get("pre_vote"))
+        if granted:
+            if not pre_vote:
+                self._votes.setdefault(voter, {})[fields["term"]] = candidate
+            if round_ is not None:
+                round_.granted = self._joined(round_.granted, voter)
+                round_.answered(message.place)
+            return
+        reason = self._reason(message, request, voter, candidate)
+        if round_ is not None:
+            round_.refused += ((voter, reason),)
+            round_.answered(message.place)
+        kind: RejectionKind = "pre_vote" if pre_vote else "request_vote"
+        rejection = Rejection(kind, voter.name, candidate.name, fields["term"], reason, None, None, message.place)
+        self.rejections.append((voter, candidate, rejection))
+
+    def _goes_on_without(self, request: Request, candidate: Server, answered: Place) -> bool:
+        """Whether an answer waited, for a lost connection for instance, until its candidate followed somebody."""
+        return candidate in self._following and (request.is_over or answered.time_ns - request.place.time_ns > _LATE_NS)
+
+    def _match(self, message: Message, voter: Server, candidate: Server) -> Request | None:
+        """The request that a result answers: requests of one pair are answered in order, some never."""
+        waiting = self._open.get((candidate, voter), [])
+        fields = message.fields
+        found = _answered(waiting, fields) if waiting else None
+        if found is None:
+            return None
+        del waiting[: waiting.index(found) + 1]
+        if not waiting:
+            del self._open[candidate, voter]
+        return found
+
+    def _reason(self, message: Message, request: Request | None, voter: Server, candidate: Server) -> RefusalReason:
+        """Why a vote was refused, as far as the terms say, or what the voter is known to know when it answers."""
+        term = message.fields["term"]
+        if request is None:
+            return "unknown"
+        if term > request.term:
+            return "stale_term"
+        if not request.round.pre_vote and term < request.term:  # then it did not take over the higher term
+            return "unknown" if request.disrupts else "has_leader"
+        at_once = message.place.time_ns - request.place.time_ns <= _LATE_NS
+        return self._own_reason(request, voter, candidate, at_once)
+
+    def _own_reason(self, request: Request, voter: Server, candidate: Server, at_once: bool) -> RefusalReason:
+        """Why a voter refuses that has the term of the request: what it is known to know, if it answers at once."""
+        real = not request.round.pre_vote
+        if at_once and real and self._is_installing(request, voter):
+            return "busy"
+        if at_once and self._is_no_voter(request, voter):
+            return "not_a_voter"
+        if real and self._vote(voter, request.term) not in (None, candidate):
+            return "already_voted"
+        if not at_once:
+            return "unknown"
+        if not real and not request.disrupts and self._knows_leader(voter):
+            return "has_leader"
+        last = self._logs.last(voter)
+        return "log_behind" if last is not None and last > request.last else "unknown"
+
+    def _is_installing(self, request: Request, voter: Server) -> bool:
+        """Whether a voter that may refuse for no leader's sake was given a snapshot that it has not acknowledged yet.
+
+        Only a transfer may ask it then. The leader that sent the snapshot transfers to a server that has its whole
+        log, so that log is not behind; and it was the voter's log that was, or it would need no snapshot.
+        """
+        snapshot = self._snapshots.get(voter)
+        if snapshot is None or not request.disrupts:
+            return False
+        leader, last_index, place = snapshot
+        sent_by_last = request.round.cause == "transfer" and leader is request.round.leader
+        return sent_by_last and place < request.place and last_index > self._logs.highest(voter)
+
+    def _is_no_voter(self, request: Request, voter: Server) -> bool:
+        """Whether the voter's own configuration says so, and it knows no leader, which it would refuse for before."""
+        if not request.disrupts and self._knows_leader(voter):
+            return False
+        return self._membership.is_no_voter(voter, self._logs.highest(voter))
+
+    def _knows_leader(self, voter: Server) -> bool:
+        """Whether the voter's last messages show that it leads or follows; who campaigns leads no earlier term."""
+        term = self._terms.current(voter)
+        leads = self._leaders.leads(voter, term) and self._campaigned.get(voter, 0) <= term
+        return leads or voter in self._following
+
+    def campaigns(self, server: Server) -> int:
+        """The highest term for which a server asked for votes or pre-votes; 0 if it followed somebody since."""
+        return 0 if server in self._following else self._campaigned.get(server, 0)
+
+    def forget(self, before_ns: int) -> None:
+        """Forget the rounds that were over before a time, and the votes in their terms."""
+        self._rounds = [one for one in self._rounds if _last_of(one) >= before_ns]
+        kept = {one.term for one in self._rounds}
+        least = max(self._campaigned.values(), default=0) - _TERMS_KEPT
+        by_term: list[dict[int, Any]] = [*self._latest.values(), *self._votes.values()]
+        for of_term in by_term:
+            for term in [term for term in of_term if term < least and term not in kept]:
+                del of_term[term]
+        self.rejections[:] = [one for one in self.rejections if one[2].place.time_ns >= before_ns]
+
+    def elections(self, end: Place, paths: Paths, since_ns: int | None = None) -> tuple[Election, ...]:
+        """Every round, or the last ones since a time, in the order of the capture; `end` is its end."""
+        rounds = sorted(lately(self._rounds, _last_of, since_ns), key=_first_of)
+        for round_ in rounds:
+            if round_.term in self._changed:
+                self._kept.renew(round_)
+        found = self._kept.of(
+            rounds, repeat(True, len(rounds)), lambda round_: self._election(round_, end, paths), since_ns
+        )
+        if since_ns is not None:
+            self._is_watched = True
+            self._changed = {one.term for one in found if one.outcome == "unknown"}
+        return tuple(found)
+
+    @property
+    def renewed(self) -> Election | None:
+        """The first election that is not as it was when they were asked for before."""
+        return self._kept.renewed
+
+    def _election(self, round_: Round, end: Place, paths: Paths) -> Election:
+        outcome, last = self._outcome(round_)
+        if outcome == "abandoned" and end.time_ns - round_.first.time_ns < _PENDING_NS:
+            outcome = "unknown"
+        return Election(
+            round_.term,
+            round_.candidate.name,
+            round_.pre_vote,
+            _names(round_.requests),
+            _names(round_.granted),
+            tuple(Refusal(voter.name, reason) for voter, reason in round_.refused) if round_.refused else (),
+            _names(round_.unread),
+            outcome,
+            max(last.time_ns - round_.first.time_ns, 0) / 1e9,
+            round_.cause,
+            round_.first,
+            None if round_.leader is None else round_.leader.name,
+            None if round_.silence_ns < 0 else round_.silence_ns / 1e9,
+            _retransmissions(round_, paths),
+            last,
+        )
+
+    def _outcome(self, round_: Round) -> tuple[ElectionOutcome, Place]:
+        candidate = round_.candidate.resolved
+        if round_.pre_vote:
+            real = self._last_round(round_.candidate, round_.term, False)
+            is_last = round_ is self._last_round(round_.candidate, round_.term, True)
+            if real is not None and real.cause != "transfer" and is_last:  # a transfer needs no pre-vote
+                return "won", max(real.first, round_.first)
+            return ("lost" if round_.refused else "abandoned"), round_.last
+        first = self._leaders.first_of(round_.term)
+        if first is not None:
+            leader, place = first
+            return ("won", max(place, round_.first)) if leader.resolved is candidate else ("lost", round_.last)
+        rivals = any(
+            round_.term in of_term and not pre_vote and rival.resolved is not candidate
+            for (rival, pre_vote), of_term in self._latest.items()
+        )
+        if rivals and (round_.granted or any(reason == "already_voted" for _, reason in round_.refused)):
+            return "split", round_.last
+        return ("lost" if round_.refused else "abandoned"), round_.last
+
+
+def _answered(waiting: Sequence[Request], fields: Mapping[str, int]) -> Request | None:
+    """The waiting request that a result with these fields most likely answers."""
+    flag, term = fields.get("pre_vote"), fields.get("term")
+    if len(waiting) == 1:
+        return waiting[0] if flag is None or waiting[0].round.pre_vote == flag else None
+    fitting = [r for r in waiting if flag is None or r.round.pre_vote == flag]
+    exact = [r for r in fitting if r.term == term]
+    if exact and (flag or fields.get("vote_granted")):
+        return min(exact, key=_doubts_of)  # a vote that is granted is in the term of its request
+    # A voter takes over a higher term, unless it refuses for its leader's sake.
+    possible = [r for r in fitting if r.term <= (term or 0)]
+    return min(possible or fitting, key=_doubts_of, default=None)
+
+
+def _names(servers: Sequence[Server]) -> tuple[ServerName, ...]:
+    """The names of servers, of which several may have turned out to be one."""
+    return _shared(*map(_name_of, servers)) if servers else ()
+
+
+@lru_cache
+def _shared(*names: ServerName) -> tuple[ServerName, ...]:
+    """The same object for all that are equal: in a storm the same servers vote again and again."""
+    return tuple(dict.fromkeys(names))
+
+
+_name_of = attrgetter("name")
+_first_of = attrgetter("first")
+
+
+def _doubts_of(request: Request) -> int:
+    return request.doubts
+
+
+def _last_of(round_: Round) -> int:
+    return max(round_.asked_ns, round_.last.time_ns)
+
+
+def _retransmissions(round_: Round, paths: Paths) -> int:
+    """The segments that the leader sent the candidate again while it was silent to it."""
+    if round_.leader is None or round_.silence_ns < 0:
+        return 0
+    end = round_.first.time_ns
+    return paths.retransmissions(round_.leader, round_.candidate, end - round_.silence_ns, end)

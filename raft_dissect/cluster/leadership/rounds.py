@@ -1,0 +1,74 @@
+"""One round of a candidate, and one request for a vote, as far as they have been answered."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+    from raft_dissect.cluster.facts import ElectionCause, RefusalReason
+    from raft_dissect.cluster.servers.registry import Server
+    from raft_dissect.values import Place
+
+
+class Request:
+    """One RequestVote message that has not been answered."""
+
+    __slots__ = ("disrupts", "doubts", "is_over", "last", "place", "round", "term")
+
+    def __init__(self, round_: Round, place: Place, fields: Mapping[str, int], is_over: bool) -> None:
+        self.round = round_
+        self.is_over = is_over
+        """Whether its candidate followed somebody before this was seen."""
+        self.place = place
+        self.term = fields["term"]
+        self.last = (fields.get("last_log_term", 0), fields.get("last_log_index", 0))
+        self.disrupts = bool(fields.get("disrupt_leader"))
+        self.doubts = 0
+        """How often a connection between the two ended since: the more, the less likely an answer."""
+
+
+class Round:
+    """One pre-vote or vote of one candidate.
+
+    A storm brings very many, so what most of them lack takes no memory of its own.
+    """
+
+    __slots__ = (
+        "asked_ns",
+        "candidate",
+        "cause",
+        "first",
+        "granted",
+        "last",
+        "leader",
+        "pre_vote",
+        "refused",
+        "requests",
+        "silence_ns",
+        "term",
+        "unread",
+    )
+
+    def __init__(self, term: int, candidate: Server, pre_vote: bool, cause: ElectionCause, place: Place) -> None:
+        self.term = term
+        self.candidate = candidate
+        self.pre_vote = pre_vote
+        self.cause = cause
+        self.leader: Server | None = None
+        """Whom the candidate had followed."""
+        self.silence_ns = -1
+        """Nanoseconds since that leader had last sent something to the candidate; -1 if that is not known."""
+        self.first = place
+        self.asked_ns = place.time_ns
+        """When the last request was seen."""
+        self.last = place
+        """The last answer."""
+        self.requests: tuple[Server, ...] = ()
+        self.granted: tuple[Server, ...] = ()
+        self.refused: tuple[tuple[Server, RefusalReason], ...] = ()
+        self.unread: tuple[Server, ...] = ()
+
+    def answered(self, place: Place) -> None:
+        self.last = max(self.last, place)

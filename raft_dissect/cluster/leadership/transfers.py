@@ -1,0 +1,197 @@
+"""Leadership transfers: what became of each, and why it is not done, as far as packets tell."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.cluster.facts import Transfer
+from raft_dissect.cluster.tail import lately
+from raft_dissect.wire import table
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from raft_dissect.cluster.analysis import Analysis
+    from raft_dissect.cluster.facts import Election, Leadership, Refusal, ServerName, TransferOutcome, TransferReason
+    from raft_dissect.cluster.servers.registry import Server
+    from raft_dissect.cluster.tracking import Hook
+    from raft_dissect.values import Message, Place
+
+_SOON_NS = 1_000_000_000
+"""Nanoseconds in which a transfer has succeeded if it does: C-Raft gives it one election timeout, a second at least."""
+_QUEUED_NS = 200_000_000
+"""Nanoseconds after which nothing comes any more that the old leader had sent before it heard of the election."""
+
+
+class _Handover:
+    """One TimeoutNow message, and what its target did because of it."""
+
+    def __init__(self, message: Message, leader: Server, target: Server, obstacle: TransferReason) -> None:
+        self.place = message.place
+        self.term = message.fields.get("term", 0)
+        self.leader = leader
+        self.target = target
+        self.obstacle = obstacle
+        """What kept the target from taking over when it was asked, as far as was known then."""
+        self.lost = False
+        """Whether a connection between the two ended before the target asked for votes."""
+        self.terms: set[int] = set()
+        """For which the target asked for votes."""
+
+
+class _Verdict(NamedTuple):
+    """What became of a transfer."""
+
+    outcome: TransferOutcome
+    reason: TransferReason | None = None
+    led: Place | None = None
+    refused: tuple[Refusal, ...] = ()
+
+
+class _Course:
+    """Who asked for votes, and who led, by term."""
+
+    def __init__(self, elections: Sequence[Election], leaderships: Sequence[Leadership]) -> None:
+        self._rounds: dict[tuple[int, ServerName], list[Election]] = {}
+        self._leaders: dict[int, list[Leadership]] = {}
+        for election in elections:
+            self._rounds.setdefault((election.term, election.candidate), []).append(election)
+        for leadership in leaderships:
+            self._leaders.setdefault(leadership.term, []).append(leadership)
+        self._terms = sorted(self._leaders)
+
+    def rounds(self, candidate: ServerName, terms: Iterable[int]) -> list[Election]:
+        """The rounds of a candidate in some terms, in the order of the capture."""
+        found = [one for term in terms for one in self._rounds.get((term, candidate), ())]
+        return sorted(found, key=lambda election: election.place)
+
+    def leaders(self, term: int) -> Sequence[Leadership]:
+        return self._leaders.get(term, ())
+
+    def next_leader(self, term: int, place: Place) -> Leadership | None:
+        """Who led the first later term of which the leader was first seen behind a place."""
+        terms = self._terms
+        later = (one for at in range(bisect_right(terms, term), len(terms)) for one in self._leaders[terms[at]])
+        return next((one for one in later if one.first > place), None)
+
+
+class Transfers:
+    """Leadership transfers: TimeoutNow has no answer, its effect is an election of the target.
+
+    A target ignores it in silence unless it is a voter that follows the sender, in no later term, and has exactly the
+    log that the message names (protocol document, section 7.8).
+    """
+
+    def __init__(self, trackers: Analysis) -> None:
+        self._trackers = trackers
+        self._handovers: list[_Handover] = []
+        self._latest: dict[Server, _Handover] = {}
+
+    def hooks(self, type_: int) -> Iterator[Hook]:
+        if type_ == table.TIMEOUT_NOW:
+            yield self._timeout_now
+        elif type_ == table.REQUEST_VOTE:
+            yield self._request
+
+    def _timeout_now(self, message: Message, leader: Server, target: Server) -> None:
+        handover = self._latest[target] = _Handover(message, leader, target, self._obstacle(message, leader, target))
+        self._handovers.append(handover)
+
+    def _request(self, message: Message, sender: Server, _receiver: Server) -> None:
+        if sender in self._latest and message.fields.get("disrupt_leader"):
+            term = message.fields["term"]
+            if term > self._latest[sender].term:
+                self._latest[sender].terms.add(term)
+
+    def _obstacle(self, message: Message, leader: Server, target: Server) -> TransferReason:
+        trackers = self._trackers
+        stored = trackers.logs.highest(target)
+        if trackers.membership.is_no_voter(target, stored):
+            return "not_a_voter"
+        if trackers.terms.current(target) > message.fields.get("term", 0):
+            return "stale_term"
+        if stored and trackers.replication.hears(leader, target) and stored < message.fields.get("last_log_index", 0):
+            return "log_behind"
+        return "unknown"
+
+    def closed(self, sender: Server, receiver: Server, place: Place) -> None:
+        for leader, target in ((sender, receiver), (receiver, sender)):
+            handover = self._latest.get(target)
+            if handover is None or handover.leader is not leader or handover.terms:
+                continue
+            if place.time_ns - handover.place.time_ns < _SOON_NS:
+                handover.lost = True
+
+    def forget(self, before_ns: int) -> None:
+        self._handovers = [one for one in self._handovers if one.place.time_ns >= before_ns]
+        self._latest = {server: one for server, one in self._latest.items() if one.place.time_ns >= before_ns}
+
+    def transfers(
+        self, elections: Sequence[Election], leaderships: Sequence[Leadership], end: Place, since_ns: int | None = None
+    ) -> tuple[Transfer, ...]:
+        """Every transfer, or the last ones since a time, in the order of the capture; `end` is its end."""
+        latest = lately(self._handovers, lambda one: one.place.time_ns, since_ns)
+        if not latest:
+            return ()
+        found, course = [], _Course(elections, leaderships)
+        for one in latest:
+            verdict = self._verdict(one, course, end)
+            found.append(
+                Transfer(
+                    one.leader.name,
+                    one.target.name,
+                    one.term,
+                    verdict.outcome,
+                    None if verdict.led is None else (verdict.led.time_ns - one.place.time_ns) / 1e9,
+                    one.place,
+                    verdict.reason,
+                    verdict.refused,
+                    verdict.led,
+                )
+            )
+        return tuple(sorted(found, key=lambda transfer: transfer.place))
+
+    def _verdict(self, handover: _Handover, course: _Course, end: Place) -> _Verdict:
+        first = self._led(handover)
+        if first is not None:
+            return _Verdict("done", led=first)
+        pending = end.time_ns - handover.place.time_ns < _SOON_NS
+        if handover.terms:
+            verdict = _failed(handover, course)
+            return _Verdict("unknown") if pending and verdict.reason == "unknown" else verdict
+        if pending or handover.target.resolved.first_seen is None:
+            return _Verdict("unknown")
+        reason = handover.obstacle
+        return _Verdict("ignored", "connection_lost" if reason == "unknown" and handover.lost else reason)
+
+    def _led(self, handover: _Handover) -> Place | None:
+        """The target's first message as leader because of a transfer."""
+        for term in sorted(handover.terms):
+            first = self._trackers.leaders.first_of(term)
+            if first is not None and first[0].resolved is handover.target.resolved:
+                return first[1]
+        if handover.terms:
+            return None
+        # Its requests for votes may be missing from the capture.
+        first = self._trackers.leaders.first_of(handover.term + 1)
+        if first is None or first[0].resolved is not handover.target.resolved:
+            return None
+        return first[1] if 0 <= first[1].time_ns - handover.place.time_ns < _SOON_NS else None
+
+
+def _failed(handover: _Handover, course: _Course) -> _Verdict:
+    """Why a target that asked for votes did not come to lead."""
+    leader, target = handover.leader.name, handover.target.name
+    rounds = course.rounds(target, handover.terms)
+    answered = [one for one in rounds if one.granted or one.refused]
+    if answered and len(answered[-1].refused) > len(answered[-1].granted):
+        return _Verdict("failed", "refused", refused=answered[-1].refused)
+    asked_ns = max((one.place.time_ns for one in rounds), default=handover.place.time_ns)
+    for one in course.leaders(handover.term):
+        if one.leader == leader and one.last.time_ns - asked_ns >= _QUEUED_NS:
+            return _Verdict("failed", "old_leader_went_on")
+    later = course.next_leader(handover.term, handover.place)
+    if later is not None and later.leader != target:
+        return _Verdict("failed", "other_leader")
+    return _Verdict("failed", "unknown")

@@ -1,0 +1,1 @@
+"""What TCP, TLS, ARP and ICMP show about the paths between servers."""

@@ -1,0 +1,1 @@
+"""Server identity: ids, addresses, restarts, duplicates and release compatibility."""

@@ -1,0 +1,289 @@
+"""The servers of a cluster as the analysis knows them, also before their ids are known."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING, Literal
+
+from raft_dissect import wire
+from raft_dissect.cluster.facts import ServerFact
+from raft_dissect.cluster.servers.identity import Identities
+from raft_dissect.cluster.servers.restarts import Restarts
+from raft_dissect.wire import table
+
+if TYPE_CHECKING:
+    from collections.abc import Collection
+
+    from raft_dissect.cluster.facts import KnownBy, ServerName
+    from raft_dissect.cluster.servers.identity import Identity
+    from raft_dissect.values import Endpoint, Message, Place, Stream
+
+
+Shape = tuple[int, int, int, bool]
+"""What tells layouts apart: message type, version, header length, whether unused bytes of AppendEntries are set."""
+
+
+_DIRECT: dict[KnownBy, int] = {"inferred": 0, "configuration": 1, "handshake": 2}
+
+
+def shape_of(preamble: wire.Preamble, stale: bool) -> Shape:
+    """The shape of a message; `stale` says whether it is an AppendEntries whose unused bytes are set."""
+    length = 0 if preamble.type == table.APPEND_ENTRIES else preamble.header_length
+    return (preamble.type, preamble.version, length, stale)
+
+
+class Server:
+    """One server, known by its id or for the time being by the host that it speaks from."""
+
+    __slots__ = (
+        "_shapes",
+        "added",
+        "addresses",
+        "first_seen",
+        "handshake",
+        "host",
+        "id",
+        "known_by",
+        "labels",
+        "last_seen",
+        "merged",
+        "roles",
+        "speaks_from",
+    )
+
+    def __init__(self, host: str) -> None:
+        self.host = host
+        self.id: int | None = None
+        self.merged: Server | None = None
+        """The server that this one turned out to be."""
+        self.added: Place | None = None
+        """When it was made a member, if that is in the capture."""
+        self.addresses: list[str] = []
+        self.roles: list[str | int] = []
+        self.handshake: str | None = None
+        self.speaks_from: str | None = None
+        self.known_by: KnownBy | None = None
+        self.first_seen: Place | None = None
+        self.last_seen: Place | None = None
+        self._shapes: set[Shape] = set()
+        self.labels: frozenset[str] = frozenset()
+        """The layouts of which one is its own; empty if it wrote nothing that tells them apart."""
+
+    @property
+    def name(self) -> ServerName:
+        """How facts call it."""
+        if self.merged is not None:
+            return self.merged.name
+        return self.host if self.id is None else self.id
+
+    @property
+    def resolved(self) -> Server:
+        """The server itself, or the one that it turned out to be."""
+        return self.merged.resolved if self.merged is not None else self
+
+    @property
+    def is_new(self) -> bool:
+        """Whether nothing was heard of it, nor of anybody on its host, before it was made a member."""
+        return self.added is not None and (self.first_seen is None or self.first_seen >= self.added)
+
+    def was_there(self, place: Place) -> bool:
+        """Whether it was a member at a place, as far as that is known."""
+        return self.added is None or place >= self.added
+
+    def absorb(self, other: Server) -> None:
+        other.merged = self
+        self.known(other.known_by)
+        self.speaks_from = self.speaks_from or other.speaks_from
+        for place in (other.first_seen, other.last_seen):
+            if place is not None:
+                self._seen_at(place)
+        if other.labels:
+            self._learn_layouts(other._shapes, other.labels)
+
+    def known(self, known_by: KnownBy | None) -> None:
+        """Take note of how its id is known; what says it most directly counts."""
+        if known_by is not None and (self.known_by is None or _DIRECT[known_by] > _DIRECT[self.known_by]):
+            self.known_by = known_by
+
+    def seen(self, message: Message) -> None:
+        self._seen_at(message.place)
+        preamble, header = message.preamble, message.header
+        shape = shape_of(preamble, preamble.type == table.APPEND_ENTRIES and any(header[-8:]))
+        if shape not in self._shapes and not message.partial:
+            self._learn_layouts({shape}, wire.writers(preamble, header))
+
+    def wrote(self, shape: Shape) -> bool:
+        """Whether messages of this shape tell nothing new about its releases."""
+        return shape in self._shapes
+
+    def _seen_at(self, place: Place) -> None:
+        if self.first_seen is None or self.last_seen is None:
+            self.first_seen = self.last_seen = place
+        elif place > self.last_seen:
+            self.last_seen = place
+        elif place < self.first_seen:
+            self.first_seen = place
+
+    def _learn_layouts(self, shapes: set[Shape], layouts: frozenset[str]) -> None:
+        self._shapes |= shapes
+        both = self.labels & layouts if self.labels else layouts
+        if not both and layouts:
+            # No release writes both: the server was upgraded, so what it writes now counts.
+            self._shapes = set(shapes)
+            both = layouts
+        self.labels = both
+
+    def fact(self, restarts: tuple[Place, ...] = ()) -> ServerFact:
+        """What is known; `restarts` are those of its id."""
+        return ServerFact(
+            self.name,
+            tuple(self.addresses) or (self.host,),
+            tuple(self.roles),
+            self._family(),
+            _releases(self.labels),
+            self.first_seen,
+            self.last_seen,
+            None if self.id is None else self.known_by,
+            restarts,
+            self.speaks_from,
+        )
+
+    def _family(self) -> Literal["canonical", "cowsql", "dqlite", "unknown"]:
+        is_cowsql = _are_cowsql(self.labels)
+        if is_cowsql is None:
+            return "unknown"
+        if is_cowsql:
+            return "cowsql"
+        return "dqlite" if self.handshake == "dqlite" else "canonical"
+
+
+@cache
+def _are_cowsql(labels: frozenset[str]) -> bool | None:
+    """Whether layouts are those of cowsql; None if there are none, or others as well."""
+    found = {label.startswith("w-") for label in labels}
+    return found.pop() if len(found) == 1 else None
+
+
+@cache
+def _releases(labels: frozenset[str]) -> str:
+    """The releases that write some layouts, from the first to the last of each lineage."""
+    layouts = [layout for layout in table.LAYOUTS if layout.label in labels]
+    ranges: dict[str, table.Releases] = {}
+    for releases in (releases for layout in layouts for releases in layout.releases):
+        known = ranges.setdefault(releases.lineage, releases)
+        ranges[releases.lineage] = known._replace(last=releases.last)
+    return ", ".join(map(str, ranges.values()))
+
+
+class Servers:
+    """Finds the server at each end of a stream, and keeps one object per server."""
+
+    def __init__(self) -> None:
+        self.identities = Identities()
+        self.restarts = Restarts()
+        self._by_id: dict[int, Server] = {}
+        self._unknown: dict[str, Server] = {}
+        self._ends: dict[tuple[int, bool], Server] = {}
+        self.identified = 0
+        """How often a server was identified, so that what was known of one may now be known of another."""
+
+    def facts(self, since_ns: int | None = None) -> tuple[ServerFact, ...]:
+        """Every server; with a time they have the restarts since then, and the last before it."""
+        restarts = self.restarts.places(since_ns)
+        return tuple(server.fact(restarts.get(server, ())) for server in self.all())
+
+    def forget(self, before_ns: int, open_streams: Collection[int]) -> None:
+        """Forget restarts before a time, and which servers stood at the ends of streams that are over."""
+        self._ends = {key: server for key, server in self._ends.items() if key[0] in open_streams}
+        self.identities.forget(open_streams)
+        self.restarts.forget(before_ns)
+
+    def all(self) -> list[Server]:
+        """Every server, those with an id first."""
+        return [*(self._by_id[id_] for id_ in sorted(self._by_id)), *self._unknown.values()]
+
+    def known(self, id_: int) -> Server | None:
+        return self._by_id.get(id_)
+
+    def role(self, configured: wire.ConfigurationServer) -> Server:
+        """Take note of what a configuration says of a server, and give the server."""
+        host = configured.address.rpartition(":")[0].strip("[]")
+        server = self._identified(configured.id, host, configured.address)
+        server.known("configuration")
+        if configured.address not in server.addresses:
+            server.addresses.append(configured.address)
+        if server.roles[-1:] != [configured.role_name]:
+            server.roles.append(configured.role_name)
+        return server
+
+    def sender(self, stream: Stream) -> Server:
+        known = self._ends.get((stream.number, True))
+        if known is not None:
+            return known
+        server = self._server(
+            self.identities.sender(stream), _name_of(stream.source, stream.destination, ephemeral=True)
+        )
+        server.speaks_from = stream.source.host
+        if stream.handshake is not None:
+            server.handshake = stream.handshake.kind
+        return self._remember(stream, True, server)
+
+    def spoke(self, stream: Stream) -> None:
+        """A message came on a stream; its beginning may not have been captured, and it is open all the same."""
+        if stream.handshake is None:
+            self.restarts.speaks(stream, self.sender(stream))
+
+    def receiver(self, stream: Stream) -> Server:
+        known = self._ends.get((stream.number, False))
+        if known is not None:
+            return known
+        server = self._server(
+            self.identities.receiver(stream), _name_of(stream.destination, stream.source, ephemeral=False)
+        )
+        return self._remember(stream, False, server)
+
+    def names(self, stream: Stream) -> tuple[ServerName, ServerName]:
+        """How the servers at both ends are called, the sender first; asking changes nothing of what is known."""
+        sender, receiver = self.identities.sender(stream).id, self.identities.receiver(stream).id
+        source, destination = stream.source, stream.destination
+        return (
+            _name_of(source, destination, ephemeral=True) if sender is None else sender,
+            _name_of(destination, source, ephemeral=False) if receiver is None else receiver,
+        )
+
+    def _remember(self, stream: Stream, sends: bool, server: Server) -> Server:
+        if server.id is not None:
+            self._ends[stream.number, sends] = server
+        return server
+
+    def _server(self, identity: Identity, host: str) -> Server:
+        if identity.id is None:
+            return self._unknown.setdefault(host, Server(host))
+        server = self._identified(identity.id, host, identity.address or host)
+        server.known(identity.known_by)
+        if identity.address and identity.address not in server.addresses:
+            server.addresses.append(identity.address)
+        return server
+
+    def _identified(self, id_: int, host: str, address: str) -> Server:
+        """The server with an id; what was known by its host or address before is known of it."""
+        server = self._by_id.get(id_)
+        for name in (host, address):
+            unknown = self._unknown.pop(name, None)
+            self.identified += unknown is not None
+            if unknown is not None and server is None:
+                server = unknown
+            elif unknown is not None and server is not None:
+                server.absorb(unknown)
+        if server is None:
+            server = Server(host)
+        server.id = id_
+        self._by_id[id_] = server
+        return server
+
+
+def _name_of(end: Endpoint, other: Endpoint, ephemeral: bool) -> str:
+    """What to call a server whose id is unknown; on one machine its host alone says nothing."""
+    if end.host == other.host or end.host.startswith("127."):
+        return f"{end} (sender)" if ephemeral else str(end)
+    return end.host

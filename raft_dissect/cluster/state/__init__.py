@@ -1,0 +1,1 @@
+"""Conclusions from the other facts: absences, quorum and health."""

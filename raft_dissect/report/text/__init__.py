@@ -1,0 +1,1 @@
+"""The report, messages and ladders as text for a terminal."""

@@ -1,0 +1,183 @@
+"""The report as text for a terminal, at its best from 80 columns on."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.report.sections import SEALED, SECTIONS
+from raft_dissect.report.text.page import Page
+from raft_dissect.report.text.section_text import section_lines
+from raft_dissect.report.text.status import sealed_status, status
+from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, wrapped
+from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
+from raft_dissect.results.model import MAX_DIAGNOSTICS
+from raft_dissect.util.units import counted, duration, size
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Mapping, Sequence
+
+    from raft_dissect.diagnosis.findings import Finding
+    from raft_dissect.report.times import Clock
+    from raft_dissect.results.model import CaptureFacts, Report
+    from raft_dissect.values import Place
+
+_MAX_DIAGNOSTICS = 10
+"""Lines of what is missing from the capture; the JSON report has more of them."""
+_MAX_FILES = 40
+_MAX_FINDINGS = 12
+_MAX_EFFECTS = 3
+_FIRST_SCREEN = 14
+"""Lines of findings on the first screen of a terminal, which has 24 in all."""
+_MAX_EVIDENCE = 6
+"""Frames of one finding."""
+
+
+def report_text(
+    report: Report,
+    clock: Clock,
+    style: Style,
+    width: int | None = None,
+    given: Mapping[str, str] | None = None,
+    *,
+    full: bool = True,
+    whole: Report | None = None,
+) -> Iterator[str]:
+    """The lines of the report; `width` is where they end, None for no end, `given` are names of servers.
+
+    Without `full` there is what answers most questions: how the cluster is, and the findings. Where this is a part of a
+    `whole` report, that says how the cluster is.
+    """
+    whole = whole or report
+    page = Page(clock, style, names_in(whole.clusters, given), width, len(report.capture.files) > 1)
+    yield from _status(whole, page)
+    if report.clusters or report.findings:
+        yield from _findings(report.findings, page, len(report.clusters), None if full else _FIRST_SCREEN)
+        yield ""
+    first, *others = _capture(report.capture, clock)
+    yield from wrapped(first, width, "")
+    for sentence in others:
+        yield from wrapped(sentence, width)
+    if full:
+        yield from _tables(report, page)
+    elif report.clusters or report.sealed:
+        yield ""
+        yield "--full shows servers, leaders, elections, replication and connections."
+
+
+def _status(report: Report, page: Page) -> Iterator[str]:
+    several = len(report.clusters) > 1
+    told = [
+        f"{f'Cluster {number}: ' if several else ''}{status(facts, page)}"
+        for number, facts in enumerate(report.clusters, 1)
+    ]
+    for sentence in (*told, *(sealed_status(estimated, report.unreached, page) for estimated in report.sealed)):
+        yield from wrapped(sentence, page.width, "", "  ")
+    if report.clusters or report.sealed:
+        yield ""
+
+
+def _tables(report: Report, page: Page) -> Iterator[str]:
+    for number, facts in enumerate(report.clusters, 1):
+        if len(report.clusters) > 1:
+            yield ""
+            yield page.style.paint(f"Cluster {number} of {len(report.clusters)}", "bold")
+        for key, section in SECTIONS.items():
+            yield from _section(section.title, section_lines(key, section, facts, page), page)
+    for estimated in report.sealed:
+        for key, section in SEALED.items():
+            yield from _section(section.title, section_lines(key, section, estimated, page), page)
+
+
+def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
+    if len(lines) < 2:  # only the head of a table
+        return
+    yield ""
+    yield page.style.paint(title, "bold")
+    yield from lines
+
+
+def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int | None) -> Iterator[str]:
+    """The findings, the first ones of them if there is only `room` for so many lines."""
+    if not findings:
+        yield "Nothing went wrong that packets could show."
+        return
+    yield page.style.paint("Findings", "bold")
+    shown = 0
+    for finding in findings[:_MAX_FINDINGS]:
+        lines = list(_finding(finding, page, clusters, with_effects=room is None))
+        if room is not None and shown and len(lines) > room:
+            break
+        yield from lines
+        shown += 1
+        room = None if room is None else room - len(lines)
+    if len(findings) > shown:
+        where = "--json and --csv have them all" if room is None else "--full has them"
+        yield f"  and {len(findings) - shown:,} more; {where}"
+
+
+def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool) -> Iterator[str]:
+    label = f"  {finding.severity:<7}  "
+    before = f"Cluster {finding.cluster + 1}: " if clusters > 1 else ""
+    sentence = before + page.shortened(finding.text, finding.servers)
+    first, *others = wrapped(sentence, page.width, label, " " * len(label))
+    painted = page.style.paint(finding.severity, SEVERITY_COLOURS[finding.severity])
+    yield f"  {painted}{first[2 + len(finding.severity) :]}"
+    yield from others
+    notes = [page.shortened(finding.advice, finding.servers), _evidence(finding.evidence, page)]
+    if with_effects:
+        notes += [
+            f"with it: {page.shortened(effect.text, effect.servers)}" for effect in finding.effects[:_MAX_EFFECTS]
+        ]
+    for text in filter(None, notes):
+        yield from page.note(text, " " * len(label))
+
+
+def _evidence(places: Sequence[Place], page: Page) -> str:
+    if not places:
+        return ""
+    frames = list(dict.fromkeys(map(page.frame, places)))
+    shown = ", ".join(frames[:_MAX_EVIDENCE])
+    more = f" and {len(frames) - _MAX_EVIDENCE:,} more" if len(frames) > _MAX_EVIDENCE else ""
+    return f"at {page.time(places[0])}, {'frame' if len(frames) == 1 else 'frames'} {shown}{more}"
+
+
+def _capture(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
+    files = facts.files
+    name = f"{len(files)} files" if len(files) > 1 else files[0] if files else "the capture"
+    yield f"{name}: {counted(facts.packets, 'packet')}, {size(facts.bytes)}"
+    if len(files) > 1:
+        yield from (f"{number} {file}" for number, file in enumerate(files[:_MAX_FILES], start=1))
+    if len(files) > _MAX_FILES:
+        yield f"and {counted(len(files) - _MAX_FILES, 'more file')}"
+    if facts.first_ns is not None and facts.last_ns is not None:
+        seconds = (facts.last_ns - facts.first_ns) / 1e9
+        yield f"{duration(seconds)} from {clock.day(facts.first_ns)}"
+    also = other_connections(facts.other_streams, facts.tls_ports)
+    if facts.raft_streams:
+        yield f"{counted(facts.raft_streams, 'Raft connection')}, {counted(facts.messages, 'message')}{also}"
+    else:
+        yield f"No Raft traffic found{' in clear' if facts.tls_ports else ''}{also}."
+    if facts.other_streams.get("dqlite_client"):
+        yield "`raft-dissect sql` says what clients asked, and what they waited for"
+    yield from _missing(facts, clock)
+
+
+def _missing(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
+    """What keeps the report from being complete."""
+    if facts.unread_beside_raft:
+        count = counted(facts.unread_beside_raft, "connection")
+        yield f"{count} with TLS to the same ports could not be decrypted: what was said there is missing in all this"
+    if facts.partial:
+        yield f"{counted(facts.partial, 'message')} only in part in the capture"
+    if facts.cut_packets:
+        yield f"{counted(facts.cut_packets, 'packet')} cut by the snaplen: capture with -s 0 for all of it"
+    if facts.skipped:
+        reasons = ", ".join(f"{count:,} {SKIPPED.get(reason, reason)}" for reason, count in facts.skipped.items())
+        yield f"passed over, as they hold no TCP: {reasons}{about_wrappers(facts.wrappers)}"
+    for diagnostic in facts.diagnostics[:_MAX_DIAGNOSTICS]:
+        where = f" on {diagnostic.stream.source} > {diagnostic.stream.destination}" if diagnostic.stream else ""
+        amount = f" {size(diagnostic.size)}:" if diagnostic.size is not None else ""
+        yield f"{diagnostic.kind} at {clock.time(diagnostic.place.time_ns, 3)}{where}:{amount} {diagnostic.detail}"
+    more = sum(facts.diagnosed.values()) - min(len(facts.diagnostics), _MAX_DIAGNOSTICS)
+    if more > 0:
+        yield f"and {counted(more, 'more such place')}; --json lists the first {MAX_DIAGNOSTICS:,}"

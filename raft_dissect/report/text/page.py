@@ -1,0 +1,34 @@
+"""What every section of a text report needs: names of servers and times, colours, width, tables."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.report.text.terminal import table, wrapped
+from raft_dissect.report.writer import Writer
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.report.text.terminal import Style
+    from raft_dissect.report.times import Clock
+    from raft_dissect.report.words import ServerNames
+
+
+class Page(Writer):
+    """Where the sections about one cluster are written."""
+
+    def __init__(self, clock: Clock, style: Style, names: ServerNames, width: int | None, several: bool) -> None:
+        super().__init__(clock, names, several)
+        self.style = style
+        self.width = width
+        """Where lines end; None for no end."""
+
+    def table(
+        self, head: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int] = (), flexible: int = 0
+    ) -> list[str]:
+        return table(head, rows, self.style, frozenset(right), width=self.width, flexible=flexible)
+
+    def note(self, text: str, indent: str = "    ") -> list[str]:
+        """A sentence below a row."""
+        return wrapped(text, self.width, indent, indent)

@@ -1,0 +1,260 @@
+"""The sections about a cluster as text: their tables, and what stands below these and between their rows."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Any
+
+from raft_dissect.report.sections import refusals
+from raft_dissect.report.text.terminal import room
+from raft_dissect.report.words import LEADER_UNKNOWN
+from raft_dissect.util.units import counted, duration
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
+    from raft_dissect.cluster import ClusterFacts
+    from raft_dissect.cluster.facts import Election, Lag, PathFact
+    from raft_dissect.report.sections import Section
+    from raft_dissect.report.text.page import Page
+    from raft_dissect.tls.estimates import SealedFacts
+
+    Rows = list[tuple[str, ...]]
+
+_NOTABLE = 0.1
+"""Seconds without a leader that are worth a line; shorter times come with every change of leader."""
+_SPARKS = 20
+"""Characters of a sparkline where there is room for it."""
+_MOST_WRITTEN = 10
+"""Tables and indexes that are shown; a program may have hundreds."""
+_MOST_ROWS = 3
+"""Of them those whose most written row is told."""
+_MAX_LINES = 40
+"""Lines of the rows of one table, and of what stands below it; the JSON report has all rows."""
+_FEW_PATHS = 6
+"""Paths that are all shown; of more than these, those with trouble."""
+
+
+def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[str]:
+    """The lines of a section, the first of which is the head of its table; none when it is not in text.
+
+    `facts` are those of a cluster, or those that are estimated of one.
+    """
+    titles = [title for title, _, _ in section.columns if title]
+    cells = [cell for title, _, cell in section.columns if title]
+    if not titles:
+        return []
+    shown = _NOTABLE_FACTS[key](facts) if key in _NOTABLE_FACTS else facts
+    every = section.rows(shown)
+    rows = [tuple(cell(fact, page, facts) for cell in cells) for fact in every[:_MAX_LINES]]
+    note = section.note
+    if key == "replication" and _add_sparklines(titles, rows, facts, page):
+        note += ", each sparkline up to its own largest"
+    right = [number for number, title in enumerate(titles) if title.startswith("#")]
+    flexible = next((number for number, title in enumerate(titles) if title.startswith("~")), 0)
+    lines = page.table([title.lstrip("#~") for title in titles], rows, right, flexible)
+    told = len(rows)
+    if key == "elections":
+        lines, told = _with_votes(lines, every, page)
+    lines += _more(len(every) - told)
+    if rows and note:
+        lines += page.note(note, "  ")
+    return _ADDITIONS[key](lines, facts, page) if key in _ADDITIONS else lines
+
+
+def _more(hidden: int) -> list[str]:
+    return [f"  and {hidden:,} more; --json and --csv have them all"] if hidden else []
+
+
+# What is not worth a row
+
+
+def _long_leaderless(facts: ClusterFacts) -> ClusterFacts:
+    return facts._replace(leaderless=tuple(one for one in facts.leaderless if one.seconds >= _NOTABLE))
+
+
+def _untold_rejections(facts: ClusterFacts) -> ClusterFacts:
+    """Without votes that stand below their election."""
+    told = {(refusal.voter, election.candidate) for election in facts.elections for refusal in election.refused}
+    votes = ("request_vote", "pre_vote")
+    untold = (one for one in facts.rejections if one.kind not in votes or (one.by, one.of) not in told)
+    return facts._replace(rejections=tuple(untold))
+
+
+def _troubled_paths(facts: ClusterFacts) -> ClusterFacts:
+    if len(facts.paths) <= _FEW_PATHS:
+        return facts
+    return facts._replace(paths=tuple(path for path in facts.paths if _has_trouble(path)))
+
+
+def _has_trouble(path: PathFact) -> bool:
+    """Whether anything but opening, sending and closing happened on a path."""
+    return any((path.refused, path.unanswered, path.resets, path.retransmissions, path.zero_windows))
+
+
+def _most_written(facts: ClusterFacts) -> ClusterFacts:
+    return facts._replace(writes=facts.writes[:_MOST_WRITTEN])
+
+
+_NOTABLE_FACTS: dict[str, Callable[[ClusterFacts], ClusterFacts]] = {
+    "leaderless": _long_leaderless,
+    "rejections": _untold_rejections,
+    "paths": _troubled_paths,
+    "writes": _most_written,
+}
+"""By section: gives the facts without those that are not worth a row."""
+
+# Sparklines
+
+
+def _add_sparklines(titles: list[str], rows: Rows, facts: ClusterFacts, page: Page) -> bool:
+    """Put the lag over time before the last column, if there is room; whether there is."""
+    characters, title = _room(titles, rows, page)
+    if not characters:
+        return False
+    begin = min((fact.place.time_ns for fact in facts.replication), default=0)
+    end = max((fact.last.time_ns for fact in facts.replication), default=0)
+    titles.insert(-1, title)
+    for number, fact in enumerate(facts.replication[: len(rows)]):
+        sparkline = page.style.sparkline(_over_time(fact.lag, begin, end, characters))
+        rows[number] = (*rows[number][:-1], sparkline, rows[number][-1])
+    return True
+
+
+def _room(titles: Sequence[str], rows: Rows, page: Page) -> tuple[int, str]:
+    """How many characters sparklines have beside the other columns, and the title for which that is enough."""
+    wide, narrow = room([title.lstrip("#~") for title in titles], rows, page.width)
+    for characters, title in ((wide, "lag over time"), (narrow, "lag over time"), (narrow, "over time")):
+        if characters >= len(title):
+            return min(characters, _SPARKS), title
+    return 0, ""
+
+
+def _over_time(lags: Sequence[Lag], begin: int, end: int, count: int) -> list[float | None]:
+    """The largest lag in each of so many equal parts of the time; None where nothing is known."""
+    parts: list[float | None] = [None] * count
+    for lag in lags:
+        part = (lag.place.time_ns - begin) * count // max(end - begin, 1)
+        part = min(max(part, 0), count - 1)
+        parts[part] = max(lag.entries, parts[part] or 0)
+    return parts
+
+
+# What stands below a table or between its rows
+
+
+def _about_servers(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
+    for server in facts.servers:
+        short = page.server(server.name)
+        if isinstance(server.name, int) and short != str(server.name):
+            lines.append(f"  {short} is {server.name}")
+        if server.restarts:
+            when = ", ".join(f"{page.time(place)} (frame {page.frame(place)})" for place in server.restarts)
+            lines += page.note(f"{short} was started anew at {when}", "  ")
+    for text, names in facts.releases.items():
+        start = f"  {page.servers(names)} write{'s' if len(names) == 1 else ''} like "
+        first, *others = text.split(", ")
+        if page.width is not None and len(start) + len(first) > page.width:
+            lines += page.note(start.strip() + " " + " or ".join((first, *others)), "  ")
+            continue
+        lines.append(start + first)
+        lines += ["or ".rjust(len(start)) + other for other in others]
+    return lines
+
+
+def _unseen_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
+    notes = [
+        f"{page.server(unseen.leader)} led term {unseen.term}: answered from {page.time(unseen.first)} to "
+        f"{page.time(unseen.last)}, frame {page.frame(unseen.first)}"
+        for unseen in facts.unseen_leaders[:_MAX_LINES]
+    ]
+    more = _more(len(facts.unseen_leaders) - len(notes))
+    return _with_notes(lines, "Leaders whose own messages are not in the capture:", notes, page) + more
+
+
+def _unknown_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
+    notable = [unknown for unknown in facts.leader_unknown if unknown.seconds >= _NOTABLE]
+    notes = [
+        f"from {page.time(unknown.first)} for {duration(unknown.seconds)}: {LEADER_UNKNOWN[unknown.cause]}"
+        for unknown in notable[:_MAX_LINES]
+    ]
+    more = _more(len(notable) - len(notes))
+    return _with_notes(lines, "The capture does not show whether anybody led:", notes, page) + more
+
+
+def _with_notes(lines: list[str], head: str, notes: Sequence[str], page: Page) -> list[str]:
+    """A table and what it lacks; of a table without rows nothing but that."""
+    if not notes:
+        return lines
+    told = [line for note in notes for line in page.note(note)]
+    return [*(lines if len(lines) > 1 else ()), *page.note(head, "  "), *told]
+
+
+def _with_votes(lines: list[str], elections: Sequence[Election], page: Page) -> tuple[list[str], int]:
+    """A table of elections with what its rows do not say, and how many of them there is room for."""
+    head, *rows = lines
+    found = [head]
+    for number, (line, election) in enumerate(zip(rows, elections, strict=False)):
+        about = [line, *_votes(election, page)]
+        if number and len(found) + len(about) > _MAX_LINES + 1:
+            return found, number
+        found += about
+    return found, len(rows)
+
+
+def _votes(election: Election, page: Page) -> list[str]:
+    """What a row does not say of an election; nothing when everybody granted the vote."""
+    asked = election.requests
+    parts = []
+    if election.refused or len(election.granted) < len(asked):
+        parts.append(f"asked {page.servers(asked)}")
+        if election.granted:
+            parts.append(f"granted by {page.servers(election.granted)}")
+        parts += refusals(election.refused, page)
+        answered = {*election.granted, *election.unread, *(refusal.voter for refusal in election.refused)}
+        if silent := [voter for voter in asked if voter not in answered]:
+            parts.append(f"no answer from {page.servers(silent)}")
+    if election.unread:
+        parts.append(f"the answer of {page.servers(election.unread)} was not captured whole")
+    if election.silent_seconds is not None and election.leader is not None:
+        again = f", which sent {counted(election.retransmissions, 'segment')} again" if election.retransmissions else ""
+        leader = page.server(election.leader)
+        parts.append(f"{duration(election.silent_seconds)} after the last message of leader {leader}{again}")
+    return page.note("; ".join(parts)) if parts else []
+
+
+def _hidden_paths(lines: list[str], facts: ClusterFacts, _: Page) -> list[str]:
+    shown = _troubled_paths(facts).paths
+    if hidden := len(facts.paths) - len(shown):
+        lines.append(f"  {'and' if shown else 'all'} {hidden:,} without trouble")
+    return lines
+
+
+def _heartbeats(lines: list[str], facts: SealedFacts, page: Page) -> list[str]:
+    if facts.heartbeat_seconds is None:
+        return ["", *page.note("too little regular traffic to say what the heartbeats are, and who leads", "  ")]
+    interval = f"a heartbeat every ~{duration(facts.heartbeat_seconds)}, from ~{counted(facts.heartbeats, 'interval')}"
+    return [*lines, *page.note(interval, "  ")]
+
+
+def _looked_at(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
+    """How much the table is about, and with `--values` which rows are written most."""
+    if not facts.writes:
+        return lines
+    told = [f"of the first {counted(facts.writes[0].of_entries, 'entry')} in the capture that change a database"]
+    if len(facts.writes) > _MOST_WRITTEN:
+        told.insert(0, f"and {counted(len(facts.writes) - _MOST_WRITTEN, 'other')} with less data")
+    for written in [written for written in facts.writes if written.row is not None][:_MOST_ROWS]:
+        share = f"{100 * written.row_entries / written.entries:.0f}%"
+        told.append(f"{share} of the writes to {written.table or f'page {written.page}'} change {written.row}")
+    return [*lines, *(line for note in told for line in page.note(note, "  "))]
+
+
+_ADDITIONS: dict[str, Callable[[list[str], Any, Page], list[str]]] = {
+    "servers": _about_servers,
+    "leaders": _unseen_leaders,
+    "leaderless": _unknown_leaders,
+    "paths": _hidden_paths,
+    "writes": _looked_at,
+    "sealed_leaders": _heartbeats,
+}
+"""By section: adds to the lines of its table."""

@@ -1,0 +1,92 @@
+"""From messages to the report of a capture."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.cluster.network.reach import Reach
+from raft_dissect.content.writes import Samples
+from raft_dissect.diagnosis import diagnose
+from raft_dissect.results.model import MAX_DIAGNOSTICS, CaptureFacts, Report
+from raft_dissect.values import Diagnostic, Endpoint, HostNotice, TransportEvent
+
+if TYPE_CHECKING:
+    from raft_dissect.dissection import Dissection
+    from raft_dissect.values.batches import MessageBatch
+
+
+class ReportBuilder:
+    """Takes the batches of a dissection, and makes the report of them."""
+
+    def __init__(self, *, with_rows: bool = False) -> None:
+        """`with_rows` finds the row of each table that is written most often."""
+        self._clusters = Clusters(Analysis)
+        self._writes = Samples(self._clusters, with_rows)
+        self._messages = 0
+        self._partial = 0
+        self._diagnosed: Counter[str] = Counter()
+        self._diagnostics: list[Diagnostic] = []
+        self._reach = Reach()
+
+    def feed(self, batch: MessageBatch) -> None:
+        """Take a batch of events."""
+        sampled = batch.take_payloads()
+        self._clusters.feed_batch(batch)
+        for message, payload in sampled:
+            self._writes.message(message, payload)
+        self._messages += len(batch)
+        self._partial += batch.partial
+        for _, event in batch.others:
+            if isinstance(event, TransportEvent):
+                self._reach.event(event)
+            elif isinstance(event, HostNotice):
+                self._reach.notice(event)
+            elif isinstance(event, Diagnostic):
+                self._diagnosed[event.kind] += 1
+                if len(self._diagnostics) < MAX_DIAGNOSTICS:
+                    self._diagnostics.append(event)
+
+    def forget(self, before_ns: int) -> None:
+        """Forget what was over before a time, in nanoseconds since the epoch, so that memory stays bounded."""
+        for analysis in self._clusters.present():
+            analysis.forget(before_ns)
+
+    def report(self, dissection: Dissection, now_ns: int | None = None) -> Report:
+        """The report of all batches that were fed, which came from this dissection.
+
+        `now_ns` is the time of the capture where it goes on; without it the capture ended with its last packet.
+        """
+        statistics = dissection.statistics
+        other = {kind: n for kind, n in sorted(statistics.streams.items()) if kind != "raft"}
+        capture = CaptureFacts(
+            tuple(dissection.capture.files) if dissection.capture is not None else (),
+            statistics.packets,
+            statistics.bytes,
+            statistics.first_ns,
+            statistics.last_ns,
+            statistics.streams["raft"],
+            other,
+            self._messages,
+            self._partial,
+            statistics.cut_packets,
+            dict(sorted(statistics.skipped.items())),
+            dict(sorted(self._diagnosed.items())),
+            tuple(self._diagnostics),
+            tuple(dissection.tls_ports()),
+            dissection.unread_beside_raft(),
+            dissection.wrappers(),
+        )
+        end_ns = now_ns or statistics.last_ns or 0
+        analysed = [(analysis.facts(end_ns), self._writes.facts(analysis)) for analysis in self._clusters.present()]
+        clusters = tuple(facts._replace(writes=writes) for facts, writes in analysed if facts is not None)
+        sealed, unreached = dissection.sealed(), self._reach.facts(_address)
+        clocks = dissection.capture.clocks if dissection.capture is not None else ()
+        found = diagnose(clusters, unreached, sealed, capture.tls_ports, clocks, capture.files, dissection.waited())
+        return Report(capture, clusters, found, sealed, unreached)
+
+
+def _address(host: str, port: int | None) -> str:
+    """What a server is called of which nothing but an address is known."""
+    return host if port is None else str(Endpoint(host, port))

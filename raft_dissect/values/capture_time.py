@@ -1,0 +1,124 @@
+"""Capture time: it runs on when the clock of a capture is set back, and goes in beats, where blocks of packets end."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from time import time_ns
+from typing import TYPE_CHECKING
+
+from raft_dissect.util.units import duration
+from raft_dissect.values import CaptureProblem, Packet, TimePassed, TlsSecrets, Undecrypted
+from raft_dissect.values.batches import PacketBlock
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+Item = PacketBlock | Packet | CaptureProblem | TimePassed | TlsSecrets | Undecrypted
+SET_BACK_NS = 10_000_000_000
+"""Nanoseconds by which a packet is older than one before it when the clock was set back: none comes so late."""
+_MOST_CHANGES = 1000
+_MOST_BEATS = 600
+"""Beats between two packets; what waits for time to pass does not wait for longer, so the others are left out."""
+
+
+class RunningTime:
+    """Gives packets running times, which are those of the clock until that is set back, and knows both."""
+
+    def __init__(self) -> None:
+        self._now = -1
+        self._ahead = self._before = 0
+        self._since = [-1]
+        self._aheads = [0]
+        self._last = 0, 0  # frame and file of the last packet
+
+    def clock_ns(self, running_ns: int) -> int:
+        """What the clock of the capture said at a running time."""
+        return running_ns - self._aheads[bisect_right(self._since, running_ns) - 1]
+
+    def present_ns(self) -> int:
+        """The running time that it is now by this machine's clock, which the packets have their times from."""
+        return time_ns() + self._ahead
+
+    def run(self, items: Iterable[Item]) -> Iterator[Item]:
+        """Yield the same items with running times, and a problem where the clock was set back or forward again."""
+        for item in items:
+            if isinstance(item, PacketBlock):
+                yield from self._block(item)
+            elif isinstance(item, (Packet, TimePassed)):
+                if changed := self._pass_to(item.time_ns):
+                    yield self._problem(changed)
+                yield item._replace(time_ns=item.time_ns + self._ahead) if self._ahead else item
+                if isinstance(item, Packet):
+                    self._last = item.frame, item.file
+            elif isinstance(item, CaptureProblem) and item.time_ns is not None:
+                # Packets from before it may still come, so it does not say what the clock does.
+                yield item._replace(time_ns=max(item.time_ns + self._ahead, self._now))
+            else:
+                yield item
+
+    def _block(self, block: PacketBlock) -> Iterator[Item]:
+        columns, begin, row = block.columns, block.begin, block.begin
+        if not self._ahead:
+            row = columns.set_back(begin, block.end, self._now, SET_BACK_NS)
+            self._now = max(self._now, columns.newest(begin, row))
+        for index in range(row, block.end):
+            if changed := self._pass_to(columns.times[index]):
+                if index > begin:
+                    yield self._part(block, begin, index)
+                yield self._problem(changed)
+                begin = index
+            columns.times[index] += self._ahead
+        yield self._part(block, begin, block.end)
+
+    def _part(self, block: PacketBlock, begin: int, end: int) -> PacketBlock:
+        self._last = block.frame + end - block.begin - 1, block.file
+        return block if end - begin == len(block) else block.part(begin, end)
+
+    def _pass_to(self, clock_ns: int) -> int:
+        """Go on to a time of the clock; give by how much that was set back before, less than 0 for forward."""
+        former, ahead = self._ahead, self._now + 1 - clock_ns
+        if clock_ns == 0:
+            return 0  # the capture does not say
+        if ahead - former > SET_BACK_NS:
+            self._change(ahead)
+        elif former != self._before and former - ahead > SET_BACK_NS > abs(ahead - self._before):
+            self._change(self._before)
+        self._now = max(self._now, clock_ns + self._ahead)
+        return self._ahead - former
+
+    def _change(self, ahead: int) -> None:
+        self._before, self._ahead = self._ahead, ahead
+        self._since.append(self._now + 1)
+        self._aheads.append(ahead)
+        if len(self._since) > _MOST_CHANGES:
+            del self._since[1], self._aheads[1]
+
+    def _problem(self, changed: int) -> CaptureProblem:
+        frame, file = self._last
+        which = "back" if changed > 0 else "forward again"
+        detail = f"the clock of the capture was set {which} by {duration(abs(changed) / 1e9)}"
+        return CaptureProblem("clock_set", file, frame, 0, detail)
+
+
+class Beats:
+    """Knows the next beat: a multiple of so many nanoseconds of capture time."""
+
+    def __init__(self, every_ns: int) -> None:
+        self._every = every_ns
+        self.next_ns = -1
+        """Before the first packet there is none."""
+
+    def pass_over(self, time_ns: int) -> None:
+        """Leave out the beats up to a time, that one included."""
+        self.next_ns = max(self.next_ns, time_ns // self._every * self._every + self._every)
+
+    def pass_to(self, time_ns: int) -> list[TimePassed]:
+        """The beats up to a time, that one included, which were not given before."""
+        last = time_ns // self._every * self._every
+        first, self.next_ns = self.next_ns, max(self.next_ns, last + self._every)
+        if first < 0 or first > last:
+            return []
+        times = range(first, last + self._every, self._every)
+        return [
+            TimePassed(time) for time in (times if len(times) <= _MOST_BEATS else (*times[: _MOST_BEATS - 1], last))
+        ]
