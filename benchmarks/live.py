@@ -6,7 +6,7 @@
 There are six parts, of which all are run unless some are named: the rate at which packets begin to be dropped; a
 long load at one rate; a real cluster whose leader applies entries as fast as it can; what it costs a server to be read
 from inside, and each system call; and days of capture time in fast motion. It takes root, Linux, gcc and iproute2, and
-the clusters what `tests/cluster` needs. What is sent is sent in network namespaces of its own.
+the clusters what `tests/support/rig` needs. What is sent is sent in network namespaces of its own.
 """
 
 from __future__ import annotations
@@ -28,7 +28,7 @@ from readers import HERE, environment, ours_of
 from run import machine, write
 from tables import table
 
-from tests.cluster.network import Network
+from tests.support.rig.network import Network
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence

@@ -2,7 +2,7 @@
 
     python benchmarks/live_days.py DAYS
 
-The cluster is that of `tests/days.py`, in which there is an election each minute.
+The cluster is that of `tests/support/build/days.py`, in which there is an election each minute.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ sys.path.append(str(Path(__file__).resolve().parent.parent))
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.view import View
-from tests.days import days
+from tests.support.build.days import days
 
 if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState

@@ -20,8 +20,8 @@ sys.path.insert(0, str(HERE.parent))
 
 from raft_dissect import wire  # the checkout must be found first
 from raft_dissect.wire import table
-from tests.cluster import Cluster
-from tests.cluster.network import BRIDGE
+from tests.support.rig import Cluster
+from tests.support.rig.network import BRIDGE
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence

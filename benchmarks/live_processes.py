@@ -12,8 +12,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from live_load import Live
 
-from tests.cluster.build import built_go
-from tests.cluster.go_dqlite import GoCluster
+from tests.support.rig.build import built_go
+from tests.support.rig.go_dqlite import GoCluster
 
 if TYPE_CHECKING:
     from collections.abc import Iterator

@@ -17,7 +17,7 @@ from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
 from raft_dissect.events.watch import BEAT_NS
-from tests.storms import storm
+from tests.support.build.storms import storm
 
 _LAST = 100
 """Looks that are measured."""

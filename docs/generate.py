@@ -45,9 +45,9 @@ from raft_dissect.wire import client_table, table  # noqa: E402 (as above)
 from raft_dissect.wireshark import path as dissector_path  # noqa: E402 (as above)
 from raft_dissect.wireshark.clients import client_filters  # noqa: E402 (as above)
 from raft_dissect.wireshark.generate import EXPERTS, filters  # noqa: E402 (as above)
-from tests.captures import CLEAR, packets  # noqa: E402 (as above)
-from tests.mutants import MUTANTS, WITHOUT  # noqa: E402 (as above)
-from tests.transformations import begun_midway  # noqa: E402 (as above)
+from tests.support.build.mutants import MUTANTS, WITHOUT  # noqa: E402 (as above)
+from tests.support.build.transformations import begun_midway  # noqa: E402 (as above)
+from tests.support.captures import CLEAR, packets  # noqa: E402 (as above)
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping

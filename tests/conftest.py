@@ -10,9 +10,9 @@ from typing import TYPE_CHECKING
 import pytest
 from hypothesis import HealthCheck, settings
 
-from tests.browser import Browser
-from tests.captures import RUNS
-from tests.effort import EVERY
+from tests.support.captures import RUNS
+from tests.support.drive.browser import Browser
+from tests.support.effort import EVERY
 
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator
@@ -44,8 +44,8 @@ def browser() -> Iterator[Browser]:
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
     """Leave out thorough tests unless everything is tried, and let one worker run all tests of a capture.
 
-    So each capture is read and analysed once: what was found is kept (`tests/captures.py`). Those of the browser are on
-    one worker for the same reason.
+    So each capture is read and analysed once: what was found is kept (`tests/support/captures.py`). Those of the
+    browser are on one worker for the same reason.
     """
     if not EVERY:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("thorough")])

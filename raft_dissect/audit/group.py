@@ -27,7 +27,7 @@ class Group:
     """A message need not be told when it differs from the one before it on its connection in these fields alone.
 
     None where every message must be told. What is declared becomes wrong when a rule begins to look at such a field:
-    tests/test_continuing.py finds that out.
+    tests/values/test_steady.py finds that out.
     """
 
     def __init__(self, knowledge: Knowledge, judge: Judge) -> None:

@@ -1,0 +1,58 @@
+"""Clusters that were really broken are convicted of it, in the right frame: `tests/data/broken/README.md` has them.
+
+Rules and frames come from what was changed in the servers, and from reading the packets.
+"""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+import pytest
+
+from raft_dissect.api import audit
+from tests.support.captures import BROKEN
+from tests.support.drive.audits import Said, said
+
+
+class Fault(NamedTuple):
+    """What must be found first of all that is as severe."""
+
+    capture: str
+    rule: str
+    verdict: str
+    frame: int
+
+
+FAULTS = (
+    Fault("acknowledges-what-was-not-sent", "REPL-05", "violation", 319),
+    Fault("commits-alone", "CM-02", "violation", 373),
+    Fault("commits-beyond-its-log", "CM-01", "violation", 330),
+    Fault("commits-what-is-lost", "CM-02", "violation", 756),
+    Fault("hands-over-too-early", "LT-02", "observation", 403),
+    Fault("leads-with-one-vote", "EL-11", "violation", 585),
+    Fault("loses-its-tail", "MON-04", "violation", 488),
+    Fault("sends-other-data", "LM-01", "suspect", 45),
+    Fault("skips-pre-votes", "EL-07", "observation", 245),
+    Fault("standby-asks-for-votes", "EL-10", "observation", 739),
+    Fault("stops-answering", "REPL-08", "observation", 281),
+    Fault("takes-back-acknowledgements", "MON-05", "violation", 325),
+    Fault("takes-back-commits", "MON-02", "suspect", 45),
+    Fault("votes-twice", "EL-02", "violation", 266),
+)
+
+
+@pytest.mark.parametrize("fault", FAULTS, ids=[fault.capture for fault in FAULTS])
+def test_a_broken_cluster_is_convicted(fault: Fault) -> None:
+    found = [said(finding) for finding in audit(BROKEN / f"{fault.capture}.pcap.xz").findings]
+    accusations = [each for each in found if each.verdict != "observation"]
+    severity = "error" if fault.verdict != "observation" else "warning"
+    expected = Said(fault.rule, fault.verdict, severity, fault.frame)
+    if severity == "error":
+        assert accusations[0] == expected
+    else:
+        assert expected in found
+        assert accusations == []
+
+
+def test_every_capture_is_asked_for() -> None:
+    assert sorted(f"{fault.capture}.pcap.xz" for fault in FAULTS) == sorted(path.name for path in BROKEN.glob("*.xz"))

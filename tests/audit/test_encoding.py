@@ -1,0 +1,289 @@
+"""What the audit says of messages whose bytes no release writes, and of those that some releases cannot read.
+
+Which bytes are wrong comes from the protocol document: sections 2, 3, 4 and 8.3.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect import wire
+from raft_dissect.wire import table
+from tests.support import captures
+from tests.support.build.mutants.encoding import resized, rewritten
+from tests.support.build.mutations import transcript
+from tests.support.build.scripts import Script, command
+from tests.support.drive.audits import errors, found
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from tests.support.build.mutations import Transcript, Utterance
+
+COWSQL = "s1-cowsql-0.22.1.pcap"
+SNAPSHOT = "s1-hostnames-cowsql-0.22.1.pcap"
+SERVERS = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", 1) for id_ in (1, 2, 3)]
+
+
+def is_no_message(talk: Transcript, nth: int = 5) -> Utterance:
+    return talk.find("AppendEntriesResult", nth).patch(0, b"\xc8")
+
+
+def test_a_capture_begun_midway_makes_a_suspect_of_it_once_messages_have_followed_one_another() -> None:
+    talk = transcript(COWSQL, 3)
+    message = is_no_message(talk, 40)
+    begin = talk.frame(talk.find("AppendEntriesResult", 1))
+    (rule, verdict, frame, _), *more = errors(talk.packets()[begin:])
+    assert (rule, verdict, frame, more) == ("ENC-01", "suspect", talk.frame(message), [])
+
+
+def test_behind_a_gap_nobody_knows_where_a_message_must_begin() -> None:
+    talk = transcript(COWSQL, 1.5)
+    message = talk.find("AppendEntriesResult", 5)
+    before = talk.all("AppendEntriesResult", sender=message.sender, receiver=message.receiver)
+    lost = before[before.index(message) - 1]
+    message.patch(0, b"\xc8")
+    frame = talk.frame(lost)
+    assert errors([packet for packet in talk.packets() if packet.frame != frame]) == []
+
+
+def test_messages_inside_of_a_payload_whose_header_is_lost_are_no_proof() -> None:
+    """They are what the leader appends; it sends nothing wrong."""
+    inner = b"".join(
+        wire.encode_message(1, {"term": term, "prev_log_index": 7, "prev_log_term": 1}, layout="c-0.9.0")
+        for term in (2, 2, 2)
+    )
+    script = Script().append(1, 2, 3, (2, 8)).result(2, 1, 3, 8)
+    for _ in range(3):
+        script.append(1, 2, 3, (2, 8), (3, 1, bytes(1400) + inner + bytes(1400)))
+    script.result(2, 1, 3, 9)
+    packets = script.packets()
+    begins = [packet for packet in packets if len(packet.data) > 1000]
+    assert errors(packets) == []
+    for lost in begins:
+        accused = errors([packet for packet in packets if packet is not lost])
+        assert {verdict for _, verdict, _, _ in accused} <= {"suspect"}
+
+
+@pytest.mark.parametrize("more", [8, -8])
+def test_a_payload_that_ends_elsewhere_is_told_where_no_message_begins(more: int) -> None:
+    talk = transcript("s2-cowsql-0.22.1.pcap", 0.5)
+    message = talk.find(entries=1, where=lambda each: len(each.payload) == 64)
+    following = talk.find(sender=message.sender, receiver=message.receiver, after=message)
+    for each in talk.all(entries=1, where=lambda each: each.entries[0] == message.entries[0]):
+        if each.fields["prev_log_index"] == message.fields["prev_log_index"]:
+            each.patch(16 + 40 + 12, (64 + more).to_bytes(4, "little"))
+    at = talk.frame(following if more > 0 else message)
+    accused = errors(talk.packets())
+    assert ("ENC-05", "violation", at, message.sender) in accused
+    assert {error[0] for error in accused} == {"ENC-05"}
+    for finding in found(talk.packets(), "ENC-05"):
+        assert f"AppendEntries with {64 + more} bytes behind its header" in finding.message
+
+
+def test_what_newer_releases_may_send_is_a_note() -> None:
+    talk = transcript(COWSQL, 1.5)
+    reserved = talk.find("AppendEntriesResult", 5).patch(0, b"\x09")
+    version = talk.find("RequestVoteResult").patch(2, b"\x03")
+    assert errors(talk.packets()) == []
+    for rule, message in (("ENC-01", reserved), ("ENC-08", version)):
+        (finding,) = found(talk.packets(), rule)
+        assert (finding.severity, finding.place.frame) == ("note", talk.frame(message))
+
+
+def a_heartbeat_without_its_end(talk: Transcript) -> Utterance:
+    message = talk.find("AppendEntries", 5, n_entries=0)
+    return resized(message, message.header[:-8])
+
+
+def an_entry_of_no_size(talk: Transcript) -> Utterance:
+    return rewritten(talk, data=b"")
+
+
+def one_entry_of_an_odd_size(talk: Transcript) -> Utterance:
+    return rewritten(talk, data=bytes(13))
+
+
+@pytest.mark.parametrize(
+    ("rule", "mutate"),
+    [
+        ("ENC-03", a_heartbeat_without_its_end),
+        ("ENC-05", an_entry_of_no_size),
+        ("ENC-06", one_entry_of_an_odd_size),
+    ],
+)
+def test_what_is_read_rightly_is_a_warning(rule: str, mutate: Callable[[Transcript], Utterance]) -> None:
+    talk = transcript(COWSQL, 1.5)
+    assert found(talk.packets(), rule) == []
+    message = mutate(talk)
+    assert errors(talk.packets()) == []
+    warned = {(one.severity, one.place.frame, one.server) for one in found(talk.packets(), rule)}
+    assert ("warning", talk.frame(message), message.sender) in warned
+
+
+def test_headers_and_payloads_beyond_the_limits_of_dqlite_are_warnings_although_they_never_end() -> None:
+    """4 MiB and 500 MiB: section 2. No other release has a limit, and leaders send all entries at once."""
+    script = Script().append(1, 2, 3, (2, 8)).result(2, 1, 3, 8)
+    limit = 4 * 1024 * 1024
+    script._send(1, 2, wire.encode_preamble(1, 0, limit + 16) + struct.pack("<5Q", 3, 8, 3, 0, limit // 16))
+    header = struct.pack("<5Q", 3, 8, 3, 0, 1) + struct.pack("<QB3xI", 3, 1, 600 * 1024 * 1024) + bytes(8)
+    script.say(1, 3, "AppendEntries", {"term": 3})
+    script._send(1, 3, wire.encode_preamble(1, 0, 64) + header + bytes(100))
+    script.result(2, 1, 3, 8)
+    assert errors(script.packets()) == []
+    assert [finding.severity for finding in found(script.packets(), "ENC-02")] == ["warning"]
+    assert [finding.severity for finding in found(script.packets(), "ENC-05")] == ["warning"]
+
+
+# --- Configurations ---
+
+
+def servers(*changed: wire.ConfigurationServer) -> bytes:
+    return wire.encode_configuration([*SERVERS[: 3 - len(changed)], *changed])
+
+
+CONFIGURATIONS = {
+    "the same id twice": servers(SERVERS[1]._replace(address="10.77.77.9:9001")),
+    "the same address twice": servers(SERVERS[1]._replace(id=9)),
+    "the id 0": servers(SERVERS[2]._replace(id=0)),
+    "the role 3": servers(SERVERS[2]._replace(role=3)),
+    "no servers": wire.encode_configuration([]),
+}
+
+
+@pytest.mark.parametrize("what", CONFIGURATIONS)
+@pytest.mark.parametrize("where", ["snapshot", "entry"])
+def test_servers_accept_no_configuration_with(what: str, where: str) -> None:
+    talk = transcript(SNAPSHOT, 3.5)
+    if where == "snapshot":
+        message = talk.find("InstallSnapshot").set_configuration(CONFIGURATIONS[what])
+    else:
+        message = talk.find(entries=1).set_entry(0, type=table.CHANGE, data=CONFIGURATIONS[what])
+    verdicts = [error for error in errors(talk.packets()) if error[0].startswith("ENC")]
+    assert verdicts == [("ENC-10", "violation", talk.frame(message), message.sender)]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        pytest.param(b"\x02" + servers()[1:], id="format 2"),
+        pytest.param(servers()[:48], id="an end inside a server"),
+        pytest.param(b"", id="no bytes"),
+    ],
+)
+def test_a_snapshot_has_a_configuration_that_decodes(data: bytes) -> None:
+    talk = transcript(SNAPSHOT, 3.5)
+    message = talk.find("InstallSnapshot").set_configuration(data)
+    verdicts = [error for error in errors(talk.packets()) if error[0].startswith("ENC")]
+    assert verdicts == [("ENC-10", "violation", talk.frame(message), message.sender)]
+
+
+@pytest.mark.parametrize(
+    "data",
+    [
+        pytest.param(wire.encode_configuration([server._replace(role=0) for server in SERVERS]), id="without a voter"),
+        pytest.param(servers() + bytes(8), id="padded too far"),
+    ],
+)
+def test_configurations_that_are_legal_and_of_no_use_are_warnings(data: bytes) -> None:
+    talk = transcript(SNAPSHOT, 3.5)
+    message = talk.find("InstallSnapshot").set_configuration(data)
+    (finding,) = found(talk.packets(), "ENC-10")
+    assert (finding.severity, finding.place.frame) == ("warning", talk.frame(message))
+
+
+def test_a_configuration_that_is_longer_than_its_header() -> None:
+    talk = transcript(SNAPSHOT, 3.5)
+    message = talk.find("InstallSnapshot").set(conf_length=1 << 63)
+    (error, *others) = errors(talk.packets())
+    assert error[:2] == ("ENC-12", "violation")
+    assert not others
+    assert error[2] <= talk.frame(message)
+
+
+def test_each_server_that_sends_a_header_of_a_wrong_length_is_told_of() -> None:
+    """Releases write results of 24 or 32 bytes: what one server has sent does not make it right for another."""
+    script = Script().append(1, 2, 3, (2, 8)).append(1, 3, 3, (2, 8))
+    for follower in (2, 3):
+        script._send(follower, 1, wire.encode_preamble(2, 0, 96) + struct.pack("<3Q72x", 3, 0, 8))
+        script.wait(1).result(follower, 1, 3, 8)
+    assert [finding.server for finding in found(script.packets(), "ENC-02")] == [2, 3]
+
+
+# --- Stale memory ---
+
+
+@pytest.mark.parametrize(
+    ("stale", "severity"),
+    [
+        (bytes.fromhex("3100000000000000"), "note"),
+        (b"VALUES('", "warning"),
+        ((0x55D9CAC99D20).to_bytes(8, "little"), "warning"),
+    ],
+)
+def test_stale_memory_is_one_finding_for_each_server(stale: bytes, severity: str) -> None:
+    talk = transcript(COWSQL, 1.5)
+    assert found(talk.packets(), "ENC-07") == []
+    first, second = (talk.find("AppendEntries", nth, n_entries=0).patch(-8, stale) for nth in (3, 4))
+    entry = talk.find(entries=1, sender=first.sender, after=second)
+    entry.patch(16 + 40 + 9, b"\1\2\3")
+    (finding,) = found(talk.packets(), "ENC-07")
+    assert (finding.severity, finding.place.frame, finding.server) == (severity, talk.frame(first), first.sender)
+    size = 2 * len(stale.replace(b"\0", b""))
+    assert f"{size} at the end of headers (2 times), 3 in the headers of entries (once)" in finding.message or (
+        f"3 in the headers of entries (once), {size} at the end of headers (2 times)" in finding.message
+    )
+
+
+@pytest.mark.parametrize(("stale", "severity"), [(b"ROWS", "note"), (b"SELECT", "warning")])
+def test_a_few_characters_in_a_row_come_about_by_chance(stale: bytes, severity: str) -> None:
+    """Numbers look like text, too: only what can be a word of somebody's data is worth a warning."""
+    fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 8}
+    script = Script("c-0.18.0").say(1, 2, "AppendEntries", fields, trailer=int.from_bytes(stale, "little"))
+    assert [finding.severity for finding in found(script.packets(), "ENC-07")] == [severity]
+
+
+def test_stale_memory_behind_the_address_of_a_handshake() -> None:
+    """`10.77.77.1:9001` and its NUL have 16 bytes, so another address is needed for any padding."""
+    script = Script("w-0.22.1", host="10.77.77.11")
+    packets = script.append(1, 2, 3, (2, 8)).result(2, 1, 3, 8).packets()
+    address = b"10.77.77.11:9001\0"
+    dirty = [packet._replace(data=packet.data.replace(address + bytes(7), address + b"secrets")) for packet in packets]
+    assert found(packets, "ENC-07") == []
+    (finding,) = found(dirty, "ENC-07")
+    assert "7 behind the address in handshakes" in finding.message
+    assert finding.severity == "warning"
+
+
+@pytest.mark.parametrize("file", [file for file in captures.WHOLE if "cowsql-0.20" not in file and "node4" not in file])
+def test_canonical_releases_send_stale_memory_and_cowsql_does_not_since_0_22_1(file: str) -> None:
+    """B7."""
+    assert bool(found(file, "ENC-07")) == ("canon" in file or "dqlite" in file)
+
+
+# --- Real defects ---
+
+
+def test_unaligned_entries_of_canonical_0_9_0_are_found() -> None:
+    """Entries of 100 bytes were asked for in this run; who received them aborted."""
+    findings = found("odd100-canon-0.9.0.pcap", "ENC-06")
+    assert [(finding.verdict, finding.severity, finding.server) for finding in findings] == [
+        ("violation", "error", 3),
+        ("violation", "error", 3),
+    ]
+    assert all("has 100 bytes" in finding.message for finding in findings)
+
+
+def test_releases_that_cannot_read_each_other() -> None:
+    """B24: canonical/raft before v0.17.1 closes the connection for a version byte."""
+    script = Script("c-0.9.0").ask(1, 2, 3).vote(1, 2, 2, 0)
+    script.layout = "w-0.22.1"
+    script.ask(2, 1, 4).vote(2, 1, 3, 0).append(2, 1, 4, (1, 1), command(4))
+    (refused, beyond) = sorted(found(script.packets(), "ENC-13"), key=lambda finding: finding.severity, reverse=True)
+    assert (refused.server, refused.peer, refused.severity) == (2, 1, "warning")
+    assert "RequestVote and RequestVoteResult of server 2: it closes the connection" in refused.message
+    # Whether server 2 is cowsql/raft v0.20.0, which reads such requests, or a later one is not known.
+    assert (beyond.server, beyond.peer, beyond.severity) == (1, 2, "note")

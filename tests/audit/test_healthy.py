@@ -1,0 +1,111 @@
+"""Real clusters are accused of nothing but known defects, however bad the capture of them is."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+import pytest
+
+from raft_dissect.api import audit
+from tests.support import captures
+from tests.support.build import variants
+from tests.support.build.capture_files import pcap
+from tests.support.drive.audits import of_file
+from tests.support.effort import thorough
+from tests.support.paths import SITUATIONS
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+
+class Known(NamedTuple):
+    """A violation in a real capture, which was checked by hand against its packets."""
+
+    file: str
+    rule: str
+    frame: int
+    defect: str | None
+    """The known defect of the server's release, if it is one of the catalogue."""
+
+
+KNOWN = (
+    # Entry 2 of 3 has 100 bytes: canonical/raft v0.9.0 does not pad, and its receivers do not read it so.
+    Known("odd100-canon-0.9.0.pcap", "ENC-06", 57, None),
+    Known("odd100-canon-0.9.0.pcap", "ENC-06", 59, None),
+    # Each new leader calls the last entry of the term before committed when a majority has it, before one of its own.
+    Known("s5-canon-0.10.0.pcap", "CM-03", 287, "B5"),
+    Known("s5-canon-0.10.0.pcap", "CM-03", 737, "B5"),
+    Known("s5-canon-0.10.0.pcap", "CM-03", 1195, "B5"),
+    Known("s5-canon-0.10.0.pcap", "CM-03", 1461, "B5"),
+)
+
+
+NOTHING = ("MON-04", "MON-05", "LT-01", "LT-02", "LT-03", "LT-04", "LT-05")
+"""Rules that find nothing at all in real captures: no server loses anything, and leaders hand over as Raft says."""
+
+
+@pytest.mark.parametrize("file", captures.FILES)
+def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> None:
+    findings = of_file(file).findings
+    found = [
+        Known(file, finding.rule.id, finding.place.frame, ", ".join(one.defect.id for one in finding.defects) or None)
+        for finding in findings
+        if finding.verdict != "observation"
+    ]
+    assert found == [known for known in KNOWN if known.file == file]
+    assert not [finding.message for finding in findings if finding.rule.id in NOTHING]
+
+
+@pytest.mark.parametrize(
+    ("file", "name"),
+    [
+        # What says whether requests are pre-votes is cut off.
+        ("s4-ipv6-cowsql-0.22.1.pcap", "snaplen 128"),
+        # Whole messages are cut off, behind one of which the end was.
+        ("s7-canon-0.18.1-pv.pcap", "snaplen 128"),
+        ("s9-canon0.18.1+cowsql0.22.1.pcap", "snaplen 128"),
+        # Forwarders of several servers connect from 127.0.0.1.
+        ("tls13-cowsql-0.22.1.plain1.pcap", "from 2/51"),
+        # Servers are known by their hosts until one asks for votes, and again from then on.
+        ("s1-canon-0.18.1.pcap", "behind the handshakes"),
+        ("s7-stall-canon-0.18.1.pcap", "behind the handshakes"),
+        # One of each family: elections, transfers, and a snapshot.
+        ("s7-stall-canon-0.18.1.pcap", "from 18/51"),
+        ("s7-stall-canon-0.18.1.pcap", "without 5%, 2"),
+        ("s7-stall-canon-0.18.1.pcap", "late with their times"),
+        ("s7-stall-canon-0.18.1.pcap", "not sent by 10.77.77.1"),
+        ("s5-canon-0.18.1.pcap", "without 1%, 1"),
+        ("s5-canon-0.18.1.pcap", "late by up to 20 ms"),
+        ("s5-canon-0.18.1.pcap", "by server, 400 ms apart"),
+        ("s5-canon-0.18.1.pcap", "sent by clients"),
+        ("s4-64k-canon-0.18.1.pcap", "up to 25/51"),
+        ("s4-64k-canon-0.18.1.pcap", "without 5%, 2"),
+        ("s4-64k-canon-0.18.1.pcap", "every packet twice"),
+        ("s4-64k-canon-0.18.1.pcap", "snaplen 96"),
+        ("s4-64k-canon-0.18.1.pcap", "by server, 30 ms apart"),
+        ("s4-64k-canon-0.18.1.pcap", "at 10.77.77.1"),
+    ],
+)
+def test_nobody_is_accused_because_of(file: str, name: str, tmp_path: Path) -> None:
+    path = tmp_path / "worse.pcap"
+    path.write_bytes(pcap(*variants.called(file, name)))
+    assert not [finding.message for finding in audit(str(path)).findings if finding.verdict != "observation"]
+
+
+@thorough
+@pytest.mark.parametrize("file", variants.FILES)
+def test_nobody_is_accused_because_of_a_bad_capture(file: str, tmp_path: Path) -> None:
+    known = {each.rule for each in KNOWN if each.file == file}
+    path = tmp_path / "worse.pcap"
+    for name, make in variants.variants(file):
+        path.write_bytes(pcap(*make()))
+        findings = audit(str(path)).findings
+        accused = {finding.rule.id for finding in findings if finding.verdict != "observation"}
+        assert accused <= known, name
+
+
+def test_a_copy_of_a_server_under_the_same_id_lets_nobody_lose_entries() -> None:
+    """Two hosts speak as server 1: what one has acknowledged the other need not have (`tests/data/situations`)."""
+    found = audit(SITUATIONS / "same-id.pcap")
+    assert not [finding.message for finding in found.findings if finding.verdict != "observation"]
+    assert next(tally for tally in found.tallies if tally.rule.id == "MON-04").not_evaluated["same_id"]

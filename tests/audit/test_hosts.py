@@ -1,0 +1,68 @@
+"""Captures of a running cluster have no handshakes: there a host stands for a server, under suspicion at most."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.api import audit
+from tests.support.build.mutations import transcript
+from tests.support.build.transformations import begun_midway
+from tests.support.drive.audits import accusations, times_held
+
+if TYPE_CHECKING:
+    from raft_dissect.audit import Verdicts
+    from tests.support.build.mutations import Transcript, Utterance
+
+CAPTURE = "s1-canon-0.18.1.pcap"
+"""Server 3, at 10.77.77.3, leads term 2 to the end."""
+
+
+def midway(talk: Transcript) -> Verdicts:
+    """The audit of a capture that begins behind handshakes and votes."""
+    for message in (*talk.all("RequestVote"), *talk.all("RequestVoteResult")):
+        talk.drop(message)
+    return audit(begun_midway(talk.packets()))
+
+
+def takes_back(talk: Transcript) -> Utterance:
+    """Let the leader's commit index fall once."""
+    beat = talk.find("AppendEntries", 60, receiver=2, n_entries=0)
+    return beat.set(leader_commit=beat.fields["leader_commit"] - 5)
+
+
+def test_what_a_host_says_is_judged() -> None:
+    talk = transcript(CAPTURE)
+    takes_back(talk)
+    found = midway(talk)
+    assert [(one.rule, one.verdict) for one in accusations(found)] == [("MON-02", "suspect")]
+    (finding,) = [one for one in found.findings if one.rule.id == "MON-02"]
+    assert (finding.server, finding.peer) == (None, None)
+    assert "Leader 10.77.77.3 sends commit index" in finding.message
+
+
+def test_rules_on_logs_commits_and_acknowledgements_are_evaluated() -> None:
+    found = midway(transcript(CAPTURE))
+    assert accusations(found) == []
+    for rule in ("MON-01", "MON-02", "MON-05", "EL-01", "LM-01", "LM-03", "REPL-05", "CM-01"):
+        assert times_held(found, rule) > 20, rule
+
+
+def test_servers_that_an_election_names_are_judged_though_others_have_no_name() -> None:
+    """Of five servers only 1 and 2 ask for votes; 2 takes back an acknowledgement."""
+    talk = transcript("s1-5n-cowsql-0.22.1.pcap")
+    answer = talk.find("AppendEntriesResult", 30, sender=2, receiver=1)
+    answer.set(last_log_index=answer.fields["last_log_index"] - 5)
+    found = audit(begun_midway(talk.packets()))
+    assert [(one.rule, one.verdict) for one in accusations(found)] == [("MON-05", "suspect")]
+
+
+def test_servers_that_share_a_host_are_not_judged_by_it() -> None:
+    """Followers 1 and 2 run on one machine, with ports of their own."""
+    talk = transcript(CAPTURE)
+    for channel in talk.channels:
+        if channel.sender == 2:
+            channel.client = channel.client._replace(host="10.77.77.1", port=channel.client.port + 7)
+        if channel.receiver == 2:
+            channel.server = channel.server._replace(host="10.77.77.1", port=channel.server.port + 1)
+    takes_back(talk)
+    assert accusations(midway(talk)) == []

@@ -1,0 +1,88 @@
+"""What the audit remembers of many terms, against the same found by looking at all of them."""
+
+from __future__ import annotations
+
+import tracemalloc
+from random import Random
+
+import pytest
+
+from raft_dissect.audit.catalogue import RULES
+from raft_dissect.audit.judge import Judge
+from raft_dissect.audit.knowledge.committed import Committed, LastCommitted
+from raft_dissect.audit.knowledge.indexes import Ends, Indexes
+from raft_dissect.audit.knowledge.named import Named
+from raft_dissect.audit.knowledge.runs import Runs
+from raft_dissect.util.bounded import MOST_TERMS, put_highest
+from raft_dissect.values import Place
+from tests.support.build.packets import START
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_the_last_committed_entry_by_what_leaders_of_lower_terms_said(seed: int) -> None:
+    chance, last = Random(seed), LastCommitted()
+    said = [(chance.randrange(1, 9), chance.randrange(1, 30)) for _ in range(12)]
+    for term, index in said:
+        last.put(Committed(index, 1, 1, term, Place(START, 1)))
+    for term in range(10):
+        found = last.before(term)
+        known = max((index for before, index in said if before < term), default=None)
+        assert (None if found is None else found.log_index) == known
+
+
+@pytest.mark.parametrize("seed", range(5))
+def test_the_lowest_terms_are_forgotten_in_whatever_order_they_came(seed: int) -> None:
+    terms = list(range(MOST_TERMS + 9))
+    Random(seed).shuffle(terms)
+    known: dict[int, int] = {}
+    forgotten = [put_highest(known, term, -term) for term in terms]
+    assert list(known.items()) == [(term, -term) for term in range(9, MOST_TERMS + 9)]
+    assert sorted(each for each in forgotten if each is not None) == list(range(9))
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_entries_that_are_missing_in_a_log_or_have_another_term(seed: int) -> None:
+    chance, runs = Random(seed), Runs()
+    log = {index: chance.choice((2, 2, 2, 3)) for index in range(1, 20) if chance.random() < 0.7}
+    for index in chance.sample(sorted(log), len(log)):
+        runs.put(index, log[index])
+    for first in range(1, 20):
+        between = range(first, min(first + 4, 20))
+        terms = [log.get(index) for index in between]
+        expected = -1 if 3 in terms else terms.count(None)
+        assert runs.missing(first, between[-1], 2) == expected
+        fitting = [index for begin, end in runs.fitting(first, between[-1], 2) for index in range(begin, end + 1)]
+        assert fitting == [index for index in between if log.get(index) != 3]
+
+
+def test_an_index_keeps_its_first_place_and_the_least_recently_named_is_forgotten() -> None:
+    indexes, places = Indexes(), [Place(START, frame) for frame in range(1030)]
+    for index in (3, 5, 4):
+        indexes.put(Named(index, places[index]))
+    indexes.put(Named(3, places[9]))
+    indexes.put(Named(4, places[1]))
+    assert [indexes.place(index) for index in (3, 4, 5, 6)] == [places[3], places[1], places[5], None]
+    for index in range(6, 6 + 1022):
+        indexes.put(Named(index, places[index]))
+    assert indexes.forgets
+    assert [indexes.place(index) for index in (3, 4, 5)] == [places[3], places[1], None]
+
+
+def test_indexes_that_no_log_reaches_are_known_as_they_were_sent() -> None:
+    largest, place = 2**64 - 1, Place(START, 1)
+    indexes, ends = Indexes(), Ends()
+    indexes.put(Named(largest, place))
+    ends.put(2 * largest, place)
+    assert indexes.place(largest) == ends.reached(2 * largest) == place
+
+
+def test_how_often_a_rule_held_takes_no_memory_while_time_stands_still() -> None:
+    judge, often = Judge(RULES), 30_000
+    tracemalloc.start()
+    for _ in range(often):
+        judge.hold(RULES[0])
+        judge.advance(0)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert judge.tallies[0].held == often
+    assert peak < 8 * often

@@ -1,0 +1,198 @@
+"""Captures as people bring them: through terminals and archives, from other programs, in parts or in a wrong order.
+
+Where something has to be done first, the message names the command; here it is run.
+"""
+
+from __future__ import annotations
+
+import re
+import shutil
+import subprocess
+import threading
+from itertools import cycle
+from typing import TYPE_CHECKING
+
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from raft_dissect.api import analyze
+from raft_dissect.capture import CaptureError
+from raft_dissect.capture.terminal import FromTerminal
+from tests.support import captures
+from tests.support.build.capture_files import enhanced, interface, packet, pcap, read, section
+from tests.support.drive.command import COMMAND, environment, run
+from tests.support.effort import few
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from raft_dissect.values import Packet
+
+FILE = "s9-canon0.18.1+cowsql0.22.1.pcap"
+MESSAGES = 739
+"""On the wire, by the servers' logs."""
+SOME = captures.packets(FILE)[:60]
+IN_THEM = 12
+"""Messages in these packets, by tshark."""
+CAPTURE = pcap(*SOME)
+IN_PCAPNG = section() + interface() + b"".join(enhanced(one.data, one.time_ns // 1000) for one in SOME)
+BEFORE = b"""\
+dropped privs to tcpdump
+tcpdump: listening on eth0, link-type EN10MB (Ethernet), snapshot length 262144 bytes
+"""
+AFTER = b"^C60 packets captured\n61 packets received by filter\n0 packets dropped by kernel\n"
+
+
+def by_terminal(data: bytes) -> bytes:
+    return data.replace(b"\n", b"\r\n")
+
+
+@pytest.mark.parametrize(
+    "content",
+    [
+        CAPTURE,
+        IN_PCAPNG,
+        BEFORE + CAPTURE,
+        BEFORE + CAPTURE + AFTER,
+        BEFORE + CAPTURE[:4096] + AFTER + CAPTURE[4096:],  # tcpdump writes its last buffer when it has said all
+    ],
+    ids=["pcap", "pcapng", "tcpdump's first words", "and its last ones", "before its last packets"],
+)
+def test_what_a_terminal_has_changed_is_undone(content: bytes, tmp_path: Path) -> None:
+    path = tmp_path / "raft.pcap"
+    path.write_bytes(by_terminal(content))
+    assert read(path) == SOME
+
+
+class Pieces:
+    """A source that gives its bytes in pieces of these sizes, over and over."""
+
+    def __init__(self, data: bytes, sizes: list[int]) -> None:
+        self.rest, self.sizes = data, cycle(sizes)
+
+    def read(self, _: int, /) -> bytes:
+        size = next(self.sizes)
+        piece, self.rest = self.rest[:size], self.rest[size:]
+        return piece
+
+
+@given(
+    parts=st.lists(st.one_of(st.binary(max_size=9), st.sampled_from([b"\r", b"\n", b"\r\n", b"^C12 packets", b"3"]))),
+    sizes=st.lists(st.integers(1, 20), min_size=1, max_size=5),
+)
+@few(100)
+def test_what_a_terminal_does_is_undone_whatever_the_bytes_are(parts: list[bytes], sizes: list[int]) -> None:
+    data = b"".join(parts)
+    undone = FromTerminal(Pieces(by_terminal(data), sizes))
+    assert b"".join(iter(lambda: undone.read(100), b"")) == data
+
+
+def test_packets_come_through_a_terminal_when_they_are_written() -> None:
+    """As from `docker exec -t SERVER tcpdump -U -w - | raft-dissect events -`: first tcpdump's words, then packets."""
+    pieces = [BEFORE, CAPTURE[:24], *(CAPTURE[at : at + 90] for at in range(24, len(CAPTURE), 90))]
+    with subprocess.Popen(
+        [*COMMAND, "messages", "--json", "-"],
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        env=environment(),
+        bufsize=0,
+    ) as process:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        for piece in pieces:
+            process.stdin.write(by_terminal(piece))
+        watchdog = threading.Timer(30, process.kill)
+        watchdog.start()
+        lines = [process.stdout.readline() for _ in range(IN_THEM)]
+        watchdog.cancel()
+        process.stdin.close()
+        assert process.stdout.read() == b""
+    assert all(lines)
+
+
+def test_a_capture_with_lines_of_text_in_it_is_not_changed(tmp_path: Path) -> None:
+    """All its line feeds are behind carriage returns, as in HTTP."""
+    texts = [packet(number)._replace(data=b"GET /" + b"\r\n" * 8, original_length=21) for number in range(1, 9)]
+    texts = [one._replace(time_ns=1_000_000_000_000) for one in texts]
+    assert pcap(*texts).count(b"\n") == pcap(*texts).count(b"\r\n") == 64
+    path = tmp_path / "http.pcap"
+    path.write_bytes(pcap(*texts))
+    assert read(path) == texts
+
+
+# --- What is no capture yet ---
+
+MADE = {
+    "snoop": "editcap -F snoop good.pcap 'it is.this'",
+    "Sniffer": "editcap -F ngsniffer good.pcap 'it is.this'",
+    "Network Monitor": "editcap -F netmon2 good.pcap 'it is.this'",
+    "5Views, which has no name here": "editcap -F 5views good.pcap 'it is.this'",
+    "tar": "tar cf 'it is.this' good.pcap && rm good.pcap",
+    "compressed tar": "tar czf 'it is.this' good.pcap && rm good.pcap",
+    "base64": "base64 good.pcap > 'it is.this'",
+    "base64 of pcapng": "editcap -F pcapng good.pcap x && base64 x > 'it is.this'",
+    "hex by xxd": "xxd good.pcap > 'it is.this'",
+    "plain hex": "xxd -p good.pcap > 'it is.this'",
+    "hex of packets with text beside it": "tshark -r good.pcap -x > 'it is.this'",
+    "hex of packets": "tshark -r good.pcap -x | cut -c 1-53 > 'it is.this'",
+}
+PROGRAMS = ["editcap", "text2pcap", "xxd", "tar"]
+needs_programs = pytest.mark.skipif(not all(map(shutil.which, PROGRAMS)), reason=f"needs {', '.join(PROGRAMS)}")
+
+
+@needs_programs
+@pytest.mark.parametrize("make", MADE.values(), ids=list(MADE))
+def test_the_command_that_is_named_makes_a_capture(make: str, tmp_path: Path) -> None:
+    (tmp_path / "good.pcap").write_bytes(CAPTURE)
+    subprocess.run(make, shell=True, cwd=tmp_path, check=True, capture_output=True)
+    before = {*tmp_path.iterdir()}
+    with pytest.raises(CaptureError) as caught:
+        read(tmp_path / "it is.this")
+    command = re.split(r": (?=\w+ )", str(caught.value))[-1]
+    subprocess.run(command, shell=True, cwd=tmp_path, check=True, capture_output=True)
+    (new,) = {*tmp_path.iterdir()} - before
+    assert [one.data for one in read(new) if hasattr(one, "data")] == [one.data for one in SOME]
+
+
+@pytest.mark.parametrize("content", [CAPTURE, IN_PCAPNG], ids=["pcap", "pcapng"])
+def test_a_later_part_of_a_split_file_is_said_to_be_one(content: bytes, tmp_path: Path) -> None:
+    path = tmp_path / "xab"
+    path.write_bytes(content[3000:])
+    with pytest.raises(CaptureError, match="later part of a capture that was split; join all parts"):
+        read(path)
+
+
+def test_what_powershell_has_written_says_so(tmp_path: Path) -> None:
+    path = tmp_path / "raft.pcap"
+    path.write_bytes(b"\xff\xfe" + CAPTURE.decode("cp437").encode("utf-16-le"))
+    with pytest.raises(CaptureError, match=r"PowerShell.*tcpdump write it with -w FILE"):
+        read(path)
+
+
+# --- Parts in a wrong order ---
+
+
+@pytest.fixture(scope="module")
+def disordered(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A capture of which the second half comes first, as `mergecap -a` joins files in the order of their names."""
+    path: Path = tmp_path_factory.mktemp("disordered") / "raft.pcap"
+    packets: list[Packet] = captures.packets(FILE)
+    path.write_bytes(pcap(*packets[700:], *packets[:700]))
+    return path
+
+
+def test_packets_in_a_wrong_order_accuse_nobody(disordered: Path) -> None:
+    report = analyze(disordered)
+    assert report.capture.packets == len(captures.packets(FILE)) - 700
+    assert [one.kind for one in report.capture.diagnostics] == ["file_damaged"]
+    assert not [one for one in report.findings if one.severity == "problem"]
+
+
+@pytest.mark.skipif(shutil.which("reordercap") is None, reason="needs reordercap")
+def test_packets_in_a_wrong_order_are_put_in_order_by_the_command_that_is_named(disordered: Path) -> None:
+    done = run("messages", "--json", str(disordered))
+    assert done.code == 3
+    command = done.err.rpartition(": ")[2]
+    subprocess.run(command, shell=True, check=True, capture_output=True)
+    assert len(run("messages", "--json", str(disordered.with_suffix(".pcapng"))).records) == MESSAGES

@@ -1,0 +1,188 @@
+"""What processes say to one another encrypted, read inside them: whole, from the middle on, and with what is lost."""
+
+from __future__ import annotations
+
+import json
+import os
+import platform
+import shutil
+import subprocess
+import sys
+import time
+from contextlib import ExitStack
+from itertools import takewhile
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect import wire
+from raft_dissect.capture.processes import bpf, build, open_processes
+from raft_dissect.capture.processes.program import Program
+from raft_dissect.dissection import Dissection
+from raft_dissect.streams.segments import Segment, decode_segment
+from raft_dissect.values import Diagnostic, Message, StreamClosed, TimePassed, TransportEvent
+from raft_dissect.values.batches import PacketBlock
+from raft_dissect.wire import table
+from raft_dissect.wire.client_codec import encode_request
+from tests.support.build.plaintext import HEADER, HEARTBEAT, HELLO, LEADER, SQL
+from tests.support.rig import networks
+from tests.support.rig.networks import needs_root
+from tests.support.rig.proxying import speakers
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+SMALLEST_RING = 1 << 16
+LONG_ENOUGH = 0.1
+"""Seconds after which nobody waits for what the ring had no room for."""
+
+
+@pytest.fixture
+def _namespace() -> Iterator[None]:
+    with networks.new_namespace():
+        yield
+
+
+in_a_namespace = pytest.mark.usefixtures("_namespace")
+
+
+@needs_root
+@in_a_namespace
+@pytest.mark.parametrize("followed", [("connecting",), ("accepting",), ("connecting", "accepting")])
+def test_a_conversation_is_told_once_from_either_end_or_from_both(followed: tuple[str, ...]) -> None:
+    with speakers() as both, open_processes([getattr(both, name) for name in followed]) as capture:
+        both.say(HELLO, HEARTBEAT, HEARTBEAT)
+        both.close()
+        events = list(Dissection(capture))
+    messages = [event for event in events if isinstance(event, Message)]
+    assert [message.header for message in messages] == [HEADER, HEADER]
+    assert {message.stream.handshake and message.stream.handshake.address for message in messages} == {"10.0.0.7:9001"}
+    assert [event.kind for event in events if isinstance(event, TransportEvent)] == ["closed"]
+    assert [event.reason for event in events if isinstance(event, StreamClosed)] == ["fin"], "closed by its sender"
+
+
+@needs_root
+@in_a_namespace
+def test_a_connection_that_had_begun_before_is_read_from_its_next_message_on() -> None:
+    with speakers() as both:
+        both.say(HELLO, HEARTBEAT)
+        with open_processes([both.connecting]) as capture:
+            both.say(HEARTBEAT, HEARTBEAT)
+            both.close()
+            messages = [event for event in Dissection(capture) if isinstance(event, Message)]
+    assert [message.header for message in messages] == [HEADER, HEADER]
+    assert [message.stream.handshake for message in messages] == [None, None]
+
+
+@needs_root
+@in_a_namespace
+def test_what_the_ring_had_no_room_for_is_a_gap() -> None:
+    with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+        both.say(HELLO, HEARTBEAT)
+        events = iter(Dissection(capture))
+        told = [next(event for event in events if isinstance(event, Message))]
+        both.say(*[HEARTBEAT] * 1000)
+        told += takewhile(lambda event: not isinstance(event, Diagnostic), events)
+        both.say(HEARTBEAT)
+        time.sleep(LONG_ENOUGH)
+        both.close()
+        gap, message, closed, _ = events
+    assert len(told) < 1000
+    assert isinstance(gap, Diagnostic)
+    assert (gap.kind, gap.size) == ("gap", (1001 - len(told)) * len(HEARTBEAT))
+    assert isinstance(message, Message)
+    assert message.stream.round_trips is None, "nobody has seen one"
+    assert isinstance(closed, TransportEvent), "what came behind the gap did not wait for the end"
+
+
+@needs_root
+@in_a_namespace
+def test_pages_of_a_database_take_as_much_of_the_ring_as_they_need() -> None:
+    page = wire.encode_message(
+        table.APPEND_ENTRIES,
+        {"term": 3, "prev_log_index": 1, "prev_log_term": 3, "leader_commit": 1},
+        layout="c-0.18.0",
+        entries=[(3, table.COMMAND, bytes(4096))],
+    )
+    with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+        both.say(HELLO, *[page] * 6)  # each of which is written by the engine and then read from it
+        both.close()
+        messages = [event for event in Dissection(capture) if isinstance(event, Message)]
+        assert (len(messages), capture.statistics()[0].dropped) == (6, 0)
+
+
+@needs_root
+@in_a_namespace
+def test_what_clients_of_the_database_say_is_left_out_and_soon_not_even_copied() -> None:
+    with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+        both.say(SQL, HEARTBEAT)
+        next(item for item in capture.blocks() if isinstance(item, TimePassed))
+        both.say(*[HEARTBEAT] * 500)  # which the ring has no room for
+        both.close()
+        assert not list(Dissection(capture))
+        assert capture.statistics()[0].dropped == 0
+
+
+@needs_root
+@in_a_namespace
+def test_clients_that_were_connected_before_are_soon_left_out_as_well() -> None:
+    with speakers() as both:
+        both.say(SQL)
+        with open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+            both.say(*[LEADER] * 10)
+            next(item for item in capture.blocks() if isinstance(item, TimePassed))
+            both.say(*[LEADER] * 1000)  # which the ring has no room for
+            both.close()
+            assert not list(Dissection(capture))
+            assert capture.statistics()[0].dropped == 0
+
+
+@needs_root
+@in_a_namespace
+@pytest.mark.parametrize("has_begun", [False, True])
+def test_what_clients_say_is_kept_where_it_is_asked_for(has_begun: bool) -> None:
+    """Only one side speaks here, so nobody answers."""
+    statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(6)]
+    with ExitStack() as stack:
+        both = stack.enter_context(speakers())
+        if has_begun:
+            both.say(SQL)
+        capture = stack.enter_context(open_processes([both.connecting], clients=True))
+        both.say(*([] if has_begun else [SQL]), *statements)
+        both.close()
+        packets = [packet for item in capture.blocks() if isinstance(item, PacketBlock) for packet in item]
+    said = b"".join(segment.data for segment in map(decode_segment, packets) if isinstance(segment, Segment))
+    assert said == b"".join(statements if has_begun else [SQL, *statements])
+
+
+@needs_root
+def test_the_programs_around_dqlite_are_found_by_themselves() -> None:
+    with open_processes(["auto"]) as capture:
+        others = capture.followed
+    named = "open('/proc/self/comm', 'w').write('incusd'); print(flush=True); input()"
+    pipe = subprocess.PIPE
+    with subprocess.Popen([sys.executable, "-c", named], stdin=pipe, stdout=pipe) as incus:
+        assert incus.stdout is not None
+        incus.stdout.readline()
+        with open_processes(["auto"]) as capture:
+            assert capture.followed == others + 1
+        incus.communicate(b"\n")
+
+
+@needs_root
+def test_the_kernel_accepts_the_program_for_arm64(monkeypatch: pytest.MonkeyPatch) -> None:
+    """It checks a program the same on every processor; that this one does its work there is untested."""
+    attached: list[str] = []
+    monkeypatch.setitem(bpf.CALLS, "aarch64", bpf.CALLS[platform.machine()])
+    monkeypatch.setattr(platform, "machine", lambda: "aarch64")
+    monkeypatch.setattr(bpf, "attach", lambda _, tracepoint: attached.append(tracepoint) or os.dup(0))
+    Program(["no such process"], SMALLEST_RING).close()
+    assert attached == ["sched_process_exec", "sched_process_exit", "sys_exit"]
+
+
+@pytest.mark.skipif(shutil.which("clang") is None, reason="not installed: clang")
+def test_the_program_for_the_kernel_is_what_its_source_says() -> None:
+    built = json.loads(build.BUILT.read_text())
+    if built["compiler"] != build.compiler():
+        pytest.skip(f"the bytes are those of {built['compiler']}")
+    assert json.loads(json.dumps(build.build())) == built

@@ -1,0 +1,23 @@
+"""Statements that are added up: what is kept of them when there are very many."""
+
+from __future__ import annotations
+
+from raft_dissect.clients import Heard, Statement
+from raft_dissect.clients.groups import Groups
+from tests.support.build.clients import Talk, heard
+
+
+def test_what_takes_most_time_is_kept_however_many_others_there_are() -> None:
+    """Each statement takes a millisecond."""
+    talk = Talk()
+    for number in range(10):
+        talk.execute("UPDATE busy SET a = 1").execute(f"INSERT INTO t{number} VALUES (1)")
+    groups = Groups(most=4)
+    for statement in Heard().close(heard(talk.packets())):
+        assert isinstance(statement, Statement)
+        groups.add(statement)
+    first, *others = groups.by_time()
+    assert (first.sql, first.count) == ("UPDATE busy SET a = ?", 10)
+    assert len(others) <= 4
+    assert sum(group.count for group in others) == sum(group.changes for group in others) == 10
+    assert round(sum(group.seconds for group in (first, *others)), 6) == 0.02

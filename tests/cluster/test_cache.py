@@ -1,0 +1,116 @@
+"""Facts that are kept from one look to the next: they are what somebody finds who asks for the first time."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.cluster import Analysis, Clusters, tail
+from raft_dissect.dissection import Dissection
+from raft_dissect.events.watch import BEAT_NS
+from tests.support.build.absences import opened, unacknowledged, without_server_2
+from tests.support.build.heartbeats import beat
+from tests.support.build.packets import MILLISECOND
+from tests.support.build.scripts import Script, change
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.transformations import by_time
+from tests.support.build.transformations import numbered as in_order
+from tests.support.effort import EVERY
+from tests.support.paths import SITUATIONS
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.facts import ClusterFacts
+
+STEPS = 16
+RECENT_NS = 2_000 * MILLISECOND
+CAPTURES = [
+    SITUATIONS / "crash-loop.pcap",
+    SITUATIONS / "handover.pcap",
+    SITUATIONS / "hung-leader.pcap",
+    SITUATIONS / "one-of-three-alone.pcap",
+    SITUATIONS / "unplugged-same-network.pcap",
+]
+SAMPLE = CAPTURES if EVERY else CAPTURES[:3]
+
+
+def flapping(seed: int) -> Script:
+    """Servers that ask for votes again and again; some win, and some lead on while others have another leader."""
+    random, script = Random(seed), Script()
+    term, led, pace_ms = 1, [], random.choice([100, 100, 900])
+    for _ in range(STEPS):
+        term += random.randint(0, 1)
+        one, other = random.sample([1, 2, 3], 2)
+        script.wait(random.uniform(1, pace_ms)).ask(one, other, term)
+        if random.random() < 0.8:
+            script.wait(random.uniform(0, pace_ms)).vote(other, one, term, random.randint(0, 1))
+        if random.random() < 0.3:
+            led.append((one, other, term))
+        if led:
+            script.wait(random.uniform(0, pace_ms)).append(*random.choice(led[-3:]), (1, 1))
+    return script
+
+
+def look(clusters: Clusters[Analysis], beat_ns: int) -> list[ClusterFacts]:
+    """What is known at a beat, but for the segments of paths, which are not counted then."""
+    found = [one.facts(beat_ns, counted=False, since_ns=beat_ns - RECENT_NS) for one in clusters.present()]
+    return [
+        facts._replace(paths=[path._replace(segments=0) for path in facts.paths])
+        for facts in found
+        if facts is not None
+    ]
+
+
+def assert_same_at_any_look(source: object, looks: int) -> None:
+    """Compare who looks at each beat with others who look once, each of them at another beat."""
+    beats = sum(beat_ns is not None for _, beat_ns in Dissection(source).beats(BEAT_NS))
+    always = Clusters(Analysis)
+    once = {beats * number // looks: Clusters(Analysis) for number in range(1, looks + 1)}
+    number = 0
+    for batch, beat_ns in Dissection(source).beats(BEAT_NS):
+        for clusters in (always, *once.values()):
+            clusters.feed_batch(batch)
+        if beat_ns is None:
+            continue
+        number += 1
+        kept = look(always, beat_ns)
+        if number in once:
+            assert kept == look(once.pop(number), beat_ns)
+    assert not once
+
+
+@pytest.mark.parametrize("path", SAMPLE, ids=lambda path: path.name)
+def test_who_looks_again_and_again_finds_what_a_first_look_finds(path) -> None:
+    assert_same_at_any_look(path, looks=4)
+
+
+@pytest.mark.parametrize("seed", range(40 if EVERY else 8))
+def test_the_same_while_leaders_change_all_the_time(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tail, "LEAST", STEPS)  # else a first look lacks what had happened before
+    assert_same_at_any_look(flapping(seed).packets(), looks=12)
+
+
+@pytest.mark.parametrize("seed", range(40 if EVERY else 4))
+def test_the_same_while_configurations_come_and_are_decided_in_any_order(seed: int) -> None:
+    random, script = Random(seed), Script()
+    for _ in range(STEPS):
+        entry = change(random.choice([2, 3]), {1: 1, 2: 1, 3: random.randrange(3)}, {3: random.choice(["a:1", "b:1"])})
+        fields = {"term": 3, "prev_log_index": random.randint(1, 9), "leader_commit": random.randint(1, 7)}
+        script.wait(300).say(1, 2, "AppendEntries", {**fields, "prev_log_term": 2}, entries=[entry])
+    assert script.facts().address_changes
+    assert_same_at_any_look(script.packets(), looks=12)
+
+
+def test_a_leader_that_goes_on_after_another_was_elected_is_heard_of_at_the_next_look() -> None:
+    script = Script().ask(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
+    script.wait(200).ask(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1))
+    script.wait(200).append(1, 2, 2, (1, 1)).wait(200).append(3, 2, 3, (1, 1))
+    assert_same_at_any_look(script.packets(), looks=6)
+
+
+def test_a_server_is_back_after_a_time_in_which_nothing_shows_that_it_is_still_gone() -> None:
+    """What was sent to it in vain is given up, and on another connection it goes on to answer."""
+    script = beat(without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 8000), 8000, 13_000, 2, 3)
+    packets = in_order(by_time([*script.packets(), *sent_at(*opened(500), *unacknowledged(1000))]))
+    assert_same_at_any_look(packets, looks=12)

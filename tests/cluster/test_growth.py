@@ -1,0 +1,165 @@
+"""Ill clusters hold elections for days: what a report needs grows with the capture, and what it says does not."""
+
+from __future__ import annotations
+
+import tracemalloc
+from collections import Counter
+from itertools import takewhile
+from typing import TYPE_CHECKING
+
+from raft_dissect import Dissection, analyze
+from raft_dissect.cluster.facts import Transfer, Truncation
+from raft_dissect.commands.choice import Printer
+from raft_dissect.diagnosis import diagnose
+from raft_dissect.diagnosis.causes import folded
+from raft_dissect.report import as_trace
+from raft_dissect.report.as_json import report_json
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
+from raft_dissect.report.times import Clock
+from raft_dissect.results.builder import ReportBuilder
+from raft_dissect.util.percentiles import Histogram
+from tests.support.build.elections import beat, elect
+from tests.support.build.empty_facts import NOTHING, at
+from tests.support.build.growth import steps, storm
+from tests.support.build.scripts import Script
+
+if TYPE_CHECKING:
+    import pytest
+
+    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.diagnosis import Finding
+
+
+def steps_of_report(elections: int) -> int:
+    dissection = Dissection(storm(elections).packets())
+    builder = ReportBuilder()
+    for batch in dissection.batches():
+        builder.feed(batch)
+    return steps(lambda: builder.report(dissection))
+
+
+def test_twice_as_many_elections_take_twice_the_work() -> None:
+    assert steps_of_report(160) < 2.2 * steps_of_report(80)
+
+
+def test_leaders_that_fall_silent_again_and_again_are_one_finding() -> None:
+    report = analyze(storm(50).packets())
+    assert [(one.severity, one.kind) for one in report.findings] == [("problem", "no_leader")]
+    assert report.findings[0].text.startswith("No leader 49 times in 98 s, ")
+    assert {effect.kind for effect in report.findings[0].effects} == {"restless_leadership"}
+
+
+def troubles(times: int) -> ClusterFacts:
+    """Transfers that failed and entries that were replaced, so many times each."""
+    place = [at(10 * number) for number in range(times)]
+    return NOTHING._replace(
+        transfers=tuple(Transfer(1, 2, term, "ignored", None, one) for term, one in enumerate(place)),
+        truncations=tuple(Truncation(2, 1, 5, 12, 2, one) for one in place),
+    )
+
+
+def test_what_happens_again_and_again_is_one_finding() -> None:
+    assert Counter(one.kind for one in diagnose([troubles(10)])) == {"failed_transfer": 10, "log_truncated": 10}
+    transfers, truncations = diagnose([troubles(1200)])
+    assert transfers.text.startswith("Server 1 asked server 2 1,200 times to take over leadership; it did not campaign")
+    assert truncations.text.startswith("Server 2 dropped entries of its log 1,200 times (2,400 known)")
+
+
+def test_twice_as_many_findings_take_twice_the_work() -> None:
+    def found(times: int) -> list[Finding]:
+        finding = diagnose([troubles(1)])[0]
+        return [finding._replace(evidence=(at(number),)) for number in range(times)]
+
+    many, twice = found(200), found(400)
+    assert steps(lambda: folded(twice)) < 2.2 * steps(lambda: folded(many))
+
+
+def test_twice_as_many_transfers_in_vain_take_twice_the_work() -> None:
+    def work(transfers: int) -> int:
+        script = Script()
+        for number in range(transfers):
+            leader, target, term = 1 + number % 2, 3, 3 * number + 2
+            elect(script.at(2000 * number), leader, term)
+            script.say(leader, target, "TimeoutNow", {"term": term, "last_log_index": 1, "last_log_term": 1})
+            script.ask(target, leader, term + 1, disrupt=1).vote(leader, target, term + 1, 0)
+        dissection, builder = Dissection(script.packets()), ReportBuilder()
+        for batch in dissection.batches():
+            builder.feed(batch)
+        report = builder.report(dissection)
+        assert len(report.clusters[0].transfers) == transfers
+        return steps(lambda: builder.report(dissection))
+
+    assert work(120) < 2.2 * work(60)
+
+
+def test_text_says_how_many_rows_there_are_beside_those_it_shows() -> None:
+    report = analyze(storm(100).packets())
+    lines = list(report_text(report, Clock(), Style()))
+    begin = lines.index("Elections")
+    shown = list(takewhile(bool, lines[begin + 2 :]))
+    rows = [line for line in shown if line.startswith("  22:")]
+    assert len(shown) <= 42
+    assert f"  and {len(report.clusters[0].elections) - len(rows)} more; --json and --csv have them all" in shown
+
+
+def test_long_outage_of_a_restless_cluster_is_told_apart() -> None:
+    script = storm(50)
+    beat(elect(script.at(400_000), 1, 90), 1, 90)
+    found = [one.text.partition(":")[0] for one in analyze(script.packets()).findings]
+    assert len(found) == 2
+    assert "No leader for 5 min 02 s" in found
+
+
+def test_times_of_a_connection_take_little_memory() -> None:
+    """A cluster that loses its connections again and again has thousands, each with its round trips."""
+    tracemalloc.start()
+    try:
+        kept = [Histogram() for _ in range(1000)]
+        for histogram in kept:
+            for microseconds in (180, 200, 350):
+                histogram.add(microseconds * 1000)
+        size = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert size < 3_000_000
+
+
+def test_times_that_are_alike_take_hardly_any_memory() -> None:
+    """Of a hundred servers that take turns most pairs say two or three things to each other."""
+    tracemalloc.start()
+    try:
+        kept = [Histogram() for _ in range(1000)]
+        for histogram in kept:
+            histogram.add(180_000, times=3)
+        size = tracemalloc.get_traced_memory()[0]
+    finally:
+        tracemalloc.stop()
+    assert size < 200_000
+
+
+def test_json_of_a_storm_is_written_without_ever_being_whole_in_memory() -> None:
+    report = analyze(storm(300).packets())
+    tracemalloc.start()
+    try:
+        written = sum(map(len, report_json(report, Clock())))
+        most = tracemalloc.get_traced_memory()[1]
+    finally:
+        tracemalloc.stop()
+    assert most < written / 2
+
+
+def test_a_timeline_that_is_sorted_in_parts_is_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+    report = analyze(storm(5).packets())
+    at_once = list(as_trace.trace_json(report, Clock()))
+    monkeypatch.setattr(as_trace, "_SORTED", 7)
+    monkeypatch.setattr(as_trace, "_PACKED", 3)
+    assert list(as_trace.trace_json(report, Clock())) == at_once
+
+
+def test_long_lines_are_printed_before_there_are_many(capsys: pytest.CaptureFixture[str]) -> None:
+    """Messages with 10,000 entries have lines of half a megabyte."""
+    with Printer(500) as printer:
+        for _ in range(4):
+            printer.print("x" * 500_000)
+        assert len(capsys.readouterr().out) == 3 * 500_001

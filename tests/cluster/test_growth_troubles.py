@@ -1,0 +1,102 @@
+"""The same trouble again and again: the hundredth time takes no more work than the thirtieth."""
+
+from __future__ import annotations
+
+import pytest
+
+from raft_dissect import Dissection, analyze
+from raft_dissect.api import audit
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.events import Watch
+from raft_dissect.events.watch import BEAT_NS
+from tests.support.build.capture_files import pcap
+from tests.support.build.elections import beat, elect
+from tests.support.build.growth import steps
+from tests.support.build.packets import MILLISECOND, START
+from tests.support.build.scripts import SPARE, VOTER, Script, change
+
+PERIOD_MS = 5000
+
+
+def other_roles(script, number):
+    fields = {"term": 2, "prev_log_term": 2, "prev_log_index": number + 1, "leader_commit": number + 1}
+    roles = {1: VOTER, 2: VOTER, 3: VOTER if number % 2 else SPARE}
+    script.say(1, 2, "AppendEntries", fields, entries=[change(2, roles)]).result(2, 1, 2, number + 2)
+
+
+def leader_missed(script, _):
+    beat(script.ask(2, 3, 3, pre=1).vote(3, 2, 3, 0, pre=1), 1, 2)
+
+
+def leader_not_captured(script, number):
+    script.result(2, 3, number + 3, 5)
+
+
+def follower_hangs(script, _):
+    for _ in range(8):
+        script.wait(550).append(1, 3, 2, (1, 1))
+    for _ in range(8):
+        script.result(3, 1, 2, 1)
+
+
+def repeated(trouble, times):
+    script = elect(Script(), 1, 2)
+    for number in range(times):
+        trouble(script.at(PERIOD_MS * (number + 1)), number)
+    return script
+
+
+def steps_of_looks(trouble, *times):
+    """What it takes to tell of some of the times at which a trouble comes."""
+    clusters, found = Clusters(Analysis), dict.fromkeys(times, 0)
+    watch = Watch(clusters)
+    for batch, beat_ns in Dissection(repeated(trouble, max(times) + 1).packets()).beats(10 * BEAT_NS):
+        clusters.feed_batch(batch)
+        watch.note(batch)
+        if beat_ns is None:
+            continue
+        number = (beat_ns - START) // (PERIOD_MS * MILLISECOND)
+        if number in found:
+            found[number] += steps(lambda now_ns=beat_ns: watch.look(now_ns))
+        else:
+            watch.look(beat_ns)
+    return found.values()
+
+
+@pytest.mark.parametrize("trouble", [other_roles, leader_missed, leader_not_captured])
+def test_telling_of_a_trouble_takes_the_same_work_however_often_it_came_before(trouble):
+    early, late = steps_of_looks(trouble, 30, 100)
+    assert late < 1.2 * early
+
+
+def test_hangs_that_are_remembered_are_not_compared_with_each_other():
+    assert len(repeated(follower_hangs, 3).facts().silences) == 3
+    early, late = steps_of_looks(follower_hangs, 30, 100)
+    assert late < 100 / 30 * early
+
+
+def test_twice_as_many_configurations_take_twice_the_work():
+    few, twice = (repeated(other_roles, times).packets() for times in (100, 200))
+    assert len(analyze(few).clusters[0].configurations) == 100
+    assert steps(lambda: analyze(twice)) < 2.05 * steps(lambda: analyze(few))
+
+
+def test_twice_as_many_votes_of_servers_without_names_take_the_audit_twice_the_work(tmp_path):
+    def work(votes):
+        script, path = Script(handshakes=False), tmp_path / f"{votes}.pcap"
+        script.append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+        for term in range(3, votes + 3):
+            script.wait(1000).vote(2, 1, term, 0)
+        path.write_bytes(pcap(*script.packets()))
+        assert audit(path).messages == votes + 2
+        return steps(lambda: audit(path))
+
+    assert work(400) < 2.1 * work(200)
+
+
+def test_leaders_that_were_only_answered_are_forgotten_as_others_are():
+    analysis = Analysis()
+    for event in Dissection(repeated(leader_not_captured, 5).packets()):
+        analysis.feed(event)
+    analysis.forget(START + 4 * PERIOD_MS * MILLISECOND)
+    assert [one.term for one in analysis.facts(START + 6 * PERIOD_MS * MILLISECOND).unseen_leaders] == [6, 7]

@@ -1,0 +1,107 @@
+"""`raft-dissect databases` as a user meets it: what it lists, and the files that it writes."""
+
+from __future__ import annotations
+
+import sqlite3
+import stat
+from contextlib import closing
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.commands.outputs import write_private
+from raft_dissect.streams import payload
+from tests.support.build.capture_files import pcap
+from tests.support.build.content import REPLACED, STATEMENTS
+from tests.support.build.databases import replicated, steps
+from tests.support.drive.command import run, run_on_terminal
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+    from pathlib import Path
+
+
+@pytest.fixture
+def folder(tmp_path: Path) -> Path:
+    return tmp_path / "out"
+
+
+def capture_of(tmp_path: Path, commands: Sequence[bytes], first: int = 1) -> str:
+    file = tmp_path / "made.pcap"
+    file.write_bytes(pcap(*replicated(commands, first=first).packets()))
+    return str(file)
+
+
+def test_databases_are_listed_and_written(folder: Path) -> None:
+    done = run_on_terminal("databases", str(REPLACED), "--extract", str(folder))
+    assert (done.code, done.err) == (0, "")
+    assert done.out.startswith("Databases with entry 12, committed by ")
+    assert " ".join(done.lines[2].split()) == "test.db 8 KiB 2 whole"
+    file = folder / "test.db"
+    assert stat.S_IMODE(file.stat().st_mode) == 0o600
+    with closing(sqlite3.connect(file)) as database:
+        assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
+
+
+def test_record_says_where_the_file_is(folder: Path) -> None:
+    (record,) = run("databases", str(REPLACED), "--json", "--extract", str(folder)).records
+    assert record["written_to"] == str(folder / "test.db")
+    assert (record["database"], record["pages"], record["bytes"], record["whole"]) == ("test.db", 2, 8192, True)
+
+
+def test_no_file_is_written_over(folder: Path) -> None:
+    folder.mkdir()
+    (folder / "test.db").write_text("mine")
+    done = run("databases", str(REPLACED), "--extract", str(folder))
+    assert done.code == 4
+    assert "is not written over" in done.err
+    assert (folder / "test.db").read_text() == "mine"
+
+
+def test_incomplete_database_is_listed_and_not_written(tmp_path: Path, folder: Path) -> None:
+    found = steps(*STATEMENTS)
+    capture = capture_of(tmp_path, [found[2].frames()], first=3)
+    done = run("databases", capture, "--extract", str(folder))
+    assert done.code == 4
+    assert "lacks" in done.lines[2]
+    assert "Entries 1 to 2 are not whole in the capture" in done.out
+    assert "db is not written" in done.err
+    assert list(folder.iterdir()) == []
+
+
+def test_name_from_the_wire_stays_inside_of_the_folder(tmp_path: Path, folder: Path) -> None:
+    (step,) = steps(STATEMENTS[0])
+    capture = capture_of(tmp_path, [step.frames("../../evil"), step.frames("..")])
+    assert run("databases", capture, "--extract", str(folder)).code == 0
+    assert sorted(file.name for file in folder.iterdir()) == ["%2E%2E", "..%2F..%2Fevil"]
+
+
+def test_state_at_a_time(tmp_path: Path) -> None:
+    found = steps(*STATEMENTS)
+    capture = capture_of(tmp_path, [step.frames() for step in found])
+    (last,) = run("databases", capture, "--json").records
+    (before,) = run("databases", capture, "--json", "--at", "22:13:20.002").records
+    assert (last["last_index"], before["last_index"]) == (4, 2)
+    assert "no entry is known to have been committed by then" in run("databases", capture, "--at", "22:13:19").err
+
+
+def test_snapshots_may_be_larger_than_what_others_keep(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(payload, "MAX_KEPT", 1000)
+    (record,) = run("databases", "--json", "dq4-dqlite-1.18.6.pcap").records
+    assert (record["whole"], record["pages"]) == (True, 184)
+
+
+def test_capture_without_databases_says_so() -> None:
+    done = run("databases", "s1-canon-0.18.1.pcap")
+    assert (done.code, done.out) == (0, "")
+    assert "no database is known" in done.err
+
+
+def test_half_a_file_is_never_left(tmp_path: Path) -> None:
+    def parts() -> Iterator[bytes]:
+        yield b"half"
+        raise OSError("the rest cannot be made")
+
+    with pytest.raises(OSError, match="rest"):
+        write_private(str(tmp_path / "file"), parts())
+    assert list(tmp_path.iterdir()) == []

@@ -1,0 +1,259 @@
+"""How clusters are at the end of captures, in one line: the README beside the captures says what befell them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.capture import open_capture
+from raft_dissect.cluster.state.health import health
+from raft_dissect.report.health import health_lines, health_record
+from raft_dissect.report.times import Clock
+from raft_dissect.report.words import names_in
+from raft_dissect.results.condition import conditions
+from raft_dissect.values import Packet
+from tests.support import captures
+from tests.support.build.capture_files import pcap
+from tests.support.build.relocated import begun_at, moved
+from tests.support.build.scripts import PORT, Script, command
+from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
+from tests.support.build.transformations import by_time, numbered
+from tests.support.drive.command import run
+from tests.support.paths import PCAPS, SITUATIONS
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+LINES = {
+    # All is well
+    "commit-time-healthy": "healthy: server 1 leads since 07:46:48 (term 2); 3 of 3 servers up, 1 more may fail",
+    "healthy-restart": "healthy: server 1 leads (term 2); 3 of 3 servers up, 1 more may fail",
+    "hung-leader": "healthy: server 1 leads since 13:22:36 (term 4); 3 of 3 servers up, 1 more may fail",
+    "joint-restarts": "healthy: server 3 leads since 13:18:27 (term 5); 3 of 3 servers up, 1 more may fail",
+    "leader-removed": "healthy: server 2 leads since 13:19:42 (term 4); 2 of 2 voters up, none more may fail",
+    "tls-joined-late": "healthy: server 10.77.0.1 seems to lead; 3 of 3 servers up, 1 more may fail (estimated: "
+    "Raft is inside TLS)",
+    "leader-disk-slow": "healthy: server 1 leads since 08:13:34 (term 3); 3 of 3 servers up, 1 more may fail; writes "
+    "are slow: look at the disk of server 1",
+    # Somebody is missing
+    "handover": "degraded: server 1 leads since 13:19:21 (term 3); 2 of 3 servers up, none more may fail; server "
+    "10.77.0.2 is down: start it",
+    "unplugged-same-network": "degraded: server 10.77.0.1 leads (term 2); 2 of 3 servers up, none more may fail; "
+    "server 10.77.0.2 is gone: bring back its machine or its network",
+    "other-history": "degraded: server 1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 says "
+    "nothing: look at its log and its disk",
+    "firewall-reject": "degraded: server 10.77.0.1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 is "
+    "behind a firewall: open its port",
+    "member-moved.leader": "degraded: server 1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 has "
+    "moved: give the cluster its new address",
+    "crash-loop": "degraded: server 1 leads since 07:46:48 (term 2); 3 of 3 servers up, 1 more may fail; server 2 is "
+    "restarted again and again: look at its log",
+    "same-id": "degraded: server 2 leads (term 2); 3 of 3 servers up, 1 more may fail; stop the copy, which is "
+    "probably the one on 10.77.0.4",
+    "tls-unplugged": "degraded: server 10.77.0.1 seems to lead; 2 of 3 servers up, none more may fail; server "
+    "10.77.0.2 is gone: bring back its machine or its network (estimated: Raft is inside TLS)",
+    "snapshot-loop": "degraded: server 1 leads (term 2); 3 of 3 voters up, 1 not up to date, none more may fail; "
+    "server 2 answers and is not up to date: look at its log and its disk",
+    # Nobody leads
+    "four-voters": "no leader since 13:19:04: 2 of 4 servers up, 3 needed; start server 1 or 3",
+    "quorum-lost-known-voters": "no leader since 07:39:55: 1 of 3 voters up, 2 needed; start server 1 or 2",
+    "tls-two-of-three-down": "no leader since 13:24:02: 1 of 3 servers up, 2 needed; start server 10.77.0.1 or "
+    "10.77.0.3 (estimated: Raft is inside TLS)",
+    # The capture does not show it
+    "two-voters": "unknown: all packets are with one server, which may not hear the leader; server 1 is down: start it",
+    "cable-pulled": "unknown: server 3 leads, and only server 2 is heard to follow; capture at server 3",
+    "member-moved.moved": "unknown: a voter says that it has a leader, which the capture lacks; capture at that voter",
+}
+
+
+def packets(name: str) -> list[Packet]:
+    folder = SITUATIONS if (SITUATIONS / f"{name}.pcap").exists() else PCAPS
+    with open_capture([str(folder / f"{name}.pcap")]) as capture:
+        return [one for one in capture if isinstance(one, Packet)]
+
+
+def part(name: str, begin: float, end: float) -> list[Packet]:
+    """The packets of a capture that came so many seconds after the first one."""
+    whole = packets(name)
+    return numbered([one for one in whole if begin <= (one.time_ns - whole[0].time_ns) / 1e9 < end])
+
+
+def line(name: str, begin: float = 0, end: float = 1e9) -> str:
+    """What is said of a capture, or of a part of it."""
+    report = analyze(part(name, begin, end))
+    (said,) = health_lines(conditions(report), Clock(), names_in(report.clusters))
+    return said
+
+
+@pytest.mark.parametrize("name", LINES)
+def test_one_line_says_how_the_cluster_is_and_what_to_do(name: str) -> None:
+    assert line(name) == LINES[name]
+
+
+@pytest.mark.parametrize(
+    ("name", "begin", "said"),
+    [
+        ("hung-follower", 5, "2 of 3 servers up, none more may fail; server 10.77.0.2 says nothing"),
+        ("firewall-one-way", 8, "2 of 3 servers up, none more may fail; server 1 is cut off"),
+        ("handover", 7, "2 of 3 servers up, none more may fail; server 10.77.0.2 is down: start it"),
+        ("firewall-reject", 7, "2 of 3 servers up, none more may fail; server 2 is cut off"),
+        ("dead-member-half-open", 10, "unknown: server 10.77.0.1 leads, and only server 10.77.0.3 is heard"),
+    ],
+)
+def test_who_was_missing_before_the_capture_is_not_taken_to_be_there(name: str, begin: float, said: str) -> None:
+    """Nothing is sent to the last one any more, as its leader's kernel waits before it tries again."""
+    assert said in line(name, begin, begin + 4)
+
+
+def test_who_reaches_nobody_is_missing_and_not_those_that_it_looks_for() -> None:
+    """Server 1 was parted from the others from 6.9 s to 9.9 s after the first packet."""
+    said = line("dq7-dqlite-1.18.6", 5.5, 9.5)
+    assert "server 10.77.77.3 leads (term 2); 2 of 3 servers up" in said
+    assert "; server 10.77.77.1 is cut off" in said
+
+
+def test_capture_at_a_follower_does_not_show_whether_a_cluster_inside_tls_is_well() -> None:
+    at_follower = [one for one in packets("tls-joined-late") if bytes([10, 77, 0, 2]) in one.data[:40]]
+    (found,) = conditions(analyze(numbered(at_follower)))
+    assert (found.state, found.leader) == ("unknown", "10.77.0.1")
+
+
+def test_leader_inside_tls_leads_until_its_last_heartbeat() -> None:
+    """Dqlite's leaders send two a second, so the last second has fewer than it takes to tell a new leader."""
+    script = Script()
+    for number in range(23):
+        script.at(500 * number)
+        for follower in (2, 3):
+            script.append(1, follower, 2, (1, 10)).result(follower, 1, 2, 10)
+    (found,) = conditions(analyze(sealed(script.packets(), None, Sealing(TLS_1_3))))
+    assert (found.state, found.leader) == ("healthy", "10.0.0.1")
+
+
+def test_report_agrees_that_nobody_leads_inside_tls() -> None:
+    """Two of three servers were killed at 13:24:01.956 and 13:24:02.002."""
+    said = run("report", str(SITUATIONS / "tls-two-of-three-down.pcap")).out
+    assert " ".join(said.split()).startswith(
+        "No leader since 13:24:02; 1 of 3 servers up, 2 needed (estimated: Raft is inside TLS)."
+    )
+
+
+def test_leader_that_was_replaced_does_not_lead_when_its_last_words_arrive() -> None:
+    """They had lain in TCP's queue until its cable was put in again."""
+    assert "server 3 leads" in line("cable-pulled", 9.3, 13.3)
+
+
+@pytest.mark.parametrize(
+    "run_", ["lo-cowsql-0.22.1", "s5-canon-0.18.1", "s8-reorder10-canon-0.18.1", "s9-canon0.18.1+cowsql0.22.1"]
+)
+def test_who_leads_and_who_is_down_is_what_was_logged(run_: str) -> None:
+    truth = captures.truth(run_)
+    down = set()
+    for event in truth["orchestrator_events"]:
+        if event["what"] in ("kill", "start"):
+            (down.add if event["what"] == "kill" else down.discard)(event["node"])
+    (found,) = conditions(analyze(PCAPS / f"{run_}.pcap"))
+    assert found.leader == truth["leaders_by_term"][str(found.term)][0]["node"]
+    assert found.members is not None
+    assert {one.server for one in found.members.missing} == down
+
+
+def restarted(*, is_back: bool) -> Script:
+    """Server 2 has only half of the log of leader 1 when it is started again, and perhaps gets the other half."""
+    script = Script().append(1, 3, 2, (1, 10)).result(3, 1, 2, 10).append(1, 2, 2, (1, 10)).result(2, 1, 2, 5, 10)
+    if is_back:
+        script.append(1, 2, 2, (1, 5), *[command(1)] * 5).result(2, 1, 2, 10)
+    return script
+
+
+@pytest.mark.parametrize(("is_back", "state"), [(False, "degraded"), (True, "healthy")])
+def test_who_was_restarted_counts_when_it_has_caught_up(is_back: bool, state: str) -> None:
+    found = health(restarted(is_back=is_back).facts())
+    assert (found.state, found.members.up, found.members.may_fail) == (state, 3, int(is_back))
+
+
+def test_who_refused_what_the_capture_lacks_is_not_said_to_be_behind() -> None:
+    """What the leader sends to server 2 takes another way, and so nothing shows what its answers are to."""
+    to_2 = bytes([10, 0, 0, 1, 10, 0, 0, 2])
+    seen = [one for one in restarted(is_back=True).packets() if to_2 not in one.data]
+    (facts,) = analyze(numbered(seen), ports=[PORT]).clusters
+    assert health(facts).state == "healthy"
+
+
+def test_several_clusters_have_a_line_each_and_the_worst_one_counts() -> None:
+    one, other = packets("handover"), moved(packets("healthy-restart"), ("10.77.0.", "10.88.0."))
+    report = analyze(numbered(by_time([*one, *begun_at(other, one[0].time_ns)])))
+    found = conditions(report)
+    lines = list(health_lines(found, Clock(), names_in(report.clusters)))
+    assert [one.partition(" leads")[0] for one in lines] == [
+        "cluster 1: degraded: server 1",
+        "cluster 2: healthy: server 1",
+    ]
+    record = health_record(found, Clock())
+    assert (record["state"], [one["state"] for one in record["clusters"]]) == ("degraded", ["degraded", "healthy"])
+
+
+# The command
+
+
+@pytest.mark.parametrize(
+    ("name", "code"),
+    [("commit-time-healthy", 0), ("handover", 10), ("four-voters", 11), ("member-moved.moved", 12)],
+)
+def test_scripts_get_an_exit_code_for_each_state(name: str, code: int) -> None:
+    done = run("health", str(SITUATIONS / f"{name}.pcap"))
+    assert (done.code, done.lines, done.err) == (code, [LINES[name]], "")
+
+
+def test_programs_get_one_object() -> None:
+    (record,) = run("health", "--json", str(SITUATIONS / "quorum-lost-known-voters.pcap")).records
+    since = record.pop("since")
+    assert since.startswith("2026-12-20T07:39:55.")
+    assert [one.pop("since")[:20] for one in record["missing"]] == ["2026-12-20T07:39:55."] * 2
+    assert record == {
+        "schema": 1,
+        "state": "no_leader",
+        "leader": None,
+        "term": None,
+        "voters": [1, 2, 3],
+        "voters_known": True,
+        "up": [3],
+        "behind": [],
+        "missing": [{"server": 1, "kind": "down"}, {"server": 2, "kind": "down"}],
+        "needed": 2,
+        "may_fail": 0,
+        "reason": None,
+        "next_step": "start server 1 or 2",
+        "estimate": False,
+    }
+
+
+def test_port_that_is_known_to_be_rafts_proves_that_nobody_leads() -> None:
+    """All that is captured are connections that are refused, which anybody's clients may ask for."""
+    file = str(SITUATIONS / "one-of-three-alone.pcap")
+    assert run("health", file).code == 12
+    done = run("health", "--port", "9000", file)
+    assert (done.code, done.lines) == (
+        11,
+        ["no leader: 1 of 3 servers up, 2 needed; start server 10.77.0.2:9000 or 10.77.0.3:9000"],
+    )
+
+
+def test_fewer_servers_than_there_should_be_are_not_all_of_them(tmp_path: Path) -> None:
+    """Server 10.77.0.2 was gone for so long that its leader does not try to reach it in these seconds."""
+    file = tmp_path / "late.pcap"
+    file.write_bytes(pcap(*part("dead-member-half-open", 10, 14)))
+    assert run("health", str(file)).code == 12
+    two = run("health", "--servers", "2", str(file))
+    assert two.code == 0
+    assert two.out.endswith("; 2 of 2 servers up, none more may fail\n")
+    voters = run("health", "--servers", "2", str(SITUATIONS / "two-voters.pcap"))
+    assert (voters.code, voters.out) == (11, "no leader since 13:18:04: 1 of 2 servers up, 2 needed; start server 1\n")
+    healthy = str(SITUATIONS / "commit-time-healthy.pcap")
+    assert [run("health", "--servers", each, healthy).code for each in "34"] == [0, 12]
+
+
+@pytest.mark.parametrize("arguments", [[], ["--wait", "a.pcap"], ["-i", "lo", "a.pcap"], ["-i", "lo", "--follow"]])
+def test_wrong_usage_is_no_state_of_a_cluster(arguments: list[str]) -> None:
+    assert run("health", *arguments).code == 2

@@ -1,0 +1,171 @@
+"""The command `sql`: what clients had executed, as people and programs read it."""
+
+from __future__ import annotations
+
+import csv
+import json
+from collections import Counter
+from typing import TYPE_CHECKING
+
+import pytest
+
+from tests.support.build.capture_files import pcap
+from tests.support.build.clients import KINDS, LOCKED, LOST, LXD, Talk, said
+from tests.support.drive.command import run, run_on_terminal
+from tests.support.rig.dqlite_client import ROWS, ROWS_END, _Body
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+EXECUTING = (5, 6, 8, 9)
+"""EXEC, QUERY, EXEC_SQL, QUERY_SQL."""
+
+
+def _capture(folder: Path, talk: Talk) -> str:
+    path = folder / "clients.pcap"
+    path.write_bytes(pcap(*talk.packets()))
+    return str(path)
+
+
+def test_a_line_says_who_asked_what_and_what_came_of_it(tmp_path: Path) -> None:
+    talk = Talk().execute("UPDATE t SET a = 1 WHERE b = 'x'", changed=3)
+    talk.fail("INSERT INTO t VALUES (1)", 5, "database is locked").fail(
+        'SELEC "secret"', 1, 'near "SELEC": syntax error'
+    )
+    head, *lines = run("sql", _capture(tmp_path, talk)).lines
+    assert head.split() == ["frame", "time", "client", "database", "tx", "took", "mostly", "result", "statement"]
+    assert [" ".join(line.split()) for line in lines] == [
+        "5 22:13:20.005000 10.0.0.1:40000 ? - 1 ms 3 changed UPDATE t SET a = ? WHERE b = ?",
+        "7 22:13:20.007000 10.0.0.1:40000 ? - 1 ms locked database is locked: INSERT INTO t VALUES (?)",
+        '9 22:13:20.009000 10.0.0.1:40000 ? - 1 ms failed near "?": syntax error: SELEC ?',
+    ]
+
+
+def test_lines_fit_a_terminal() -> None:
+    for options in ([], ["--top"]):
+        lines = run_on_terminal("sql", LXD, *options, columns=80).lines
+        assert len(lines) > 20
+        assert max(map(len, lines)) <= 80
+        assert any("SELECT ... FROM projects" in line for line in lines)
+
+
+def test_statements_of_all_kinds_are_told_as_the_server_took_them() -> None:
+    """What each does was noted when the capture was made: which changed rows, which failed, what is a transaction."""
+    records = run("sql", "--json", KINDS).records
+    assert {record["database"] for record in records} == {"test.db"}
+    told = {record["statement"]: record for record in records}
+    assert told["DELETE FROM t"]["changes"] == 6
+    assert told["SELECT count(*) FROM t"]["rows"] == 1
+    assert told["PRAGMA wal_checkpoint"]["code"] == 100
+    assert told["VACUUM"]["outcome"] == "unanswered"  # it ended the server
+    transactions = Counter(record["transaction"] for record in records if record["transaction"])
+    assert transactions == {1: 1, 2: 3, 3: 3}
+    assert told["SAVEPOINT a"]["transaction"] == told["RELEASE a"]["transaction"]
+
+
+def test_a_lost_leadership_is_an_error() -> None:
+    (failed,) = (record for record in run("sql", "--json", LOST).records if record["outcome"] == "failed")
+    assert (failed["code"], failed["error"]) == (10506, "leadership lost")
+
+
+def test_sums_are_those_of_the_streams() -> None:
+    """Counted by walking through the streams, with the client that the tests use against real servers."""
+    requests = [message for asked, _ in said(LXD, 8443) for message in asked if message.type in EXECUTING]
+    rows = 0
+    for _, answers in said(LXD, 8443):
+        for type_, _, body in answers:
+            if type_ == ROWS:
+                columns = _Body(body).u64()
+                found: list[tuple[object, ...]] = []
+                assert _take(body, found)
+                assert columns == len(found[0]) if found else True
+                rows += len(found)
+    groups = json.loads(run("sql", "--top", "--limit", "0", "--json", LXD).out)
+    assert sum(group["count"] for group in groups) == len(requests) == 297
+    assert sum(group["rows"] for group in groups) == rows > 100
+    assert sum(group["changes"] for group in groups) == sum(
+        record["changes"] or 0 for record in run("sql", "--json", LXD).records
+    )
+
+
+def _take(body: bytes, rows: list[tuple[object, ...]]) -> bool:
+    from tests.support.rig.dqlite_client import Client
+
+    assert body.endswith(ROWS_END)
+    return Client._take_rows(_Body(body), rows)  # type: ignore[arg-type]  # the same values
+
+
+def test_statements_that_differ_in_their_values_are_one_group(tmp_path: Path) -> None:
+    talk = Talk()
+    for number in range(5):
+        talk.execute(f"INSERT INTO t VALUES ({number}, 'name {number}')")
+    path = _capture(tmp_path, talk.execute("COMMIT"))
+    first, head, group, *_ = run("sql", "--top", path).lines
+    assert first == "6 statements, 6 ms in all"
+    assert head.split() == ["count", "total", "slowest", "rows", "changed", "statement"]
+    assert group.split(None, 7) == ["5", "5", "ms", "1", "ms", "0", "5", "INSERT INTO t VALUES (?, ...)"]
+    assert run("sql", "--top", "--limit", "1", path).lines[-1] == "  and 1 other; --limit 0 shows all"
+
+
+def test_a_long_statement_with_a_comparison_is_cut_at_its_end(tmp_path: Path) -> None:
+    sql = "DELETE FROM sessions_of_users WHERE expires > 17 AND user_id IN (SELECT id FROM users WHERE name = 'x')"
+    *_, line = run_on_terminal("sql", "--top", _capture(tmp_path, Talk().execute(sql)), columns=80).lines
+    assert line.endswith(" DELETE FROM sessions_of_users WHERE expires >")
+
+
+@pytest.mark.parametrize("form", [[], ["--json"], ["--csv"], ["--top"], ["--top", "--json"], ["--top", "--csv"]])
+def test_content_is_shown_only_where_it_is_asked_for(tmp_path: Path, form: list[str]) -> None:
+    from raft_dissect.wire.client_codec import Value
+
+    talk = Talk().execute("UPDATE t SET a = 'secret' WHERE b = ?", parameters=(Value(3, "secret"),))
+    talk.fail("INSERT INTO t VALUES ('secret')", 1, 'no such thing as "secret"')
+    path = _capture(tmp_path, talk)
+    assert "secret" not in run("sql", *form, path).out
+    if "--top" not in form:
+        assert "secret" in run("sql", *form, "--values", path).out
+
+
+def test_csv_has_the_keys_of_json_as_columns() -> None:
+    records = run("sql", "--json", LXD).records
+    rows = list(csv.DictReader(run("sql", "--csv", LXD).lines))
+    assert [list(row) for row in rows[:1]] == [list(records[0])]
+    assert [row["statement"] for row in rows] == [record["statement"] or "" for record in records]
+
+
+def test_statements_are_selected_like_messages() -> None:
+    every = run("sql", "--json", LXD).records
+    middle = every[100]["time"]
+    assert run("sql", "--json", "--to", middle, LXD).records == every[:100]
+    assert run("sql", "--json", "--server", "10.66.0.11:40020", LXD).records == [
+        record for record in every if record["client"] == "10.66.0.11:40020"
+    ]
+
+
+def test_lines_are_in_the_order_of_the_requests() -> None:
+    times = [record["time_ns"] for record in run("sql", "--json", LXD).records]
+    assert times == sorted(times)
+
+
+def test_it_says_why_there_is_nothing() -> None:
+    outcome = run("sql", "s1-canon-0.9.0.pcap")
+    assert (outcome.out, outcome.code) == ("", 0)
+    assert "no SQL of clients found in" in outcome.err
+
+
+def test_a_selection_that_matches_nothing_is_told_what_there_is() -> None:
+    """As tshark lists it: tshark -r locked.pcap -q -z conv,tcp."""
+    outcome = run("sql", "--server", "9", LOCKED)
+    assert outcome.out == ""
+    assert "none of 26 statements is what was asked for" in outcome.err
+    assert "there are clients 10.77.0.254:40826, 10.77.0.254:40842; servers 10.77.0.1:9000" in outcome.err
+    late = run("sql", "--top", "--from", "23:00:00", LOCKED).err
+    assert "none of 26 statements is what was asked for; there are times from 2026-12-20T20:44:" in late
+
+
+def test_missing_bytes_are_told(tmp_path: Path) -> None:
+    talk = Talk().execute("BEGIN").execute("INSERT INTO t VALUES (1)").execute("COMMIT").execute("BEGIN")
+    del talk.frames[6]
+    lines = run("sql", _capture(tmp_path, talk)).lines
+    assert (
+        sum("bytes are missing, 10.0.0.1:40000 > 10.0.0.2:9001: statements may be, too" in line for line in lines) == 1
+    )

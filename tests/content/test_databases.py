@@ -1,0 +1,206 @@
+"""The databases that a cluster replicates are those that its servers have."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from random import Random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.api import databases as databases_of
+from raft_dissect.capture import open_capture
+from raft_dissect.content import Content, ContentBuilder, Database
+from raft_dissect.content.indexes import Indexes
+from raft_dissect.dissection import Dissection
+from raft_dissect.values import Message, Packet
+from raft_dissect.wire import dqlite
+from tests.support import captures
+from tests.support.build import databases
+from tests.support.build.content import REPLACED, SNAPSHOT, STATEMENTS
+from tests.support.build.databases import CHECKPOINT, UNDO, append, checkpointed, dumps, replicated, steps
+from tests.support.build.scripts import Script
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable
+    from pathlib import Path
+
+
+def contents(packets: Iterable[Packet], is_over: Callable[[int], bool] | None = None) -> Content:
+    """What the only cluster of a capture has replicated."""
+    builder = ContentBuilder(is_over)
+    for batch in Dissection(packets, keep_payload=True).batches():
+        builder.feed(batch)
+    (content,) = builder.contents()
+    assert content is not None
+    return content
+
+
+def only(content: Content) -> Database:
+    (database,) = content.databases
+    return database
+
+
+def image(content: Content) -> bytes:
+    return b"".join(only(content).content())
+
+
+def packets(path: Path) -> list[Packet]:
+    with open_capture([str(path)]) as opened:
+        return [item for item in opened if isinstance(item, Packet)]
+
+
+def appended(packets: Iterable[Packet], name: str = "AppendEntries") -> list[Message]:
+    events = Dissection(packets, keep_payload=True)
+    return [event for event in events if isinstance(event, Message) and event.name == name]
+
+
+# What real servers have
+
+
+def test_database_is_the_one_that_each_server_dumps() -> None:
+    found = packets(REPLACED)
+    dumped = dumps(found, 9000)
+    assert len(dumped) == 6
+    own = image(contents(found))
+    assert [checkpointed(*dump.values()) for dump in dumped] == [own] * 6
+
+
+def test_database_is_the_one_in_a_snapshot_of_the_same_entry() -> None:
+    found = captures.packets(SNAPSHOT)
+    (snapshot,) = appended(found, "InstallSnapshot")
+    index = snapshot.fields["last_index"]
+    later_ns = min(message.place.time_ns for message in appended(found) if message.fields["leader_commit"] > index)
+    content = contents(found, lambda time_ns: time_ns >= later_ns)
+    assert snapshot.payload is not None
+    (database,) = dqlite.decode_snapshot(snapshot.payload)
+    assert (content.last_index, image(content)) == (index, database.main)
+
+
+def test_snapshot_and_the_entries_behind_it_are_enough() -> None:
+    found = captures.packets(SNAPSHOT)
+    (snapshot,) = appended(found, "InstallSnapshot")
+    later = contents(found[snapshot.first.frame - 1 :])
+    assert (later.missing, image(later)) == (None, image(contents(found)))
+
+
+def test_what_one_follower_is_sent_is_enough() -> None:
+    found = captures.packets("dq1-dqlite-1.18.6.pcap")
+    everything = contents(found)
+    followers = {message.stream.destination.host for message in appended(found)}
+    assert len(followers) > 1
+    for host in followers:
+        address = bytes(map(int, host.split(".")))
+        own = [packet for packet in found if address in packet.data[26:34]]
+        assert image(contents(own)) == image(everything)
+
+
+def test_python_has_the_same_databases() -> None:
+    (content,) = databases_of(str(REPLACED))
+    assert image(content) == image(contents(packets(REPLACED)))
+
+
+# What all releases write
+
+
+def test_transaction_over_several_entries_counts_when_it_is_committed() -> None:
+    first, second, third, fourth = steps(*STATEMENTS)
+    commands = [first.frames(transaction=1), second.frames(transaction=2, commits=0), third.frames(transaction=2)]
+    assert image(contents(replicated(commands[:2]).packets())) == first.image
+    assert image(contents(replicated(commands).packets())) == third.image
+    checkpoint = dqlite.encode_command(dqlite.Command(CHECKPOINT, "db"))
+    undo = dqlite.encode_command(dqlite.Command(UNDO, tx_id=3))
+    commands += [checkpoint, fourth.frames(transaction=3, commits=0), undo]
+    assert image(contents(replicated(commands).packets())) == third.image
+
+
+def test_wal_of_a_snapshot_belongs_to_the_database(tmp_path: Path) -> None:
+    file = tmp_path / "db"
+    with closing(sqlite3.connect(file, isolation_level=None)) as connection:
+        connection.execute("PRAGMA journal_mode = WAL")
+        connection.execute(STATEMENTS[0])
+        connection.execute("PRAGMA wal_checkpoint(TRUNCATE)")
+        for statement in STATEMENTS[1:]:
+            connection.execute(statement)
+        main, wal = file.read_bytes(), (tmp_path / "db-wal").read_bytes()
+    assert wal
+    snapshot = dqlite.encode_snapshot([dqlite.Database("db", main, wal)])
+    script = Script().say(1, 2, "InstallSnapshot", {"term": 1, "last_index": 9, "last_term": 1}, data=snapshot)
+    assert image(contents(script.packets())) == checkpointed(main, wal) != main
+
+
+# What is committed
+
+
+def test_entry_that_a_later_leader_replaces_is_not_applied() -> None:
+    first, second, third, _ = steps(*STATEMENTS)
+    script = replicated([first.frames(), second.frames()], commit=1)
+    other = steps(STATEMENTS[0], "INSERT INTO t (v) VALUES ('other')")[1]
+    append(script, 2, 2, other.frames(), commit=1, term=2, leader=3)
+    append(script, 1, 2, commit=2, term=2, leader=3)
+    assert image(contents(script.packets())) == other.image
+    append(script, 2, 3, third.frames(), commit=3)  # of the old leader, which does not know yet
+    assert image(contents(script.packets()[:-1])) == other.image
+
+
+def test_database_at_a_time_has_what_was_committed_by_then() -> None:
+    found = steps(*STATEMENTS)
+    script = replicated([step.frames() for step in found])
+    times = [event.place.time_ns for event in Dissection(script.packets()) if isinstance(event, Message)]
+    for index, step in enumerate(found, 1):
+        told_ns = times[index]  # entry N is committed when the message behind it says so
+        assert image(contents(script.packets(), lambda time_ns, told_ns=told_ns: time_ns > told_ns)) == step.image
+
+
+def test_cluster_that_was_made_anew_has_databases_of_its_own() -> None:
+    old, new = steps(*STATEMENTS), steps("CREATE TABLE other (v TEXT)", "INSERT INTO other VALUES ('x')")
+    script = replicated([step.frames() for step in old]).kill(1).wait(20_000)
+    append(script, 2, 1, new[0].frames(), new[1].frames(), commit=1)
+    append(script, 2, 3, commit=2)
+    assert image(contents(script.packets())) == new[1].image
+
+
+# What is missing
+
+
+def test_database_lacks_pages_that_were_written_before_a_missing_entry() -> None:
+    found = steps(*STATEMENTS)
+    content = contents(replicated([found[2].frames()], first=3).packets())
+    assert content.missing == (1, 2)
+    lacking = {number for first, last in only(content).missing for number in range(first, last + 1)}
+    assert lacking == set(databases.pages_of(found[2].image)) - set(found[2].pages) != set()
+    with pytest.raises(ValueError, match="missing"):
+        image(content)
+
+
+def test_lost_entry_that_another_follower_is_sent_later_is_applied_in_its_place() -> None:
+    found = steps(*STATEMENTS)
+    script = Script()
+    for index in (1, 2, 4):
+        append(script, 2, index, found[index - 1].frames(), commit=index - 1)
+    assert contents(script.packets()).missing == (3, 3)
+    append(script, 3, 3, found[2].frames(), found[3].frames(), commit=4)
+    content = contents(script.packets())
+    assert (content.missing, image(content)) == (None, found[3].image)
+
+
+def test_commands_that_are_not_dqlites_make_no_database() -> None:
+    content = contents(captures.packets("s1-canon-0.18.1.pcap"))
+    assert content.databases == ()
+
+
+@pytest.mark.parametrize("seed", range(20))
+def test_missing_indexes_are_those_that_were_not_added(seed: int) -> None:
+    chance = Random(seed)
+    indexes, added = Indexes(), set()
+    for _ in range(12):
+        first = chance.randrange(1, 40)
+        last = first + chance.randrange(4)
+        indexes.add(first, last)
+        added.update(range(first, last + 1))
+        assert {index for index in range(1, 50) if index in indexes} == added
+    for end in range(1, 45):
+        gone = [index for index in range(1, end + 1) if index not in added]
+        run = next((first for first in reversed(gone) if first - 1 not in gone), None)
+        assert indexes.missing(end) == (None if run is None else (run, gone[-1]))

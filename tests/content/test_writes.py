@@ -1,0 +1,194 @@
+"""The section "Writes": which tables take the writes, and which row makes most of them."""
+
+from __future__ import annotations
+
+import sqlite3
+from contextlib import closing
+from itertools import pairwise
+from random import Random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.api import analyze
+from raft_dissect.content.rows import changed_rows
+from raft_dissect.content.trees import Trees
+from raft_dissect.dissection import Dissection
+from raft_dissect.values import Message
+from raft_dissect.wire.btree import LEAF_TABLE, Btree, values
+from raft_dissect.wire.dqlite import Command, encode_command
+from tests.support.build.content import REPLACED, SNAPSHOT, WHO_WRITES
+from tests.support.build.databases import FRAMES, PAGE, pages_of, replicated, steps
+from tests.support.drive.command import run
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from raft_dissect.cluster.facts import Written
+
+LEASE = "/registry/leases/kube-system/kube-controller-manager"
+KINE = (
+    "CREATE TABLE kine (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT, value BLOB)",
+    "CREATE INDEX kine_name ON kine (name)",
+    *(f"INSERT INTO kine (name, value) VALUES ('lease-{n % 3}', zeroblob(90))" for n in range(40)),
+)
+
+
+def section(*options: str) -> str:
+    """The section of the report of a cluster in which one lease makes most writes."""
+    done = run("report", str(WHO_WRITES), *options)
+    return done.out.partition("\nWrites\n")[2].partition("\n\n")[0]
+
+
+def test_report_names_the_table_that_takes_the_writes() -> None:
+    row = section().splitlines()[1].split()
+    assert row[:4] == ["test.db", "kine", "38", "100%"]
+
+
+def test_row_that_makes_most_of_the_writes_is_named_where_values_are_asked_for() -> None:
+    assert f"97% of the writes to kine change\n  {LEASE}" in section("--values")
+
+
+@pytest.mark.parametrize("options", [(), ("--json",), ("--html", "-"), ("--csv", "writes"), ("--trace", "-")])
+def test_no_content_is_shown_unless_it_is_asked_for(options: tuple[str, ...]) -> None:
+    assert "registry" not in run("report", str(WHO_WRITES), *options).out
+    assert options in [(), ("--trace", "-")] or "kine" in run("report", str(WHO_WRITES), *options).out
+
+
+def test_writes_are_those_of_the_time_that_is_asked_for() -> None:
+    records = run("messages", "--json", "--type", "AppendEntries", "--from", "02:42:28", SNAPSHOT).records
+    commands = {entry["index"] for record in records for entry in record["entries"] if entry["type"] == "command"}
+    report = run("report", SNAPSHOT, "--from", "02:42:28").out
+    assert f"of the first {len(commands)} entries" in report
+
+
+def written(*commands: bytes) -> dict[tuple[str, str | None], Written]:
+    """What a report says of each table and index that some entries change."""
+    (facts,) = analyze(replicated(commands).packets()).clusters
+    return {(fact.table or "?", fact.index_name): fact for fact in facts.writes}
+
+
+def test_index_and_table_are_counted_apart() -> None:
+    found = written(*(step.frames() for step in steps(*KINE)))
+    assert found["kine", None].entries == len(KINE) - 1  # an index on no rows changes nothing of its table
+    assert found["kine", "kine_name"].entries == len(KINE) - 1
+    assert found["kine", None].bytes == found["kine", None].pages * PAGE
+
+
+def test_pages_may_become_smaller() -> None:
+    commands = (Command(FRAMES, "db", 0, 0, 1, size, (2,), (b"\xff" * size,)) for size in (2 * PAGE, PAGE))
+    (fact,) = written(*map(encode_command, commands)).values()
+    assert (fact.kind, fact.entries, fact.bytes, fact.changed_bytes) == ("other", 2, 3 * PAGE, None)
+
+
+def test_table_is_named_without_a_schema_by_the_numbers_of_its_rows() -> None:
+    found = steps(*KINE)[30:]
+    assert not any(1 in step.pages and step.pages[1][100:] != found[0].image[100:PAGE] for step in found)
+    later = [step._replace(pages={n: page for n, page in step.pages.items() if n != 1}) for step in found]
+    assert written(*(step.frames() for step in later))["kine", None].entries == len(later)
+
+
+def without_schema(*statements: str, since: int) -> tuple[Written, ...]:
+    """What is said of entries from a statement on, if no page of the schema is among them."""
+    later = [step._replace(pages={n: page for n, page in step.pages.items() if n != 1}) for step in steps(*statements)]
+    (facts,) = analyze(replicated([step.frames() for step in later[since:]]).packets()).clusters
+    return facts.writes
+
+
+TABLES = (
+    "CREATE TABLE a (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE)",
+    "CREATE TABLE b (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT)",
+)
+
+
+def test_table_that_one_entry_names_is_only_probably_that() -> None:
+    found = without_schema(*TABLES, "INSERT INTO a (name) VALUES ('x')", since=2)
+    assert {(fact.kind, fact.table, fact.likely_table) for fact in found} == {
+        ("table", None, "a"),
+        ("index", None, "a"),
+        ("table", None, "sqlite_sequence"),
+    }
+
+
+def test_tables_that_get_rows_with_the_same_number_are_not_named() -> None:
+    both = "CREATE TRIGGER c AFTER INSERT ON a BEGIN INSERT INTO b (name) VALUES (new.name); END"
+    found = without_schema(*TABLES, both, "INSERT INTO a (name) VALUES ('x')", since=3)
+    assert [(fact.table, fact.likely_table) for fact in found] == [(None, None)] * 4
+
+
+def test_tables_of_a_running_lxd_are_named() -> None:
+    """As the schema has them that the same cluster had replicated when it was made."""
+    (cluster,) = analyze(REPLACED.with_name("lxd-midway.pcap.xz")).clusters
+    named = {fact.page: fact.table or fact.likely_table for fact in cluster.writes}
+    assert named.pop(4) == "sqlite_sequence"
+    assert named == {11: "config", 12: "config", 84: "nodes", 131: "warnings", 132: "warnings", 133: "warnings"}
+
+
+def test_entries_of_other_programs_make_no_section() -> None:
+    assert "Writes" not in run("report", "s1-canon-0.18.1.pcap").out
+
+
+def test_small_entries_do_not_make_a_large_sample() -> None:
+    """Each takes time, whatever its size: a report of a million must not look into 100,000 of them."""
+    packets = replicated([bytes(8)] * 300).packets()
+    events = Dissection(packets, samples=1 << 20)
+    assert sum(bool(event.payload) for event in events if isinstance(event, Message)) == 256
+
+
+# Pages as SQLite itself sees them
+
+
+@pytest.fixture(scope="module")
+def database(tmp_path_factory: pytest.TempPathFactory) -> Path:
+    """A database with small and large rows, indexes, and pages that were used again."""
+    file = tmp_path_factory.mktemp("writes") / "db"
+    chance = Random(1)
+    with closing(sqlite3.connect(file)) as connection:
+        connection.execute(f"PRAGMA page_size = {PAGE}")
+        for table in ("one", "two", "three"):
+            connection.execute(f"CREATE TABLE {table} (id INTEGER PRIMARY KEY, name TEXT, size REAL, value BLOB)")
+            connection.execute(f"CREATE INDEX {table}_name ON {table} (name)")
+        for n in range(600):
+            table = chance.choice(("one", "two", "three"))
+            row = (f"name {n} é", chance.choice((None, 0.5, n)), chance.randbytes(chance.choice((0, 9, 400, 3000))))
+            connection.execute(f"INSERT INTO {table} (name, size, value) VALUES (?, ?, ?)", row)
+            if n % 5 == 0:
+                connection.execute(f"DELETE FROM {chance.choice(('one', 'two'))} WHERE id % 7 = ?", (n % 7,))
+        connection.commit()
+    return file
+
+
+def test_every_page_belongs_to_the_tree_that_sqlite_says(database: Path) -> None:
+    with closing(sqlite3.connect(database)) as connection:
+        try:
+            expected = dict(connection.execute("SELECT pageno, name FROM dbstat"))
+        except sqlite3.OperationalError as error:
+            pytest.skip(f"SQLite has no dbstat here: {error}")
+    trees = Trees()
+    trees.put(pages_of(database.read_bytes()))
+    found = {number: trees.tree(trees.top(number)) for number in expected}
+    assert {number: tree and (tree.index_name or tree.table) for number, tree in found.items()} == expected
+
+
+def test_rows_are_those_that_sqlite_reads(database: Path) -> None:
+    with closing(sqlite3.connect(database)) as connection:
+        rows = connection.execute("SELECT id, name, size FROM one").fetchall()
+    pages = pages_of(database.read_bytes())
+    trees = Trees()
+    found = []
+    for number, tree in trees.put(pages).items():
+        owner = trees.tree(trees.top(number))
+        if tree.kind == LEAF_TABLE and owner is not None and owner.table == "one":
+            found += [(cell.key, *list(values(cell.record))[1:3]) for cell in tree.cells()]
+    assert sorted(found, key=repr) == sorted(rows, key=repr)
+
+
+def test_rows_that_moved_to_another_page_have_not_changed() -> None:
+    found = steps(*KINE[:1], *KINE[2:])
+    for before, after in pairwise(found[1:]):
+        numbers = [number for number in after.pages if number not in (1, 3)]  # the schema and sqlite_sequence
+        old, new = (
+            {number: Btree(pages[number], number) for number in numbers if number in pages}
+            for pages in (pages_of(before.image), after.pages)
+        )
+        assert len(changed_rows(old, new)) == 1

@@ -1,0 +1,576 @@
+"""Diagnosis: each finding from facts made by hand, and what is said, or not said, of real captures."""
+
+from __future__ import annotations
+
+import pytest
+
+from raft_dissect import analyze, wire
+from raft_dissect.cluster.facts import (
+    Absence,
+    CatchUp,
+    ClusterFacts,
+    ConfigurationFact,
+    Election,
+    ElectionOutcome,
+    Incompatibility,
+    Lag,
+    Leaderless,
+    Leadership,
+    LeaderUnknown,
+    PathEvent,
+    PathFact,
+    Refusal,
+    Rejection,
+    ReplicationFact,
+    ServerFact,
+    Silence,
+    Snapshot,
+    Traffic,
+    Transfer,
+    Truncation,
+    Unreached,
+)
+from raft_dissect.cluster.state.absences import absences
+from raft_dissect.diagnosis import Finding
+from raft_dissect.diagnosis import diagnose as diagnose_all
+from raft_dissect.diagnosis.causes import folded
+from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.util.percentiles import Spread
+from raft_dissect.values import Place
+from raft_dissect.wire import table
+from tests.support.build.empty_facts import NOTHING, SEEN, at
+from tests.support.build.scripts import VOTER, Script, change, command, configuration
+from tests.support.captures import packets
+from tests.support.drive.runs import InBlocks, facts_of
+
+
+def diagnose(facts: ClusterFacts) -> tuple[Finding, ...]:
+    return diagnose_all([facts])
+
+
+def only(facts: ClusterFacts) -> Finding:
+    (finding,) = diagnose(facts)
+    return finding
+
+
+def test_who_counts_as_missing_has_one_finding_though_nobody_looks_for_it() -> None:
+    script = Script()
+    for follower in (2, 3):
+        script.append(1, follower, 2, (1, 10)).result(follower, 1, 2, 10)
+    script.at(500).kill(2)
+    for time in range(600, 5500, 100):
+        script.at(time).append(1, 3, 2, (1, 10)).result(3, 1, 2, 10)
+    finding = only(script.facts())
+    assert (finding.kind, finding.servers) == ("server_down", (2,))
+    assert finding.text.startswith("Server 2 is down for 4.9")
+    assert "2 of 3 servers left" in finding.text
+
+
+MOVED = ConfigurationFact(
+    5, 2, tuple(configuration({1: VOTER, 2: VOTER}, {2: "10.0.0.2:9002"})), None, at(1), True, at(1)
+)
+
+
+@pytest.mark.parametrize(
+    ("configurations", "advice"),
+    [
+        ((), "Give the cluster the new address of server 2"),
+        ((MOVED,), "Server 3 is no member any more, and was not told: stop it."),
+    ],
+)
+def test_who_looks_for_a_server_where_it_was_is_named_with_both_addresses(
+    configurations: tuple[ConfigurationFact, ...], advice: str
+) -> None:
+    lost = Unreached(3, 2, "refused", "10.0.0.2:9001", 9, at(10), at(20), None, True, None, None, None, None)
+    places = SEEN[1]._replace(addresses=("10.0.0.2:9001", "10.0.0.2:9002"))
+    finding = only(
+        NOTHING._replace(
+            servers=(SEEN[0], places, SEEN[2]),
+            leaders=(reign(1, 2, 0, 100),),
+            unreached=(lost._replace(elsewhere=True),),
+            configurations=configurations,
+        )
+    )
+    assert (finding.kind, finding.severity) == ("server_moved", "warning")
+    assert "Server 2 is now at 10.0.0.2:9002, but server 3 still looks for it at 10.0.0.2:9001" in finding.text
+    assert finding.advice.startswith(advice)
+
+
+def kinds(facts: ClusterFacts) -> list[str]:
+    return [finding.kind for finding in diagnose(facts)]
+
+
+def reign(leader: int, term: int, first: float, last: float) -> Leadership:
+    return Leadership(term, leader, at(first), at(last), "unknown")
+
+
+def vote(candidate: int, term: int, when: float, *, won: bool = False, reason: bool = False) -> Election:
+    refused = (Refusal(9, "log_behind"),) if reason else ()
+    outcome: ElectionOutcome = "won" if won else "lost" if reason else "split"
+    return Election(term, candidate, False, (8, 9), (), refused, (), outcome, 0.1, "unknown", at(when))
+
+
+def test_a_cluster_without_trouble_has_no_findings() -> None:
+    assert diagnose(NOTHING._replace(leaders=(reign(1, 2, 0, 100),))) == ()
+
+
+AWAY_TWICE = NOTHING._replace(
+    absences=(Absence(1, "down", at(10), at(10), at(11)), Absence(1, "down", at(20), at(20), at(22)))
+)
+
+
+def test_who_lost_all_connections_was_restarted_if_nobody_listened_in_the_meantime() -> None:
+    refused = Unreached(2, 1, "refused", "10.0.0.1:9001", 1, at(10.5), at(10.5), None, True, None, None, None, None)
+    asked_again = refused._replace(place=at(20.5), last=at(21.5))
+    finding = only(AWAY_TWICE._replace(unreached=(refused, asked_again)))
+    assert finding.text == "Server 1 was restarted 2 times, and away for 2 s at most."
+
+
+def test_who_lost_all_connections_may_have_run_on() -> None:
+    finding = only(AWAY_TWICE)
+    assert finding.text == "All connections of server 1 ended 2 times, and it had new ones after 2 s at most."
+    assert "The log of server 1 says whether it was restarted." in finding.advice
+
+
+def test_a_time_without_a_leader_says_who_led_before_and_after_and_for_how_long() -> None:
+    facts = NOTHING._replace(
+        leaders=(reign(1, 2, 0, 10), reign(3, 5, 12.5, 60)),
+        leaderless=(Leaderless(at(10), at(12.5), "connection_lost", "elected", 3),),
+        elections=(vote(2, 3, 11), vote(2, 4, 11.5), vote(3, 5, 12, won=True)),
+    )
+    finding = only(facts)
+    assert (finding.severity, finding.kind, finding.servers) == ("warning", "no_leader", (1, 3))
+    assert finding.text == (
+        "No leader for 2.5 s: server 1, leader of term 2, lost its connections; 3 rounds of votes, 2 split; "
+        "then server 3 led term 5."
+    )
+    assert finding.evidence == (at(10), at(12.5))
+
+
+@pytest.mark.parametrize(
+    ("last", "ended", "severity"), [(12, True, "warning"), (16, True, "problem"), (12, False, "problem")]
+)
+def test_no_leader_is_a_problem_when_it_lasts_or_does_not_end(last: float, ended: bool, severity: str) -> None:
+    later = (reign(3, 5, last, 60),) if ended else ()
+    facts = NOTHING._replace(leaders=(reign(1, 2, 0, 10), *later), leaderless=(Leaderless(at(10), at(last)),))
+    assert only(facts).severity == severity
+
+
+def test_the_usual_pause_between_two_leaders_is_no_finding() -> None:
+    facts = NOTHING._replace(
+        leaders=(reign(1, 2, 0, 10), reign(3, 5, 10.6, 60)), leaderless=(Leaderless(at(10), at(10.6)),)
+    )
+    assert diagnose(facts) == ()
+
+
+def test_a_leader_that_loses_its_office_and_wins_it_back_is_elected_again() -> None:
+    finding = only(NOTHING._replace(leaders=tuple(reign(1, 2 + n, 10 * n, 10 * n + 9) for n in range(5))))
+    assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was elected again 4 times in 49 s.")
+
+
+def test_two_leaders_of_one_term_are_a_problem() -> None:
+    finding = only(NOTHING._replace(leaders=(reign(1, 7, 0, 10), reign(2, 7, 3, 12))))
+    assert (finding.severity, finding.kind) == ("problem", "two_leaders")
+    assert finding.text.startswith("Servers 1 and 2 acted as leaders of one term, 7")
+
+
+@pytest.mark.parametrize(("times", "found"), [(2, []), (3, ["unsteady_voter"])])
+def test_a_server_that_loses_its_vote_three_times_is_unsteady(times: int, found: list[str]) -> None:
+    """Who is upgraded gives its vote away, and may get it back, once or twice."""
+    with_vote, without = (
+        tuple(wire.ConfigurationServer(id_, f"10.0.0.{id_}:9001", role) for id_, role in roles)
+        for roles in (((1, 1), (2, 1), (3, 1)), ((1, 1), (2, 1), (3, 2)))
+    )
+    configurations = tuple(
+        ConfigurationFact(2 + number, 2, servers, None, at(number))
+        for number, servers in enumerate([with_vote, without] * times + [with_vote])
+    )
+    findings = diagnose(NOTHING._replace(configurations=configurations))
+    assert [finding.kind for finding in findings] == found
+    for finding in findings:
+        assert finding.text == "Server 3 lost its vote 3 times in 4 s, and got it back in between."
+
+
+def test_two_leaders_of_many_terms_are_one_problem() -> None:
+    leaders = [reign(leader, term, 3 * term, 3 * term + 2) for term in (7, 8, 9) for leader in (2, 1)]
+    finding = only(NOTHING._replace(leaders=tuple(leaders)))
+    assert finding.text.startswith("Servers 1 and 2 acted as leaders of one term 3 times, in terms 7 to 9")
+
+
+@pytest.mark.parametrize("followers", [2, 6])
+def test_connections_of_one_host_are_not_taken_for_several_leaders_nor_its_servers_for_missing(followers: int) -> None:
+    """Of servers on one machine whose handshakes were missed it is not known which of them opened a connection."""
+    script = Script(handshakes=False, host="127.0.0.1")
+    for turn in range(5):
+        script.at(600 * turn)
+        for follower in range(2, 2 + followers):
+            script.append(1, follower, 2, (2, turn), command(2)).result(follower, 1, 2, turn + 1)
+    assert {finding.severity for finding in diagnose(script.facts())} == {"note"}
+
+
+@pytest.mark.parametrize(("rounds", "found"), [(7, []), (8, ["election_storm"])])
+def test_eight_rounds_one_after_the_other_that_elect_nobody_are_a_storm(rounds: int, found: list[str]) -> None:
+    assert kinds(NOTHING._replace(elections=tuple(vote(1, 2 + n, n) for n in range(rounds)))) == found
+
+
+def test_lost_elections_ten_seconds_apart_are_no_storm() -> None:
+    assert kinds(NOTHING._replace(elections=tuple(vote(1, 2 + n, 10 * n) for n in range(20)))) == []
+
+
+def test_the_end_of_the_capture_is_no_evidence_since_it_is_no_packet() -> None:
+    end = Place(round(13e9), 0)
+    facts = NOTHING._replace(leaders=(reign(1, 2, 0, 10),), leaderless=(Leaderless(at(10), end),))
+    assert only(facts).evidence == (at(10),)
+
+
+def test_a_candidate_that_nobody_votes_for_while_another_leads_is_named_with_the_reason() -> None:
+    elections = tuple(vote(4, 3 + n, 1 + 100 * n, reason=True) for n in range(3))
+    finding = only(NOTHING._replace(leaders=(reign(1, 2, 0, 1000),), elections=elections))
+    assert (finding.kind, finding.servers) == ("vain_candidate", (4,))
+    assert "3 times" in finding.text
+    assert "its log is behind" in finding.text
+
+
+def test_leaders_that_follow_each_other_quickly_are_told_of_and_transfers_explain_them() -> None:
+    leaders = tuple(reign(1 + n % 2, 2 + n, 10 * n, 10 * n + 9.9) for n in range(5))
+    assert only(NOTHING._replace(leaders=leaders)).severity == "warning"
+    transfers = tuple(Transfer(1 + n % 2, 1 + (n + 1) % 2, 2 + n, "done", 0.1, at(10 * n + 9.9)) for n in range(4))
+    asked = only(NOTHING._replace(leaders=leaders, transfers=transfers))
+    assert (asked.severity, asked.advice) == ("note", "Nothing to do about the transfers, if somebody meant them.")
+    one_was_lost = only(NOTHING._replace(leaders=leaders, transfers=transfers[:3]))
+    assert (one_was_lost.severity, one_was_lost.advice) == (asked.severity, asked.advice)
+    assert only(NOTHING._replace(leaders=leaders, transfers=transfers[:1])).severity == "warning"
+
+
+REPLICATION = ReplicationFact(
+    leader=1,
+    follower=2,
+    requests=100,
+    heartbeats=50,
+    answered=100,
+    unanswered=0,
+    entries=50,
+    bytes=5000,
+    again=0,
+    types={"command": 50},
+    sizes=None,
+    heartbeat_seconds=None,
+    ack_seconds=Spread(100, 0.001, 0.001, 0.002, 0.003, 0.004),
+    network_seconds=None,
+    follower_seconds=None,
+    store_seconds=None,
+    commit_seconds=None,
+    commit_at_least_seconds=None,
+    commit_at_most_seconds=None,
+    lag=(),
+    place=at(0),
+    last=at(10),
+)
+
+PATH = PathFact(1, 2, 1, 0, 0, 0, 0, 1000, 0, 0, None, (), at(0))
+ACKNOWLEDGED = PATH._replace(receiver=3, round_trip_seconds=Spread(1, 0.01, 0.01, 0.01, 0.01, 0.01))
+
+
+def test_a_follower_that_answers_nothing_is_named() -> None:
+    silent = REPLICATION._replace(follower=3, answered=0, ack_seconds=None)
+    finding = only(NOTHING._replace(replication=(REPLICATION, silent), paths=(ACKNOWLEDGED,)))
+    assert finding.kind == "silent_follower"
+    assert finding.text == "Server 3 answered none of 100 requests of server 1 in 10 s."
+
+
+@pytest.mark.parametrize(
+    ("silences", "text"),
+    [
+        ([(10, 15)], "Server 3 said nothing for 5 s: its machine goes on to acknowledge what it is sent."),
+        (
+            [(10, 15), (30, None)],
+            "Server 3 says nothing 2 times, for up to 5 s, up to the end of the capture: its machine goes on to "
+            "acknowledge what it is sent; the cluster has 2 of 3 servers left, and can bear the loss of no other.",
+        ),
+    ],
+)
+def test_a_follower_that_hangs_for_a_while_is_named(silences: list[tuple[int, int | None]], text: str) -> None:
+    found = tuple(
+        Silence(3, 1, 2, 4.0 if end is None else end - begin, at(begin + 2), None if end is None else at(end))
+        for begin, end in silences
+    )
+    facts = NOTHING._replace(replication=(REPLICATION,), silences=found, end=at(34))
+    finding = only(facts._replace(absences=absences(facts)))
+    assert (finding.kind, finding.text) == ("silent_follower", text)
+
+
+def test_answers_that_the_capture_may_have_missed_accuse_nobody() -> None:
+    """Neither when the follower's TCP is not in the capture, nor when nobody's answers to the leader are."""
+    unknown = REPLICATION._replace(follower=3, answered=0, ack_seconds=None)
+    assert kinds(NOTHING._replace(replication=(REPLICATION, unknown))) == ["one_sided"]
+    assert kinds(NOTHING._replace(replication=(unknown,), paths=(ACKNOWLEDGED,))) == ["one_sided"]
+
+
+@pytest.mark.parametrize(
+    ("network", "own", "advice"), [(0.001, 0.049, "disk of server 3"), (0.045, 0.005, "network between server 1 and")]
+)
+def test_a_slow_follower_is_named_with_what_is_slow(network: float, own: float, advice: str) -> None:
+    slow = REPLICATION._replace(
+        follower=3,
+        ack_seconds=Spread(100, 0.04, 0.05, 0.06, 0.07, 0.08),
+        network_seconds=network,
+        follower_seconds=Spread(100, own, own, own, own, own),
+    )
+    finding = only(NOTHING._replace(replication=(REPLICATION, slow)))
+    assert (finding.kind, finding.servers) == ("slow_follower", (3, 1))
+    assert advice in finding.advice
+
+
+def test_followers_that_are_all_alike_are_not_slow() -> None:
+    slow = REPLICATION._replace(ack_seconds=Spread(100, 0.04, 0.05, 0.06, 0.07, 0.08))
+    assert diagnose(NOTHING._replace(replication=(slow, slow._replace(follower=3)))) == ()
+
+
+def test_a_follower_that_is_far_behind_at_the_end_is_named() -> None:
+    behind = REPLICATION._replace(behind=Lag(at(9), 4000, 1 << 20))
+    finding = only(NOTHING._replace(replication=(behind,)))
+    assert finding.kind == "lagging_follower"
+    assert finding.text == "Server 2 is 4,000 entries (1 MiB) behind server 1 at the end of the capture."
+
+
+def test_a_follower_that_never_catches_up_is_a_problem_and_one_that_took_long_a_warning() -> None:
+    never = CatchUp(1, 2, 3, 40, None, 900, True, None, at(1), None)
+    late = CatchUp(1, 2, 3, 40, 7, 900, False, 11.0, at(1), at(12))
+    facts = NOTHING._replace(replication=(REPLICATION,), end=at(20))
+    assert only(facts._replace(catch_ups=(never,))).severity == "problem"
+    assert only(facts._replace(catch_ups=(late,))).severity == "warning"
+    assert diagnose(facts._replace(catch_ups=(never,), end=at(2))) == ()
+    assert diagnose(NOTHING._replace(catch_ups=(never,), end=at(20))) == ()  # no request is in the capture
+
+
+def test_entries_that_were_not_stored_are_told_of_with_what_came_of_them() -> None:
+    failed = Rejection("append_entries", 3, 1, 2, "write_failed", 8, 7, at(4))
+    finding = only(NOTHING._replace(rejections=(failed, failed)))
+    assert (finding.severity, finding.kind, finding.servers) == ("problem", "write_failed", (3,))
+    assert finding.text == "Server 3 did not store the entries of 2 requests."
+    taken = CatchUp(1, 3, 2, 1, 7, 1, False, 0.4, at(4), at(4.4))
+    finding = only(NOTHING._replace(rejections=(failed, failed), catch_ups=(taken,)))
+    assert finding.severity == "warning"
+    assert finding.text == "Server 3 did not store the entries of 2 requests, and had them 400 ms later."
+
+
+SNAPSHOT = Snapshot(1, 3, 2, 10, 2, 1 << 20, at(1), at(2), at(3), "installed")
+
+
+def test_snapshots_over_and_over_are_told_of_with_their_size() -> None:
+    sent = tuple(SNAPSHOT._replace(started=at(10 * number), answered=at(10 * number + 2)) for number in range(3))
+    finding = only(NOTHING._replace(snapshots=sent))
+    assert finding.kind == "repeated_snapshots"
+    assert finding.text == "Server 1 sent server 3 a snapshot again and again: 3 times, 3 MiB in all; installed: 3."
+    assert diagnose(NOTHING._replace(snapshots=(SNAPSHOT,) * 2)) == ()
+
+
+def test_copies_of_a_snapshot_that_are_sent_at_once_need_nothing() -> None:
+    """A server that comes back refuses several requests, and gets a snapshot for each of them."""
+    copies = [SNAPSHOT._replace(started=at(1 + n / 1000), finished=at(1 + n / 1000), answered=None) for n in range(4)]
+    sent = (copies[0]._replace(answered=at(1.01)), *(one._replace(outcome="unanswered") for one in copies[1:]))
+    finding = only(NOTHING._replace(snapshots=sent))
+    assert (finding.severity, finding.effects) == ("note", ())
+    assert finding.text == "Server 1 sent server 3 copies of a snapshot at once: 4 times, 4 MiB in all; installed: 1."
+
+
+def test_a_follower_that_answers_all_but_snapshots_is_slow_to_store_them() -> None:
+    sent = tuple(
+        SNAPSHOT._replace(started=at(n), finished=at(n + 0.1), answered=None, outcome="unanswered") for n in range(4)
+    )
+    refusal = Rejection("append_entries", 3, 1, 2, "no_such_entry", 14, 0, at(3.5))
+    slow = "Server 3 did not answer a snapshot within 3 s, and leader 1 waits only 1 s before it sends one again"
+    assert diagnose(NOTHING._replace(snapshots=sent, rejections=(refusal,)))[0].text.startswith(slow)
+    silent = diagnose(NOTHING._replace(snapshots=sent))[0]
+    assert "one that never answers needs a look at its own log" in silent.advice
+
+
+def test_a_snapshot_that_some_releases_never_take_is_told_of_unless_it_was_taken() -> None:
+    """Dqlite closes the connection for a payload of more than 500 MiB in what follows v1.17.3 and v1.18.6."""
+    cut = SNAPSHOT._replace(bytes=612 << 20, outcome="cut", finished=None, answered=None)
+    finding = only(NOTHING._replace(snapshots=(cut, cut, cut)))
+    assert (finding.severity, finding.kind, finding.servers) == ("problem", "snapshot_too_large", (3, 1))
+    assert "a snapshot of 612 MiB" in finding.text
+    assert "takes 500 MiB at most" in finding.text
+    assert [one.kind for one in finding.effects] == ["repeated_snapshots", "failed_snapshots"]
+    taken = SNAPSHOT._replace(bytes=612 << 20)
+    smaller = cut._replace(bytes=500 << 20)
+    cowsql = tuple(one._replace(releases="cowsql/raft v0.20.0..main") for one in NOTHING.servers)
+    for others in (
+        NOTHING._replace(snapshots=(cut, taken)),
+        NOTHING._replace(snapshots=(smaller,)),
+        NOTHING._replace(snapshots=(cut,), servers=cowsql),
+    ):
+        assert only(others).kind == "failed_snapshots"
+
+
+def test_snapshots_that_failed_are_told_of_and_those_in_progress_are_not() -> None:
+    cut = SNAPSHOT._replace(outcome="cut", finished=None, answered=None)
+    assert only(NOTHING._replace(snapshots=(SNAPSHOT, cut))).text == (
+        "Of 2 snapshots from server 1 to server 3: 1 cut off."
+    )
+    assert diagnose(NOTHING._replace(snapshots=(SNAPSHOT._replace(outcome="in_progress"),))) == ()
+
+
+def test_a_log_that_was_cut_is_a_note() -> None:
+    finding = only(NOTHING._replace(truncations=(Truncation(3, 1, 5, 12, 2, at(1)),)))
+    assert (finding.severity, finding.kind) == ("note", "log_truncated")
+
+
+def test_a_server_that_cannot_be_connected_to_is_named_after_some_attempts() -> None:
+    events = (PathEvent("refused", 5, at(3), at(8), 4),)
+    finding = only(NOTHING._replace(paths=(PATH._replace(refused=5, opened=0, segments=0, events=events),)))
+    assert finding.text == "Server 1 could not connect to server 2: 5 times refused, and never got through."
+    assert finding.evidence == (at(3),)
+    assert diagnose(NOTHING._replace(paths=(PATH._replace(refused=2),))) == ()
+
+
+@pytest.mark.parametrize(("ends", "found"), [(4, []), (5, ["broken_connections"])])
+def test_connections_that_end_again_and_again_between_two_that_are_there_are_told_of(
+    ends: int, found: list[str]
+) -> None:
+    lives = [(at(2 * number), at(2 * number + 1), number) for number in range(ends)]
+    events = tuple(
+        PathEvent(kind, 1, place, place, stream)
+        for begun, ended, stream in lives
+        for kind, place in (("opened", begun), ("reset", ended))
+    )
+    facts = NOTHING._replace(paths=(PATH._replace(opened=ends, resets=ends, events=events), ACKNOWLEDGED))
+    assert kinds(facts) == found
+    if found:
+        assert "though both servers are there" in only(facts).text
+        one_way = only(facts._replace(paths=facts.paths[:1]))
+        assert "whether one was away is not in the capture" in one_way.text
+        assert "firewall" not in one_way.advice
+
+
+@pytest.mark.parametrize(("again", "found"), [(9, []), (10, ["retransmissions"])])
+def test_one_segment_in_a_hundred_sent_again_is_told_of(again: int, found: list[str]) -> None:
+    assert kinds(NOTHING._replace(paths=(PATH._replace(retransmissions=again),))) == found
+
+
+@pytest.mark.parametrize(("outcome", "words"), [("ignored", "did not campaign"), ("failed", "did not win")])
+def test_a_transfer_that_failed_is_told_of(outcome: str, words: str) -> None:
+    transfer = Transfer(1, 2, 3, "failed" if outcome == "failed" else "ignored", None, at(1))
+    assert words in only(NOTHING._replace(transfers=(transfer,))).text
+    assert diagnose(NOTHING._replace(transfers=(transfer._replace(outcome="done"),))) == ()
+
+
+def test_voters_that_sent_nothing_are_told_of_and_a_lost_majority_is_a_problem() -> None:
+    voters = tuple(wire.ConfigurationServer(id_, f"10.0.0.{id_}:9001", table.VOTER) for id_ in (1, 2, 3))
+    seen = ServerFact(1, (), (), "unknown", "", at(0), at(1), "handshake")
+    never = ServerFact(3, (), (), "unknown", "", None, None)
+    configuration = ConfigurationFact(1, 1, voters, "bootstrap", at(0))
+    facts = NOTHING._replace(configurations=(configuration,), servers=(seen, seen._replace(name=2), never))
+    assert (only(facts).severity, only(facts).servers) == ("warning", (3,))
+    assert only(facts._replace(servers=(seen, never))).severity == "problem"
+
+
+@pytest.mark.parametrize(("host", "named"), [(None, [(1,)]), ("10.0.0.1", [])])
+def test_a_server_with_a_loopback_address_is_named_unless_all_are_on_one_machine(
+    host: str | None, named: list[tuple[int]]
+) -> None:
+    members = change(2, {1: table.VOTER, 2: table.VOTER}, {1: "127.0.0.1:9001"})
+    script = Script(host=host).append(1, 2, 2, (1, 1), members).result(2, 1, 2, 2)
+    assert [one.servers for one in diagnose(script.facts()) if one.kind == "own_address"] == named
+
+
+def test_servers_whose_handshakes_are_not_in_the_capture_are_named() -> None:
+    known = ServerFact(1, (), (), "unknown", "", at(0), at(1), "handshake")
+    inferred = known._replace(name=2, known_by="inferred")
+    unknown = known._replace(name="10.0.0.3", known_by=None)
+    never_seen = unknown._replace(name=4, first_seen=None, last_seen=None)
+    facts = NOTHING._replace(servers=(known, never_seen))
+    assert diagnose(facts) == ()
+    text = only(facts._replace(servers=(known, inferred))).text
+    assert text == "Known by inference only: server 2; the capture began after the handshakes."
+    text = only(facts._replace(servers=(known, inferred, unknown))).text
+    assert text == "Not known by id: server 10.0.0.3; the capture began after the handshakes."
+
+
+def test_answers_that_are_not_in_the_capture_are_told_of() -> None:
+    missing = REPLICATION._replace(answered=0, unanswered=0, ack_seconds=None)
+    finding = only(NOTHING._replace(replication=(missing,)))
+    assert (finding.severity, finding.kind, finding.servers) == ("note", "one_sided", (2, 1))
+
+
+def test_the_worst_comes_first_and_what_is_alike_in_the_order_of_time() -> None:
+    facts = NOTHING._replace(
+        truncations=(Truncation(3, 1, 5, 12, 2, at(1)),),
+        transfers=(Transfer(1, 2, 3, "ignored", None, at(9)), Transfer(1, 3, 3, "ignored", None, at(5))),
+        rejections=(Rejection("append_entries", 3, 1, 2, "write_failed", 8, 7, at(20)),),
+    )
+    found = [(finding.severity, finding.evidence[0]) for finding in diagnose(facts)]
+    assert found == [("problem", at(20)), ("warning", at(5)), ("warning", at(9)), ("note", at(1))]
+
+
+def test_servers_whose_releases_cannot_decode_each_other_are_named() -> None:
+    pair = Incompatibility(2, 3, ("RequestVote",), "refused", True, at(4))
+    finding = only(NOTHING._replace(incompatible=(pair,)))
+    assert (finding.severity, finding.servers) == ("problem", (3, 2))
+    assert finding.text.startswith("Server 3 cannot decode RequestVote of server 2")
+    assert only(NOTHING._replace(incompatible=(pair._replace(certain=False),))).severity == "warning"
+
+
+@pytest.mark.parametrize("host", [1, 2, 3])
+@pytest.mark.parametrize("sent", [True, False])
+def test_half_of_a_capture_accuses_nobody(host: int, sent: bool) -> None:
+    """The packets that one server sends, or those that it gets: of a healthy cluster, until it was stopped."""
+    address = bytes((10, 77, 77, host))
+    place = slice(26, 30) if sent else slice(30, 34)
+    half = [packet for packet in packets("s1-canon-0.18.1.pcap") if packet.data[place] == address]
+    report = analyze(InBlocks(half))
+    assert report.capture.messages > 80
+    assert {finding.severity for finding in report.findings} == {"note"}
+
+
+def test_leaders_whose_messages_are_not_in_the_capture_are_told_of() -> None:
+    traffic = (Traffic(2, 1, {"AppendEntriesResult": 9}, 400, at(3)),)
+    facts = NOTHING._replace(traffic=traffic, leader_unknown=(LeaderUnknown(at(10), at(40), "unseen_leader"),))
+    finding = only(facts)
+    assert (finding.severity, finding.kind, finding.servers, finding.evidence) == (
+        "note",
+        "unseen_leader",
+        (1,),
+        (at(3),),
+    )
+
+
+def test_a_cause_is_as_severe_as_what_follows_from_it() -> None:
+    """A parted network is a warning while somebody leads, and a problem when nobody can."""
+    lost = [
+        Unreached(1, other, "unacknowledged", "", 5, at(2), at(12), None, True, None, 40, None, None)
+        for other in (2, 3)
+    ]
+    led = NOTHING._replace(leaders=(reign(1, 2, 0, 20),), unreached=tuple(lost), end=at(20))
+    assert [(one.severity, one.ended) for one in diagnose(led) if one.kind == "partition"] == [("warning", None)]
+    left = led._replace(leaders=(reign(1, 2, 0, 2),), leaderless=(Leaderless(at(2), at(20)),))
+    (found,) = (one for one in diagnose(left) if one.kind == "partition")
+    assert (found.severity, [effect.kind for effect in found.effects]) == ("problem", ["no_leader"])
+
+
+def test_what_began_just_after_one_cause_does_not_follow_from_the_next() -> None:
+    """The first one began much earlier, and its end is nearer."""
+    first = Finding("warning", "partition", "", "", (1, 2), (at(0),), ended=at(10))
+    second = first._replace(evidence=(at(12.5),), ended=None)
+    leaderless = Finding("warning", "no_leader", "", "", (1,), (at(11),))
+    assert [len(cause.effects) for cause in folded([first, second, leaderless])] == [1, 0]
+
+
+def test_findings_of_several_clusters_name_theirs() -> None:
+    silent = NOTHING._replace(truncations=(Truncation(3, 1, 5, 12, 2, at(1)),))
+    assert [finding.cluster for finding in diagnose_all([silent, NOTHING, silent])] == [0, 2]
+
+
+@pytest.mark.parametrize("name", ["s1-canon-0.18.1", "s1-5n-cowsql-0.22.1", "s1-canon-0.9.0"])
+def test_healthy_clusters_are_not_accused(name: str) -> None:
+    """Nothing but bootstrap, an election, heartbeats and appends happens in these runs."""
+    assert [finding for finding in diagnose(facts_of(f"{name}.pcap")) if finding.severity != "note"] == []
+
+
+def test_no_kind_of_finding_explains_itself() -> None:
+    def explained(kind: str) -> set[str]:
+        return {kind}.union(*(explained(other) for other in KINDS[kind].explains))
+
+    for kind in KINDS:
+        assert not any(kind in explained(other) for other in KINDS[kind].explains)

@@ -1,0 +1,175 @@
+"""What the report says first of clusters to which one thing happened: the README beside the captures has the truth."""
+
+from __future__ import annotations
+
+from functools import cache
+from ipaddress import IPv4Address
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.capture import open_capture
+from raft_dissect.diagnosis.sealed import cluster_of
+from raft_dissect.values import Packet
+from tests.support.build.transformations import numbered
+from tests.support.paths import SITUATIONS
+
+if TYPE_CHECKING:
+    from collections.abc import Callable
+
+    from raft_dissect import Report
+
+SAID = {
+    "firewall-one-way": ("lost_one_way", "10.77.0.2", "server 1", "other direction works"),
+    "cut-one-way": ("lost_one_way", "10.77.0.1 sends", "server 2", "up to the end", "other direction works"),
+    "old-backup": ("lost_entries", "Server 2", "without 64 entries"),
+    "firewall-reject": ("firewall", "server 2", "rejected by a firewall", "10.77.0.2"),
+    "unplugged-same-network": ("server_gone", "10.77.0.2", "acknowledges nothing", "ARP", "2 of 3"),
+    "unplugged-other-network": ("server_gone", "10.78.3.3", "acknowledges nothing", "10.77.0.9 says", "2 of 3"),
+    "unplugged-other-network-silent": ("server_gone", "10.78.3.3", "acknowledges nothing", "2 of 3"),
+    "dead-member-half-open": ("server_gone", "10.77.0.2", "acknowledges nothing", "loss of no other"),
+    "cable-pulled": ("no_leader", "1.66 s", "leader 1 was off the network for 8.28 s", "server 3 led"),
+    "mtu": ("large_packets_lost", "10.77.0.1 to server 2", "1.41 KiB", "smaller ones arrive"),
+    "far-apart": ("slow_votes", "310 ms", "elections cannot end in time"),
+    "hung-leader": ("no_leader", "process of leader 10.77.0.2 stood still for 8", "server 1 led"),
+    "lxd-leader-killed": ("no_leader", "6.08 s", "leader 1 went down", "server 3 led"),
+    "crash-loop": ("restart_loop", "Server 2", "5 times", "984 ms each time"),
+    "snapshot-loop": ("repeated_snapshots", "needs 7.2", "waits only 80", "16 times, 938 KiB", "installed: 1"),
+    "other-history": ("silent_follower", "Server 2", "after its own last one (24)", "only acknowledges in TCP"),
+    "two-voters": ("server_down", "Server 1 is down", "1 of the 2", "both are needed if there are no others"),
+    "four-voters": ("no_leader", "2 of the 4", "(servers 1 and 3) are down", "3 are needed"),
+    "quorum-lost-known-voters": (
+        "no_leader",
+        "2 of the 3 voters (servers 1 and 2) are down",
+        "2 are needed",
+        "4 and 5",
+    ),
+    "one-of-three-alone": ("peers_down", "10.77.0.1 tries", "10.77.0.2:9000 and 10.77.0.3:9000", "refused"),
+    "tls-two-of-three-down": ("no_leader", "2 of the 3", "(servers 10.77.0.1 and 10.77.0.3) are down"),
+    "tls-unplugged": ("server_gone", "10.77.0.2", "acknowledges nothing", "2 of 3"),
+    "joint-restarts": ("no_leader", "2 of the 3", "(servers 1 and 2) were down", "server 3 led"),
+    "same-id": ("two_hosts", "server 1", "10.77.0.1", "10.77.0.4"),
+    "member-moved.leader": ("server_moved", "Server 2", "at 10.77.0.22:9000", "at 10.77.0.2:9000", "nobody answers"),
+    "member-moved.moved": ("server_moved", "Server 2", "at 10.77.0.22:9000", "at 10.77.0.2:9000", "nobody answers"),
+    "handover": ("server_down", "10.77.0.2", "2 of 3"),
+    "leader-removed": ("no_leader", "configuration 20 removed server 10.77.0.1"),
+    "leader-demotes-itself": ("no_leader", "configuration 15 took the vote of server 1"),
+}
+"""By capture: the kind of the first finding, and what it must name."""
+
+
+@cache
+def report(name: str) -> Report:
+    (file,) = SITUATIONS.glob(f"{name}.pcap*")
+    return analyze(file)
+
+
+@pytest.mark.parametrize("name", SAID)
+def test_the_first_finding_names_the_cause(name: str) -> None:
+    kind, *words = SAID[name]
+    first = report(name).findings[0]
+    assert first.kind == kind
+    assert [word for word in words if word not in first.text] == []
+
+
+@pytest.mark.parametrize("name", SAID)
+def test_what_follows_from_it_is_no_finding_of_its_own(name: str) -> None:
+    cluster = [one for one in report(name).findings if one.severity != "note"]
+    assert len(cluster) == 1
+
+
+def test_a_server_that_hung_and_unseated_the_leader_is_told_with_both() -> None:
+    hung, unseated = report("hung-follower").findings[:2]
+    assert "Server 2 said nothing for 7.9 s" in hung.text
+    assert "server 2 came back after 7.9 s and asked for votes, which unseated leader 1" in unseated.text
+    assert "pre-vote" in unseated.advice
+
+
+def test_a_machine_that_stood_still_is_back_when_it_is_heard_and_not_when_tcp_reaches_it_again() -> None:
+    """It stood still for 9.01 s, and its leader had sent a heartbeat up to 0.1 s before."""
+    (absence,) = report("paused-machine").clusters[0].absences
+    assert absence.seconds == pytest.approx(9.01, abs=0.2)
+    gone, unseated = report("paused-machine").findings[:2]
+    assert (gone.kind, unseated.kind) == ("server_gone", "no_leader")
+    assert "asked for votes, which unseated leader 2" in unseated.text
+
+
+def test_times_without_a_leader_show_inside_tls_as_well() -> None:
+    """From the last heartbeat, up to 0.1 s before a leader was stopped, to the next one's election in the logs."""
+    facts = cluster_of(report("tls-leader-stalls").sealed[0], ())
+    found = [(one.leader, time.seconds) for one, time in zip(facts.leaders, facts.leaderless, strict=False)]
+    assert found == [("10.77.0.2", pytest.approx(3.2, abs=0.1)), ("10.77.0.3", pytest.approx(3.13, abs=0.1))]
+    assert [one.kind for one in report("tls-leader-stalls").findings] == ["no_leader"] * 2
+
+
+def test_a_snaplen_that_leaves_the_heads_of_records_is_enough_inside_tls() -> None:
+    """What is cut away could not be read in any case."""
+    with open_capture([str(SITUATIONS / "tls-leader-stalls.pcap")]) as capture:
+        cut = [one._replace(data=one.data[:128]) for one in capture if isinstance(one, Packet)]
+    assert [one.text for one in analyze(cut).findings] == [one.text for one in report("tls-leader-stalls").findings]
+
+
+def test_a_clock_that_is_set_ahead_is_no_time_without_a_leader_inside_tls() -> None:
+    with open_capture([str(SITUATIONS / "tls-joined-late.pcap")]) as capture:
+        packets = [one for one in capture if isinstance(one, Packet)]
+    middle, hour = packets[len(packets) // 2].time_ns, 3600 * 10**9
+    found = analyze([one._replace(time_ns=one.time_ns + hour * (one.time_ns > middle)) for one in packets])
+    assert [leader.leader.host for leader in found.sealed[0].leaders] == ["10.77.0.1"]
+    assert found.findings == ()
+
+
+def part_of(name: str, is_captured: Callable[[bytes], bool]) -> Report:
+    """What a capture of some of the packets would have said."""
+    with open_capture([str(SITUATIONS / f"{name}.pcap")]) as capture:
+        return analyze(numbered([one for one in capture if isinstance(one, Packet) and is_captured(one.data)]))
+
+
+def at_host(name: str, host: str) -> Report:
+    """What a capture on one host would have said."""
+    address = IPv4Address(host).packed
+    return part_of(name, lambda data: address in (data[26:30], data[30:34]))
+
+
+@pytest.mark.parametrize(
+    ("name", "host", "said"),
+    [
+        ("quorum-lost-known-voters", "10.77.0.3", "2 of the 3 voters (servers 1 and 2) are down, and 2 are needed"),
+        ("four-voters", "10.77.0.2", "2 of the 4 servers (servers 1 and 3) are down, and 3 are needed"),
+    ],
+)
+def test_the_last_one_that_runs_is_enough_to_see_that_nobody_can_lead(name: str, host: str, said: str) -> None:
+    assert said in at_host(name, host).findings[0].text
+
+
+@pytest.mark.parametrize(("name", "host"), [("mtu", "10.77.0.2"), ("tls-unplugged", "10.77.0.2")])
+def test_a_follower_that_hears_no_leader_does_not_prove_that_there_is_none(name: str, host: str) -> None:
+    """Of three servers it sees two, and the other two go on."""
+    assert "no_leader" not in [one.kind for one in at_host(name, host).findings]
+
+
+def test_a_capture_of_what_goes_to_servers_alone_blames_no_firewall() -> None:
+    """As `tcpdump dst port 9000` makes it: a machine that refuses connections is not heard."""
+    port = (9000).to_bytes(2, "big")
+    broken, one_way = part_of("crash-loop", lambda data: data[36:38] == port).findings
+    assert (broken.kind, one_way.kind) == ("broken_connections", "one_way")
+    assert "server 1 could not connect to server 2 in between" in broken.text
+    assert "log of server 2" in broken.advice
+    assert "firewall" not in broken.advice
+
+
+def test_who_is_gone_does_not_go_on_to_send() -> None:
+    """Its machine was unplugged; that it acknowledges nothing is not to be seen where only requests were captured."""
+    port = (9000).to_bytes(2, "big")
+    finding = part_of("unplugged-same-network", lambda data: data[36:38] == port).findings[0]
+    assert "the other direction works" not in finding.text
+    assert finding.advice.startswith("Look whether server 10.77.0.2 is there")
+
+
+@pytest.mark.parametrize("name", ["healthy-restart", "healthy-slow-way", "commit-time-healthy"])
+def test_nothing_is_said_against_a_healthy_cluster(name: str) -> None:
+    assert {one.severity for one in report(name).findings} <= {"note"}
+
+
+def test_the_first_server_of_lxd_has_not_moved_because_it_does_not_know_its_address() -> None:
+    assert "server_moved" not in {finding.kind for finding in report("lxd-leader-killed").findings}

@@ -1,0 +1,139 @@
+"""What a report finds where a client of dqlite has waited long for an answer."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.api import analyze
+from raft_dissect.capture import open_capture
+from raft_dissect.streams import Engine
+from raft_dissect.values import Packet
+from raft_dissect.wire import table
+from raft_dissect.wire.client_codec import Value, encode_request, encode_response
+from tests.support.build.capture_files import pcap
+from tests.support.build.client_scripts import FOLLOWERS, LEADER, A, B, says, timed
+from tests.support.build.clients import DONE, LOST, Talk
+from tests.support.build.packets import Connection
+from tests.support.captures import block
+from tests.support.drive.command import run
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    Timed = tuple[int, bytes]
+
+ROWS = encode_response("ROWS", {"columns": ("n",), "rows": ((Value(1, 1),),), "end": DONE})
+
+
+def replicated(sent: int, *stored: int) -> list[Timed]:
+    """An entry that the leader sends to its followers, and that they have stored, at these milliseconds."""
+    frames = []
+    fields = {"term": 1, "prev_log_index": 4, "prev_log_term": 1}
+    done = {"term": 1, "last_log_index": 5}
+    for follower, at in zip(FOLLOWERS, stored, strict=True):
+        entries = [(1, table.COMMAND, bytes(4144))]
+        frames += says(sent, LEADER, follower, type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
+        frames += says(at, follower, LEADER, type_=table.APPEND_ENTRIES_RESULT, fields=done)
+    return frames
+
+
+def spread(talk: Talk, *times: int) -> list[Timed]:
+    """The last packets of a connection at these milliseconds, and all others at the beginning."""
+    first = len(talk.frames) - len(times)
+    return [*((0, frame) for frame in talk.frames[:first]), *zip(times, talk.frames[first:], strict=True)]
+
+
+def found(path: Path, *frames: Timed, kind: str = "long_wait") -> str:
+    """What a report says of one kind of finding."""
+    path.write_bytes(pcap(*timed(*frames)))
+    return " ".join(one.text for one in analyze(path).findings if one.kind == kind)
+
+
+@pytest.mark.parametrize(
+    ("sent", "stored", "answered", "went"),
+    [
+        (200, (205, 206), 207, "SQLite took 200 ms of that, or what it executed before"),
+        (5, (140, 160), 161, "the other servers took 155 ms of that to store it"),
+        (5, (20, 60), 130, "the leader took 110 ms of that to store it itself"),
+    ],
+)
+def test_what_most_of_the_time_went_to(
+    sent: int, stored: tuple[int, int], answered: int, went: str, tmp_path: Path
+) -> None:
+    talk = Talk(connection=Connection(A, LEADER)).execute("INSERT INTO t VALUES ('secret')")
+    said = found(tmp_path / "a.pcap", *spread(talk, 0, answered), *replicated(sent, *stored))
+    who = f"Client 10.0.0.8:40000 waited {answered} ms for server 2 to answer"
+    assert said == f"{who} `INSERT INTO t VALUES (?)`: {went}."
+
+
+def test_query_waits_for_sqlite_alone(tmp_path: Path) -> None:
+    query = encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT n FROM t"})
+    talk = Talk(connection=Connection(A, LEADER)).send(query).answer(ROWS)
+    said = found(tmp_path / "a.pcap", *spread(talk, 100, 600), *replicated(5, 6, 7))
+    assert said.endswith("`SELECT n FROM t`: SQLite took that long, or what it executed before.")
+
+
+def test_who_was_writing_meanwhile_is_named(tmp_path: Path) -> None:
+    """A writes from 30 to 900 ms; B asks at 50 and is answered at 910 ms."""
+    holder = Talk(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 1").execute("COMMIT")
+    waiting = Talk(connection=Connection(B, LEADER)).execute("INSERT INTO t VALUES (1)")
+    frames = *spread(holder, 10, 11, 30, 31, 899, 900), *spread(waiting, 50, 910)
+    assert "meanwhile client 10.0.0.8:40000 was writing for 870 ms" in found(
+        tmp_path / "a.pcap", *frames, *replicated(5, 6, 7)
+    )
+
+
+@pytest.mark.parametrize(("refused", "says"), [(250, True), (60, False)])
+def test_who_locked_the_database_for_long_is_told(refused: int, says: bool, tmp_path: Path) -> None:
+    """A writes from 30 ms on; B is refused once."""
+    holder = Talk(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 1")
+    other = Talk(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
+    frames = *spread(holder, 10, 11, 30, 31), *spread(other, refused - 1, refused), *replicated(5, 6, 7)
+    said = found(tmp_path / "a.pcap", *frames, kind="locked_database")
+    assert said.startswith("Server 2 told clients once that the database is locked, such as 10.0.0.9:40000") == says
+    assert said.endswith("perhaps client 10.0.0.8:40000 had been writing for 220 ms.") == says
+
+
+def test_all_statements_that_found_the_database_locked_are_counted(tmp_path: Path) -> None:
+    talk = Talk(connection=Connection(B, LEADER))
+    for _ in range(12):
+        talk.fail("INSERT INTO t VALUES (1)", 5, "database is locked")
+    said = found(tmp_path / "a.pcap", *spread(talk), *replicated(5, 6, 7), kind="locked_database")
+    assert said.startswith("Server 2 told clients 12 times that the database is locked")
+    assert said.endswith("the capture does not show who was writing.")
+
+
+def test_client_that_says_nothing_for_long_waits_for_nobody(tmp_path: Path) -> None:
+    talk = Talk(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1").execute("UPDATE t SET v = 2")
+    assert found(tmp_path / "a.pcap", *spread(talk, 10, 11, 5000, 5001), *replicated(5, 6, 7)) == ""
+
+
+def test_lost_leadership_is_told() -> None:
+    """The request is in frame 500, the answer 0.565 s later, as tshark has them."""
+    (finding,) = (one for one in analyze(LOST).findings if one.kind == "long_wait")
+    assert finding.evidence[0].frame == 500
+    assert "waited 565 ms for server 1" in finding.text
+    assert "then it failed" in finding.text
+
+
+def test_the_longest_wait_is_that_of_the_time_that_is_asked_for(tmp_path: Path) -> None:
+    """One of 9 s before it would hide one of 200 ms."""
+    talk = Talk(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1").execute("UPDATE t SET w = 2")
+    frames = *spread(talk, 10, 9010, 9500, 9700), *replicated(5, 6, 7), *replicated(9400, 9401, 9402)
+    (tmp_path / "a.pcap").write_bytes(pcap(*timed(*frames)))
+    said = " ".join(run("report", "--from", "9.3", str(tmp_path / "a.pcap")).out.split())
+    assert "waited 200 ms for server 2 to answer `UPDATE t SET w = ?`" in said
+
+
+def test_waits_are_noticed_whatever_way_packets_come() -> None:
+    with open_capture([LOST]) as opened:
+        packets = [item for item in opened if isinstance(item, Packet)]
+    one_by_one, in_block = Engine(), Engine()
+    for packet in packets:
+        one_by_one.feed(packet)
+    in_block.feed_block(block(packets))
+    first, second = ([(wait.asked, wait.answered) for wait in engine.turns.waits] for engine in (one_by_one, in_block))
+    assert first == second
+    assert first

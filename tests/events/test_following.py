@@ -1,0 +1,87 @@
+"""The beats of a capture that are passed over: what is told, and when, is what a look at each of them tells."""
+
+from __future__ import annotations
+
+from random import Random
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.dissection import Dissection
+from raft_dissect.events import Watch
+from raft_dissect.events.following import Following
+from raft_dissect.events.watch import BEAT_NS
+from tests.support.build.capture_files import pcap
+from tests.support.build.heartbeats import heartbeats
+from tests.support.build.scripts import Script
+from tests.support.drive.events import told
+from tests.support.effort import EVERY
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from raft_dissect.events import ClusterEvent
+
+
+def followed(path: Path) -> tuple[list[tuple[ClusterEvent, int]], int]:
+    """The same as `told`, and at how many beats somebody looked."""
+    dissection, clusters = Dissection(path), Clusters(Analysis)
+    watch = Watch(clusters)
+    following = Following(clusters, watch, dissection)
+    found, looks = [], 0
+    for batch, beat_ns in dissection.beats(BEAT_NS, together=True):
+        for now_ns, events in following.take(batch, beat_ns):
+            found += [(event, now_ns) for event in events]
+            looks += 1
+    end_ns = dissection.statistics.last_ns or 0
+    return found + [(event, end_ns) for event in watch.look(end_ns)], looks
+
+
+def troubled(seed: int) -> Script:
+    """Minutes of heartbeats, with something else between them."""
+    random, script, term = Random(seed), Script(), 2
+    for _ in range(6):
+        pace_ms = random.choice([40, 499, 499, 900, 1100])
+        for _ in range(random.randint(20, 90_000 // pace_ms)):
+            script.wait(pace_ms * random.uniform(0.9, 1.1)).append(1, 2, term, (1, 1)).result(2, 1, term, 1)
+        happens = random.randint(1, 5)
+        if happens == 1:
+            script.wait(random.uniform(500, 30_000))
+        elif happens == 2:
+            for _ in range(random.randint(1, 20)):
+                script.wait(500).append(1, 2, term, (1, 1))
+        elif happens == 3:
+            term += 1
+            script.ask(1, 2, term).vote(2, 1, term, 1)
+        elif happens == 4:
+            script.kill(random.randint(1, 2)).wait(random.choice([10, 1500, 5000]))
+        else:
+            script.append(1, 2, term, (1, 1), (term, 1, b"12345678")).result(2, 1, term, 2)
+    return script
+
+
+@pytest.mark.parametrize("seed", range(12 if EVERY else 2))
+def test_events_are_told_at_the_same_beats_as_by_a_look_at_each(seed: int, tmp_path: Path) -> None:
+    path = tmp_path / "troubled.pcap"
+    path.write_bytes(pcap(*troubled(seed).packets()))
+    assert followed(path)[0] == told(path)
+
+
+def test_nobody_looks_at_the_beats_of_a_cluster_that_only_works(tmp_path: Path) -> None:
+    path = tmp_path / "calm.pcap"
+    path.write_bytes(pcap(*heartbeats(1500).packets()))
+    _, looks = followed(path)
+    assert looks < 15_000 / 5
+
+
+def test_few_beats_are_looked_at_when_a_connection_was_lost_and_is_back(tmp_path: Path) -> None:
+    script = Script()
+    for _ in range(2):
+        for _ in range(120):
+            script.wait(499).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+        script.kill(2)
+    path = tmp_path / "lost.pcap"
+    path.write_bytes(pcap(*script.packets()))
+    _, looks = followed(path)
+    assert looks < 1200 / 5

@@ -1,0 +1,68 @@
+"""What a look of `events` and `live` costs: as much as has happened since the last one, however much is remembered."""
+
+from __future__ import annotations
+
+import sys
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.dissection import Dissection
+from raft_dissect.events import Watch
+from raft_dissect.events.watch import BEAT_NS
+from tests.support.build.heartbeats import heartbeats
+from tests.support.build.storms import storm
+from tests.support.drive.events import SECOND, told
+
+if TYPE_CHECKING:
+    from types import FrameType
+
+    from tests.support.build.scripts import Script
+
+
+def work(script: Script) -> list[int]:
+    """How many functions each look called."""
+    dissection, clusters = Dissection(script.packets()), Clusters(Analysis)
+    watch = Watch(clusters)
+    calls = []
+
+    def count(_frame: FrameType, event: str, _argument: object) -> None:
+        calls[-1] += event == "call"
+
+    for batch, beat_ns in dissection.beats(BEAT_NS):
+        clusters.feed_batch(batch)
+        watch.note(batch)
+        if beat_ns is not None:
+            calls.append(0)
+            sys.setprofile(count)
+            watch.look(beat_ns, dissection.arriving())
+            sys.setprofile(None)
+    return calls
+
+
+def test_a_look_costs_the_same_after_a_hundred_elections_as_after_forty() -> None:
+    calls = work(storm(120))
+    assert max(calls[-10:]) < 1.1 * max(calls[40:50])
+
+
+def test_a_look_costs_nothing_after_a_minute_in_which_a_leader_was_heard_and_answered() -> None:
+    calls = work(heartbeats(75))
+    assert max(calls[:100]) > 100
+    assert max(calls[-50:]) < 30
+
+
+def test_a_leader_that_falls_silent_after_minutes_is_missed_within_two_seconds() -> None:
+    script = heartbeats(130).wait(5000).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    late = [(event.kind, until - event.place.time_ns) for event, until in told(script.packets())[-2:]]
+    assert [kind for kind, _ in late] == ["leader_ended", "leader_returned"]
+    assert max(waited for _, waited in late) <= 2 * SECOND
+
+
+def test_a_follower_that_is_silent_for_minutes_is_missed_and_is_heard_again() -> None:
+    script = heartbeats(130)
+    for _ in range(260):
+        script.wait(500).append(1, 2, 2, (1, 1))
+    for _ in range(10):
+        script.wait(500).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
+    late = [(event.kind, until - event.place.time_ns) for event, until in told(script.packets())[-2:]]
+    assert [kind for kind, _ in late] == ["follower_silent", "follower_returned"]
+    assert max(waited for _, waited in late) <= SECOND

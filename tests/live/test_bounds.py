@@ -1,0 +1,73 @@
+"""Live capture that goes on for days: what is kept of the past stops growing."""
+
+from __future__ import annotations
+
+import gc
+import sys
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.cluster import clusters
+from raft_dissect.dissection import Dissection
+from raft_dissect.events import watch
+from raft_dissect.live.loop import Loop
+from raft_dissect.live.view import View
+from raft_dissect.streams import engine
+from raft_dissect.util import bounded
+from tests.support.build import days
+from tests.support.build.packets import START
+from tests.support.effort import thorough
+
+if TYPE_CHECKING:
+    from raft_dissect.live.view import LiveState
+
+_FORGOTTEN = 12
+"""Minutes after which all of the first one is forgotten: the history has ten, and connections that are over four."""
+_TERMS = 2
+"""Of which something is remembered here."""
+
+
+class Growth(View):
+    """Looks at the end of some minutes how much memory is in use."""
+
+    def __init__(self, *minutes: int) -> None:
+        self._times = [START + minute * days.MINUTE_NS for minute in minutes]
+        self.blocks: list[int] = []
+        """Of Python's allocator."""
+
+    def beat(self, snapshot: LiveState) -> None:
+        if self._times and snapshot.now_ns >= self._times[0]:
+            del self._times[0]
+            gc.collect()
+            self.blocks.append(sys.getallocatedblocks())
+
+
+@pytest.mark.parametrize(
+    ("shorter", "minutes", "most"), [(6, 4, 340), pytest.param(1, 10, 280, marks=thorough)], ids=["short", "real"]
+)
+def test_memory_hardly_grows_when_the_past_begins_to_be_forgotten(
+    shorter: int, minutes: int, most: int, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Each minute has an election, connections that end and begin, strangers, a snapshot and a configuration.
+
+    A minute, and all that is remembered for minutes, may be `shorter`. `most` blocks of memory, about 100 bytes each,
+    are kept of each until hundreds of configurations and entries are known.
+    """
+    for place, name in [
+        *((days, name) for name in ("MINUTE_MS", "MINUTE_NS")),
+        *((watch, name) for name in ("HISTORY_NS", "_FORGET_NS")),
+        (engine, "LINGER_NS"),
+    ]:
+        monkeypatch.setattr(place, name, getattr(place, name) // shorter)
+    monkeypatch.setattr(clusters, "_MAX_EVENTS", 50)  # the first ones, which are kept for a while
+    monkeypatch.setattr(bounded, "MOST_TERMS", _TERMS)
+    begin = _FORGOTTEN + _TERMS
+    growth = Growth(begin, begin + minutes)
+    total = begin + minutes + 1
+    packets = list(days.days(total, busy=False))
+    last = Loop(Dissection(packets, digest_data=True), [growth]).run()
+    assert {last.happened[kind] for kind in ("leader", "configuration", "snapshot_ended")} == {total}
+    assert last.happened["connection_reset"] > minutes
+    first, then = growth.blocks
+    assert then - first < most * minutes

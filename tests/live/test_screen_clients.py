@@ -1,0 +1,146 @@
+"""The page of the full-screen view about dqlite's clients: what takes time, who locks databases, what is not known."""
+
+from __future__ import annotations
+
+import asyncio
+import re
+from typing import TYPE_CHECKING, Any
+
+from raft_dissect.clients.locks import Conflict, Holder
+from raft_dissect.live.screen.clients_page import client_lines
+from raft_dissect.live.screen.picture import ClientsPicture
+from raft_dissect.report.times import Clock
+from raft_dissect.values import Endpoint, Place, Stream
+from tests.support import captures
+from tests.support.build.clients import LOCKED, LOST, LXD
+from tests.support.build.transformations import by_time
+from tests.support.drive.screens import Shown, shown, within
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Coroutine
+
+    from raft_dissect.values import Packet
+
+SECOND = 1_000_000_000
+
+
+def look(what: Callable[[Shown], Coroutine[Any, Any, None]], *source: Any) -> None:
+    async def run() -> None:
+        async with shown(*source) as view:
+            await view.press("s")
+            await what(view)
+
+    asyncio.run(run())
+
+
+def drawn(clients: ClientsPicture, now_ns: int = 0) -> str:
+    return "\n".join(line.plain for line in client_lines(clients, now_ns, Clock(), 80, 22))
+
+
+def test_what_takes_most_time_and_who_held_the_lock_fit_the_smallest_terminal() -> None:
+    """One client inserts 21 rows, the last in a transaction that keeps the other from its UPDATE for 15.3 ms.
+
+    That is from packet 244, the INSERT, to the response to its COMMIT, as tshark tells their times.
+    """
+
+    async def what(view: Shown) -> None:
+        lines = [" ".join(line.split()) for line in view.lines]
+        assert len(lines) == 24
+        assert lines[1].startswith("-- 26 statements, 124 ms in all, 1 failed")
+        assert re.fullmatch(r"21 107 ms .* 0 0 21 85 KiB INSERT INTO t VALUES \(\?\)", lines[3])
+        assert "-- 1 statement found the database locked" in view.text
+        assert "20:44:30 1 test.db 10.77.0.254:40826 15.3 ms INSERT INTO t VALUES (?)" in lines
+        await view.press("escape")
+        assert "messages:" in view.text
+
+    look(what, LOCKED)
+
+
+def test_long_texts_are_cut_and_shown_whole_when_asked_for() -> None:
+    whole = "SELECT node_id, cluster_groups.name FROM nodes_cluster_groups JOIN cluster_groups"
+
+    async def what(view: Shown) -> None:
+        assert "SELECT ... FROM nodes_cluster" in view.text
+        assert re.search(r"and \d+ others that took less", view.text)
+        await view.press("enter")
+        assert whole in " ".join(view.text.split())
+
+    look(what, LXD)
+
+
+def test_it_counts_anew_when_asked_to() -> None:
+    """The capture has 297 statements in 23 seconds."""
+    packets = captures.packets(LXD)
+
+    async def what(view: Shown) -> None:
+        before = int(view.lines[1].split()[1])
+        await view.press("r")
+        await view.end()
+        await asyncio.sleep(0.5)
+        found = re.match(r"-- (\d+) statements, .* since 08:3", view.lines[1])
+        assert found is not None
+        assert 0 < int(found[1]) <= 297 - before
+
+    look(what, packets, within(packets, 15))
+
+
+def elsewhere(file: str, start_ns: int) -> list[Packet]:
+    """A capture on another network and at another time."""
+    packets = captures.packets(file)
+    return [
+        packet._replace(
+            data=packet.data.replace(bytes([10, 77, 0]), bytes([10, 78, 0])).replace(b"10.77.0.", b"10.78.0."),
+            time_ns=packet.time_ns - packets[0].time_ns + start_ns,
+        )
+        for packet in packets
+    ]
+
+
+def test_clusters_have_pages_of_their_own() -> None:
+    """In one of them the leader was cut off, so that a client went on with the next one: both are its servers."""
+    packets = captures.packets(LOCKED)
+    both = by_time([*packets, *elsewhere(LOST, packets[0].time_ns)])
+
+    async def what(view: Shown) -> None:
+        first = view.text
+        await view.press("c")
+        await asyncio.sleep(0.5)
+        lost, locked = sorted((first, view.text), key=lambda text: "UPDATE t" in text)
+        assert re.search(r"-- cluster \d of 2: 3 statements, 569 ms in all, 1 failed", lost)
+        assert "CREATE TABLE t (name TEXT)" in lost
+        assert "found the database locked" not in lost
+        assert re.search(r"-- cluster \d of 2: 26 statements, 124 ms in all, 1 failed", locked)
+        assert "(name TEXT)" not in locked
+        assert "left out" not in first + view.text
+
+    look(what, both)
+
+
+def test_statements_of_no_known_cluster_are_counted_beside_the_others() -> None:
+    """LXD alone has no Raft in its capture, and 297 statements."""
+    packets = captures.packets(LOCKED)
+    start_ns = packets[0].time_ns
+    both = by_time([*packets, *elsewhere(LOST, start_ns), *elsewhere(LXD, start_ns)])
+
+    async def what(view: Shown) -> None:
+        assert re.search(r"cluster 1 of 2: \d+ statements", view.text)
+        assert "297 statements of clients of other servers" in view.text
+
+    look(what, both)
+
+
+def test_it_is_said_why_there_may_be_nothing() -> None:
+    text = " ".join(drawn(ClientsPicture(gaps=2)).split())
+    assert text.startswith("bytes of clients are missing 2 times: statements may be, too No SQL of dqlite's clients")
+    assert "capture at its server" in text
+    assert drawn(ClientsPicture(since_ns=3 * SECOND)) == "No statement since 00:00:03"
+
+
+def test_a_lock_whose_holder_is_not_known_for_certain_says_so() -> None:
+    client = Stream(0, Endpoint("10.0.0.1", 4000), Endpoint("10.0.0.2", 9000))
+    holder = Holder(client, Place(SECOND, 1), None, None, "UPDATE t SET a = ?", None)
+    conflicts = Conflict(holder, "db", Place(2 * SECOND, 2), 3), Conflict(None, None, Place(SECOND, 1), 1)
+    lines = drawn(ClientsPicture(statements=9, conflicts=conflicts), 4 * SECOND).splitlines()
+    known, unknown = (" ".join(line.split()) for line in lines[-2:])
+    assert known == "00:00:02 3 db 10.0.0.1:4000 ? 3 s still UPDATE t SET a = ?"
+    assert unknown == "00:00:01 1 ? not seen ? ?"

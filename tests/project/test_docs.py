@@ -1,0 +1,93 @@
+"""The documentation says what the program does: generated parts are fresh, examples run, links lead somewhere."""
+
+from __future__ import annotations
+
+import json
+import re
+import runpy
+import subprocess
+import sys
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect import analyze
+from raft_dissect.audit import RULES
+from tests.support.drive.command import run
+from tests.support.effort import EVERY
+from tests.support.paths import ROOT, SITUATIONS
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), ROOT / "pcaps" / "README.md"]
+GENERATE = runpy.run_path(str(ROOT / "docs" / "generate.py"))
+
+
+def test_generated_parts_are_what_the_generator_writes() -> None:
+    """Those that run tshark or audit all captures only when everything is tried."""
+    for page in PAGES:
+        text = page.read_text()
+        assert GENERATE["regenerate"](text, quickly=not EVERY) == text
+
+
+def test_the_manual_page_is_what_the_help_says() -> None:
+    assert GENERATE["PAGE"].read_text() == GENERATE["man_page"]()
+
+
+def test_the_table_of_coverage_has_every_rule_with_its_faults() -> None:
+    page = (ROOT / "docs" / "coverage.md").read_text()
+    rows = re.findall(r"^\| \[(\S+?)\]\(\S+\) \| (\w+) \| [\d,]+ \| .* \| (.*) \|$", page, re.MULTILINE)
+    assert rows == [(rule.id, rule.severity, GENERATE["faults"](rule)) for rule in RULES]
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_links_lead_to_files(page: Path) -> None:
+    links = re.findall(r"\]\((?!https?:)([^)#]+)", page.read_text())
+    assert [link for link in links if not (page.parent / link).exists()] == []
+
+
+def _anchors(page: Path) -> set[str]:
+    """The anchors that GitHub gives the headings of a page."""
+    text = re.sub(r"^```.*?^```", "", page.read_text(), flags=re.DOTALL | re.MULTILINE)
+    headings = re.findall(r"^#+ (.*)$", text, re.MULTILINE)
+    return {re.sub(r"[^\w -]", "", heading.lower()).replace(" ", "-") for heading in headings}
+
+
+@pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))
+def test_links_lead_to_headings(page: Path) -> None:
+    links = re.findall(r"\]\((?!https?:)([^)#]*)#([^)]+)\)", page.read_text())
+    assert [link for link in links if link[1] not in _anchors(page.parent / link[0] if link[0] else page)] == []
+
+
+def test_a_finding_that_needs_a_log_names_the_page_that_says_where_it_is() -> None:
+    advice = analyze(SITUATIONS / "crash-loop.pcap").findings[0].advice
+    (page,) = re.findall(r"docs/\w+\.md", advice)
+    assert "| log of a server |" in (ROOT / page).read_text()
+
+
+@pytest.mark.parametrize("name", ["s4-64k-canon-0.18.1.pcap", "s5-canon-0.18.1.pcapng", "s7-cowsql-0.22.1-nopv.pcap"])
+def test_every_key_of_the_json_report_is_described(name: str) -> None:
+    report = json.loads(run("report", "--json", name).out)
+    page = (ROOT / "docs" / "json.md").read_text()
+    described = {
+        row[1]: set(re.findall(r"\w+", row[2])) for row in re.finditer(r"^\| `(\w+)` \| (.*)$", page, re.MULTILINE)
+    }
+    evidence = {"frame", "time"}
+    assert set(report) <= set(described)
+    assert set(report["capture"]) <= described["capture"]
+    for key, items in report["clusters"][0].items():
+        for item in items:
+            assert set(item) - evidence <= described[key], key
+
+
+def test_python_examples_run() -> None:
+    examples = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "python.md").read_text(), re.DOTALL)
+    done = subprocess.run(
+        [sys.executable, "-c", "".join(examples)], cwd=ROOT, capture_output=True, text=True, check=False
+    )
+    assert done.stderr == ""
+    # The capture's servers logged four transfers by TimeoutNow, and leaders of the terms 2 to 6.
+    assert len(re.findall(r"^\d.*'last_log_index'", done.stdout, re.MULTILINE)) == 4
+    assert len(re.findall(r"^pushed .*'last_log_index'", done.stdout, re.MULTILINE)) == 4
+    assert re.findall(r"^(\d) \d ", done.stdout, re.MULTILINE) == ["2", "3", "4", "5", "6"]

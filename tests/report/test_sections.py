@@ -1,0 +1,58 @@
+"""The table of sections: text and HTML say the same of the same facts."""
+
+from __future__ import annotations
+
+from raft_dissect.cluster.facts import AddressChange, ClusterFacts
+from raft_dissect.report import Report
+from raft_dissect.report.html.context import NOTHING, Context
+from raft_dissect.report.html.tables import Tables
+from raft_dissect.report.sections import SECTIONS, TOPICS
+from raft_dissect.report.text.as_text import report_text
+from raft_dissect.report.text.terminal import Style
+from raft_dissect.report.times import Clock
+from raft_dissect.report.words import ServerNames
+from tests.support.build import facts as made
+
+FACTS = made.NOTHING._replace(
+    replication=(made.REPLICATION._replace(lag=()),), catch_ups=(made.CATCH_UP,), truncations=(made.TRUNCATION,)
+)
+
+
+def page(facts: ClusterFacts = FACTS) -> dict[str, list[list[str]]]:
+    """The cells of each table of the page, its head first."""
+    parts = Tables(facts, Context(Clock(), (), ServerNames())).sections()
+    return {
+        part.key: [["".join(cell.itertext()) for cell in row] for row in part.content[0].iter("tr")] for part in parts
+    }
+
+
+def text(title: str, facts: ClusterFacts = FACTS) -> list[str]:
+    """The words of the first row of a section."""
+    lines = list(report_text(Report(made.CAPTURE, (facts,)), Clock(), Style(), 100))
+    return lines[lines.index(title) + 2].split()
+
+
+def test_sections_have_a_topic_that_has_its_place_on_the_page() -> None:
+    assert {section.topic for section in SECTIONS.values()} == set(TOPICS)
+
+
+def test_repairs_of_logs_are_on_the_page() -> None:
+    assert page()["catchups"][1][1:8] == ["1", "2", "7", "13", "104", "88", "yes"]
+    assert page()["truncations"][1][1:6] == ["2", "1", "7", "107", "12"]
+
+
+def test_a_lag_that_is_not_known_is_not_called_0() -> None:
+    assert text("Replication")[-2] == "-"
+    assert page()["replication"][1][-2] == NOTHING
+
+
+def test_a_server_that_moved_is_shown_with_both_addresses() -> None:
+    moved = AddressChange(3, "10.0.0.3:9001", "db3:9001", 9, made.at(1, 40), made.at(1, 40))
+    facts = FACTS._replace(address_changes=(moved,))
+    assert text("Addresses that changed", facts)[1:] == ["3", "10.0.0.3:9001", "db3:9001", "9", "40"]
+    assert page(facts)["addresses"][1][1:5] == ["3", "10.0.0.3:9001", "db3:9001", "9"]
+    assert "addresses" not in page()
+
+
+def test_servers_are_removed_only_by_a_configuration() -> None:
+    assert text("Servers")[2] == page()["servers"][1][2] == "voter"

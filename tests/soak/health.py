@@ -1,0 +1,175 @@
+"""Lasting faults of real clusters, and what `health` says of each, held against what the servers say: no test.
+
+    python -m tests.soak.health --minutes N --seed S
+
+Each story has a seed of its own, S, S + 1 ...: `--minutes 0` plays that of S alone. `health` gets the capture up to
+each time of rest, once from its beginning and once from some seconds before. Where it says anything else than the
+servers, that is printed, and the capture is kept.
+"""
+
+from __future__ import annotations
+
+import argparse
+import random
+import shutil
+import sys
+import tempfile
+import time
+from contextlib import suppress
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from raft_dissect.capture import open_capture
+from raft_dissect.values import Packet
+from tests.support.drive.command import run
+from tests.support.drive.wireshark import write
+from tests.support.rig import Cluster, ServerError
+from tests.support.rig.needs import missing
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+RESTS = 5
+SECOND = 1_000_000_000
+_NETWORK = bytes((10, 77, 0))
+
+
+class Rest(NamedTuple):
+    """What the servers said while nothing happened."""
+
+    time_ns: int
+    leader: int | None
+    up: list[int]
+    """The leader and those that follow it."""
+
+
+def fault(cluster: Cluster, chances: random.Random) -> str:
+    """Let one thing happen that lasts, and say what."""
+    hosts, running = list(cluster.servers), cluster.running()
+    what = chances.choice(("kill", "kill", "pause", "part", "part", "cut", "restart", "heal", "transfer"))
+    some = chances.sample(hosts, chances.randint(1, len(hosts) // 2))
+    if what in ("kill", "pause") and running:
+        some = [chances.choice(running)]
+        (cluster.kill if what == "kill" else cluster.pause)(*some)
+    elif what == "part":
+        cluster.partition(some)
+    elif what == "cut":
+        some = chances.sample(hosts, 2)
+        cluster.network.cut(*some)
+        cluster.network.cut(*reversed(some))
+    elif what == "restart":
+        for id_, server in cluster.servers.items():
+            if not server.running:
+                cluster.restart(id_)
+            elif server.paused:
+                server.resume()
+    elif what == "heal":
+        cluster.heal()
+    elif what == "transfer":
+        cluster.transfer(some[0])
+    return f"{what} {some}"
+
+
+def rest(cluster: Cluster) -> Rest | None:
+    """Wait until all has shown; None if something still changes."""
+
+    def states() -> dict[int, tuple[Any, ...]]:
+        found = ((id_, cluster.state(id_)) for id_ in cluster.running())
+        return {id_: (state["term"], state["state"], state["leader"]) for id_, state in found}
+
+    time.sleep(9)
+    before = states()
+    time.sleep(5)
+    now, time_ns = states(), time.time_ns()
+    if before != now:
+        return None
+    term, leader = max(((term, id_) for id_, (term, state, _) in now.items() if state == "leader"), default=(0, None))
+    return Rest(time_ns, leader, sorted(id_ for id_, one in now.items() if leader and one[::2] == (term, leader)))
+
+
+def number(name: int | str) -> int:
+    """The id of a server that may be known by its address alone: 10.77.0.ID, perhaps with a port."""
+    return int(str(name).partition(":")[0].rpartition(".")[2])
+
+
+def is_right(truth: Rest, said: dict[str, Any], around: set[int], *, is_whole: bool) -> bool:
+    """Whether `health` says what is so; of a part of the capture it may know less.
+
+    `around` are the servers from or to which there are packets.
+    """
+    leader = None if said["leader"] is None else number(said["leader"])
+    up = [number(name) for name in said["up"] or ()]
+    if truth.leader is None:
+        return leader is None and said["state"] in ("no_leader", "unknown")
+    if is_whole:
+        return (leader, up) == (truth.leader, truth.up)
+    if said["state"] == "healthy" and not around <= set(truth.up):
+        return False
+    return said["state"] != "no_leader" and leader in (None, truth.leader) and set(up) <= set(truth.up)
+
+
+def wrong(packets: Sequence[Packet], truth: Rest, since_ns: int, folder: Path) -> str:
+    """What `health` says of the packets from one time to that of the rest, if that is not so."""
+    part = [one for one in packets if since_ns <= one.time_ns <= truth.time_ns]
+    if not part:
+        return ""
+    around = {host[3] for one in part for host in (one.data[26:30], one.data[30:34]) if host[:3] == _NETWORK}
+    (said,) = run("health", "--json", str(write(folder / "part.pcap", part))).records
+    if "clusters" in said and since_ns:
+        return ""  # servers that do not speak to each other all this time seem to be several clusters
+    if "clusters" not in said and is_right(truth, said, around, is_whole=not since_ns):
+        return ""
+    kept = Path(tempfile.mkdtemp(prefix="raft-health-")) / "part.pcap"
+    shutil.copy(folder / "part.pcap", kept)
+    return f"{truth}\n  said: {said}\n  kept in {kept}"
+
+
+def play(seed: int) -> bool:
+    """Play one story, and say whether `health` was right at each rest."""
+    chances = random.Random(seed)
+    servers, options = chances.choice((3, 5, 5)), {"pre_vote": chances.random() < 0.7}
+    steps, rests = [], []
+    with Cluster(election_ms=chances.choice((300, 1000)), **options) as cluster:
+        for host in range(1, servers + 1):
+            cluster.network.add(host)
+        file = cluster.folder / "all.pcap"
+        with cluster.network.capture(file):
+            cluster.start(servers)
+            cluster.load(chances.choice((5, 50)))
+            for _ in range(RESTS):
+                for _ in range(chances.choice((1, 1, 2))):
+                    with suppress(ServerError, OSError):
+                        steps.append(fault(cluster, chances))
+                    time.sleep(chances.choice((0, 0.3, 1.5)))
+                rests.append(rest(cluster))
+        with open_capture([str(file)]) as capture:
+            packets = [item for item in capture if isinstance(item, Packet)]
+        found = []
+        for truth in (one for one in rests if one is not None):
+            late_ns = truth.time_ns - chances.choice((4, 8)) * SECOND
+            found += [wrong(packets, truth, since_ns, cluster.folder) for since_ns in (0, late_ns)]
+    found = [one for one in found if one]
+    print(f"seed {seed}: {len(rests)} rests, {len(found)} wrong", flush=True)
+    if found:
+        print(*found, "What happened:", *steps, sep="\n", flush=True)
+    return not found
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("--minutes", type=float, default=10)
+    parser.add_argument("--seed", type=int, default=1)
+    options = parser.parse_args()
+    if missing():
+        sys.exit(missing())
+    end = time.monotonic() + 60 * options.minutes
+    seed, failed = options.seed, []
+    while seed == options.seed or time.monotonic() < end:
+        if not play(seed):
+            failed.append(seed)
+        seed += 1
+    sys.exit(f"wrong: {failed}" if failed else 0)
+
+
+if __name__ == "__main__":
+    main()

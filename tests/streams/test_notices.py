@@ -1,0 +1,147 @@
+"""What the network says of hosts beside TCP: ARP and neighbour discovery that nobody answers, and ICMP errors."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.values import HostNotice
+from tests.support import captures
+from tests.support.build.notices import (
+    ANSWERED,
+    ANSWERED_6,
+    ASKED,
+    ASKED_6,
+    ONE,
+    ONE_6,
+    ROUTER,
+    ROUTER_6,
+    TWO,
+    TWO_6,
+    arp,
+    icmp,
+    icmpv6,
+    neighbour,
+)
+from tests.support.build.packets import (
+    MILLISECOND,
+    SECOND,
+    SLL,
+    SYN,
+    Address,
+    capture,
+    ipv4,
+    ipv6,
+    linux_sll,
+    tcp,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from raft_dissect.values import Packet
+
+TAG = bytes.fromhex("81000007")
+"""VLAN 7 (IEEE 802.1Q)."""
+
+
+def syn(source: str, destination: str) -> bytes:
+    """What server 1 sends to the port of server 2, from its IP header on."""
+    ends = Address(source, 40000), Address(destination, 9001)
+    return (ipv6 if ":" in source else ipv4)(source, destination, tcp(*ends, 1, 0, SYN, b""))
+
+
+def notices(packets: Iterable[Packet]) -> list[HostNotice]:
+    return [event for event in captures.run(packets).events if isinstance(event, HostNotice)]
+
+
+def told(frames: Sequence[bytes], step_ns: int = SECOND) -> list[tuple[object, ...]]:
+    """Kind, host, who looks for it, the first and the last frame, and the number of requests."""
+    found = notices(capture(frames, step_ns=step_ns))
+    return [(one.kind, one.host, one.asker, one.place.frame, one.last.frame, one.times) for one in found]
+
+
+@pytest.mark.parametrize(
+    ("request_", "asker", "host"),
+    [(ASKED, ONE, TWO), (arp(1, ONE, TWO, TAG), ONE, TWO), (ASKED_6, ONE_6, TWO_6)],
+    ids=["arp", "arp in a VLAN", "ipv6"],
+)
+def test_a_host_that_is_asked_for_three_times_is_not_there(request_: bytes, asker: str, host: str) -> None:
+    """Linux asks three times, a second apart, before it gives up, and begins again with the next packet."""
+    assert told([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
+
+
+def test_in_a_capture_of_all_interfaces_as_well() -> None:
+    cooked = bytearray(linux_sll(ASKED[14:]))
+    cooked[14:16] = b"\x08\x06"
+    (notice,) = notices(capture([bytes(cooked)] * 3, step_ns=SECOND, link=SLL))
+    assert (notice.kind, notice.host) == ("unresolved", TWO)
+
+
+@pytest.mark.parametrize(
+    ("request_", "answer"),
+    [(ASKED, ANSWERED), (ASKED, arp(1, TWO, TWO)), (ASKED_6, ANSWERED_6)],
+    ids=["arp", "announced", "ipv6"],
+)
+def test_a_host_that_answers_or_announces_itself_is_there(request_: bytes, answer: bytes) -> None:
+    assert told([request_, request_, answer, request_, request_]) == []
+
+
+def test_requests_minutes_apart_are_not_repeated() -> None:
+    """The answers are for the one who asks, so others see the requests alone."""
+    assert told([ASKED] * 5, step_ns=60 * SECOND) == []
+
+
+def test_a_request_that_is_captured_on_each_port_of_a_bridge_is_one() -> None:
+    assert told([ASKED, ASKED, ASKED, ASKED, ANSWERED], step_ns=MILLISECOND // 100) == []
+
+
+def test_who_looks_whether_an_address_is_free_looks_for_nobody() -> None:
+    """Probes have no sender yet (RFC 5227 and 4862)."""
+    assert told([arp(1, "0.0.0.0", TWO)] * 4) == told([neighbour(135, "::", TWO_6)] * 4) == []
+
+
+@pytest.mark.parametrize(
+    ("frame", "kind", "mtu"),
+    [
+        (icmp(3, 1, syn(ONE, TWO)), "unreachable", None),
+        (icmp(3, 3, syn(ONE, TWO)), "rejected", None),
+        (icmp(3, 13, syn(ONE, TWO)), "rejected", None),
+        (icmp(3, 4, syn(ONE, TWO), 1400), "too_big", 1400),
+        (icmp(3, 4, syn(ONE, TWO)), "too_big", None),  # routers from before RFC 1191
+        (icmp(3, 1, syn(ONE, TWO)[:28]), "unreachable", None),  # all that RFC 792 asks for
+        (icmpv6(1, 3, syn(ONE_6, TWO_6)), "unreachable", None),
+        (icmpv6(1, 1, syn(ONE_6, TWO_6)), "rejected", None),
+        (icmpv6(2, 0, syn(ONE_6, TWO_6), 1280), "too_big", 1280),
+    ],
+    ids=["host", "port", "firewall", "size", "size of old", "short", "host 6", "firewall 6", "size 6"],
+)
+def test_an_icmp_error_names_the_connection_that_it_is_about(frame: bytes, kind: str, mtu: int | None) -> None:
+    six = frame[12:14] == b"\x86\xdd"
+    asker, host, by = (ONE_6, TWO_6, ROUTER_6) if six else (ONE, TWO, ROUTER)
+    for each in (frame, frame[:12] + TAG + frame[12:]):
+        (notice,) = notices(capture([each]))
+        assert (notice.kind, notice.host, notice.port, notice.mtu) == (kind, host, 9001, mtu)
+        assert (notice.asker, notice.by) == (asker, by)
+
+
+def test_other_icmp_is_of_no_concern() -> None:
+    udp = ipv4(ONE, TWO, bytes(8), protocol=17)
+    assert told([icmp(8, 0, syn(ONE, TWO)), icmp(11, 0, syn(ONE, TWO)), icmp(3, 1, udp)]) == []
+
+
+@pytest.mark.parametrize(
+    "frame",
+    [
+        ASKED,
+        ASKED_6,
+        icmp(3, 1, ipv4(ONE, TWO, syn(ONE, TWO)[20:], options=bytes([1] * 8))),
+        icmpv6(1, 3, syn(ONE_6, TWO_6)),
+    ],
+    ids=["arp", "neighbour", "icmp", "icmpv6"],
+)
+def test_a_packet_that_is_cut_says_the_same_or_nothing(frame: bytes) -> None:
+    (whole,) = notices(capture([frame] * 3, step_ns=SECOND))[:1]
+    for snaplen in range(0, len(frame), 3):
+        assert notices(capture([frame] * 3, step_ns=SECOND, snaplen=snaplen))[:1] in ([], [whole])

@@ -1,0 +1,1 @@
+"""Synthetic input: packets, capture files, scripts of messages, and facts."""

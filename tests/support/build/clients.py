@@ -1,0 +1,138 @@
+"""Connections of dqlite's clients: made by hand, and those in captures of real clusters, read without the engine."""
+
+from __future__ import annotations
+
+import struct
+from collections import defaultdict
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from raft_dissect.capture import open_capture
+from raft_dissect.streams import Engine
+from raft_dissect.streams.segments import Segment, decode_segment
+from raft_dissect.values import Packet
+from raft_dissect.values.clients import ClientExchange
+from raft_dissect.wire.client_codec import encode_request, encode_response
+from tests.support.build.packets import Connection, capture
+from tests.support.captures import block
+from tests.support.paths import TEST_DATA
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Sequence
+
+    from raft_dissect.values.clients import ClientEvent
+
+CLIENTS = TEST_DATA / "clients"
+LXD = str(CLIENTS / "lxd.pcap")
+"""An LXD at work, whose connections had begun before."""
+KINDS = str(CLIENTS / "kinds-of-statements.pcap")
+"""One statement of each kind, by hand, to a node of dqlite 1.18.6."""
+LOST = str(CLIENTS / "leadership-lost.pcap")
+"""A statement whose leader was cut off from the others while it waited."""
+LOCKED = str(CLIENTS / "locked.pcap")
+"""Two clients of three nodes of dqlite 1.11.1, one of which is kept from writing by the other."""
+DONE = 2**64 - 1
+MORE = 0xEEEEEEEEEEEEEEEE
+
+
+class Said(NamedTuple):
+    """A message as it stands in a stream."""
+
+    type: int
+    schema: int
+    body: bytes
+
+
+def said(file: str, port: int) -> list[tuple[list[Said], list[Said]]]:
+    """Requests and responses of each client connection to a port, which must lose nothing and keep its order."""
+    streams: dict[bytes, bytes] = defaultdict(bytes)
+    with open_capture([file]) as opened:
+        for packet in opened:
+            segment = decode_segment(packet) if isinstance(packet, Packet) else None
+            if isinstance(segment, Segment):
+                streams[segment.key] += segment.data
+    found = []
+    for key, data in streams.items():
+        if int.from_bytes(key[-2:], "big") == port:
+            back = streams[key[4:8] + key[:4] + key[-2:] + key[-4:-2]]
+            begun = 8 if data[:8] == struct.pack("<Q", 1) else 0
+            if data[begun + 4 : begun + 5] != b"\x0b":
+                found.append((_messages(data[begun:]), _messages(back)))
+    return found
+
+
+def _messages(data: bytes) -> list[Said]:
+    messages = []
+    while data:
+        words, type_, schema, _ = struct.unpack_from("<IBBH", data)
+        messages.append(Said(type_, schema, data[8 : 8 + words * 8]))
+        data = data[8 + words * 8 :]
+    return messages
+
+
+def heard(packets: Iterable[Packet], **options: Any) -> list[ClientEvent]:
+    """What the stream engine gives of clients; the same one by one and in one block."""
+    packets = list(packets)
+    engine, in_block = Engine(clients=True, **options), Engine(clients=True, **options)
+    for packet in packets:
+        engine.feed(packet)
+    in_block.feed_block(block(packets))
+    engine.close()
+    in_block.close()
+    events = engine.take_clients()
+    assert told(in_block.take_clients()) == told(events)
+    return events
+
+
+def told(events: Iterable[ClientEvent]) -> list[tuple[Any, ...]]:
+    """Exchanges as plain values: names, bodies, packets."""
+    return [
+        (one.request.name, one.request.body, one.request.first, one.is_last)
+        + ((one.response.name, one.response.body, one.response.place) if one.response is not None else ())
+        for one in events
+        if isinstance(one, ClientExchange)
+    ]
+
+
+def names(events: Iterable[ClientEvent]) -> list[tuple[str, str | None]]:
+    """Each request with the response to it."""
+    exchanges = (one for one in events if isinstance(one, ClientExchange))
+    return [(one.request.name, one.response.name if one.response is not None else None) for one in exchanges]
+
+
+class Talk:
+    """A client and a server that take turns; `frames` are the packets so far."""
+
+    def __init__(self, *, opened: bool = True, connection: Connection | None = None) -> None:
+        self.connection = connection or Connection()
+        self.frames = self.connection.opening() if opened else []
+        self._sent = self._received = 0
+        if opened:
+            self.send(struct.pack("<Q", 1))
+
+    def send(self, data: bytes, sizes: Sequence[int] = (1448,)) -> Talk:
+        """The client sends bytes, in segments of these sizes."""
+        for packet in self.connection.segments(data, sizes, self._sent):
+            self.frames.append(packet)
+        self._sent += len(data)
+        return self
+
+    def answer(self, data: bytes, size: int = 1448) -> Talk:
+        """The server does."""
+        for start in range(0, len(data), size):
+            piece = data[start : start + size]
+            self.frames.append(self.connection.reply(self._received, piece, received=self._sent))
+            self._received += len(piece)
+        return self
+
+    def execute(self, sql: str, changed: int = 1, **fields: Any) -> Talk:
+        """A statement that is executed."""
+        self.send(encode_request("EXEC_SQL", {"database": 0, "sql": sql, **fields}))
+        return self.answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": changed}))
+
+    def fail(self, sql: str, code: int, message: str) -> Talk:
+        """A statement that fails."""
+        self.send(encode_request("EXEC_SQL", {"database": 0, "sql": sql}))
+        return self.answer(encode_response("FAILURE", {"code": code, "message": message}))
+
+    def packets(self) -> list[Packet]:
+        return capture(self.frames)

@@ -1,0 +1,14 @@
+"""Plaintext that the proxied processes of `rig/proxying.py` exchange."""
+
+from __future__ import annotations
+
+from raft_dissect import wire
+from tests.support.build.vectors import load
+
+HELLO = wire.encode_handshake("dqlite", 7, "10.0.0.7:9001")
+HEARTBEAT = next(vector.data for vector in load("raft_message") if vector.name == "ae_heartbeat__c-0.18.0")
+HEADER = HEARTBEAT[16:]
+LEADER = bytes.fromhex("01000000 00000000 0000000000000000")
+"""What a client of dqlite asks for: one word, without a meaning."""
+SQL = bytes.fromhex("0100000000000000") + LEADER
+"""What it begins with: its protocol, and that request."""

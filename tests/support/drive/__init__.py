@@ -1,0 +1,1 @@
+"""Run the program as its users do, and read what it prints."""

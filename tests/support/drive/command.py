@@ -1,0 +1,141 @@
+"""The command line run as a user runs it, into a pipe or on a terminal."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import json
+import os
+import pty
+import struct
+import subprocess
+import sys
+import termios
+import warnings
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import chdir, suppress
+from typing import TYPE_CHECKING, Any, NamedTuple
+from unittest.mock import patch
+
+from raft_dissect.cli import main
+from tests.support.captures import SAMPLE
+from tests.support.effort import EVERY
+from tests.support.paths import PCAPS, ROOT
+
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+COMMAND = [sys.executable, "-m", "raft_dissect"]
+SHOWN = (
+    SAMPLE
+    if EVERY
+    else [
+        "dq1-dqlite-1.18.6.node4.pcap",
+        "noise-canon-0.18.1.pcap",
+        "s1-snaplen96-canon-0.18.1.pcap",
+        "s9-canon0.18.1+cowsql0.22.1.pcap",
+        "tls13-cowsql-0.22.1.pcap",
+    ]
+)
+"""Captures of which much, little or nothing can be shown, for what holds of every output."""
+
+
+class Outcome(NamedTuple):
+    """What a command printed, and its exit code."""
+
+    out: str
+    err: str
+    code: int
+
+    @property
+    def lines(self) -> list[str]:
+        return self.out.splitlines()
+
+    @property
+    def records(self) -> list[dict[str, Any]]:
+        """The output as one JSON object for each line."""
+        return [json.loads(line) for line in self.lines]
+
+
+def environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
+    unwanted = ("NO_COLOR", "COLUMNS", "LINES", "PYTHONUNBUFFERED")
+    kept = {key: value for key, value in os.environ.items() if key not in unwanted}
+    return {**kept, "PYTHONPATH": str(ROOT), "PYTHONWARNINGS": "error", **(extra or {})}
+
+
+def run(*arguments: str, stdin: bytes | None = None, env: Mapping[str, str] | None = None) -> Outcome:
+    """Run a command with its output in a pipe, in the folder of the captures.
+
+    It runs in the process of the test, which spares the start of Python and all imports: most of what a short run
+    takes. `live` gives up privileges, which a process does not get back.
+    """
+    if arguments[:1] == ("live",):
+        return run_process(*arguments, stdin=stdin, env=env)
+    return _run(arguments, os.pipe(), stdin, environment(env))
+
+
+def run_on_terminal(*arguments: str, columns: int = 80, env: Mapping[str, str] | None = None) -> Outcome:
+    """Run a command with its output on a terminal; what it says on standard error still goes into a pipe."""
+    ours, terminal = pty.openpty()
+    fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
+    done = _run(arguments, (ours, terminal), None, environment({"TERM": "xterm", **(env or {})}))
+    return done._replace(out=done.out.replace("\r\n", "\n"))
+
+
+def run_process(*arguments: str, stdin: bytes | None = None, env: Mapping[str, str] | None = None) -> Outcome:
+    """The same as `run` in a process of its own, for tests of what only a process does."""
+    source: dict[str, Any] = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
+    done = subprocess.run(
+        [*COMMAND, *arguments], capture_output=True, cwd=PCAPS, env=environment(env), timeout=60, check=False, **source
+    )
+    return Outcome(done.stdout.decode(), done.stderr.decode(), done.returncode)
+
+
+def _run(arguments: Sequence[str], output: tuple[int, int], stdin: bytes | None, env: Mapping[str, str]) -> Outcome:
+    """Run a command in this process; `output` has the end of the test and that of the command."""
+    encoding = env.get("PYTHONIOENCODING", "utf-8")
+    (ours, theirs), (errors, complaints), (source, feed) = output, os.pipe(), os.pipe()
+    with ThreadPoolExecutor() as others:
+        out, err = others.submit(_read, ours), others.submit(_read, errors)
+        others.submit(_write, feed, stdin or b"")
+        with (
+            open(source) as stdin_file,
+            open(theirs, "w", encoding=encoding) as stdout,
+            open(complaints, "w", encoding=encoding, errors="backslashreplace") as stderr,
+            patch.multiple(sys, stdin=stdin_file, stdout=stdout, stderr=stderr, __stdout__=stdout),
+            patch.object(sys, "unraisablehook", sys.__unraisablehook__),  # a file that is left open is complained of
+            patch.dict(os.environ, env, clear=True),
+            chdir(PCAPS),
+            warnings.catch_warnings(),
+        ):
+            warnings.simplefilter("error")
+            try:
+                code = main(arguments)
+            except SystemExit as end:
+                code = int(end.code or 0)
+    return Outcome(out.result().decode(), err.result().decode(), code)
+
+
+def _write(pipe: int, data: bytes) -> None:
+    with suppress(BrokenPipeError), open(pipe, "wb") as file:
+        file.write(data)
+
+
+def _read(pipe: int) -> bytes:
+    """All that comes from a pipe or a terminal until nobody has it open any more."""
+    out = b""
+    with open(pipe, "rb", buffering=0) as file:
+        try:
+            while data := file.read(65536):
+                out += data
+        except OSError as error:
+            if error.errno != errno.EIO:  # that is how Linux says it of a terminal
+                raise
+    return out
+
+
+def one_line(text: str) -> str:
+    """The only line of what was said on standard error."""
+    (line,) = text.splitlines()
+    assert line.startswith("raft-dissect: ")
+    return line

@@ -1,0 +1,41 @@
+"""The events that `Watch` emits for a capture."""
+
+from __future__ import annotations
+
+from functools import cache
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.dissection import Dissection
+from raft_dissect.events import Watch
+from raft_dissect.events.watch import BEAT_NS
+from tests.support.paths import PCAPS
+
+if TYPE_CHECKING:
+    from raft_dissect.dissection import Source
+    from raft_dissect.events import ClusterEvent
+
+SECOND = 1_000_000_000
+
+
+def told(source: Source) -> list[tuple[ClusterEvent, int]]:
+    """The events in a capture, with the time until which packets had come when each was told."""
+    dissection, clusters = Dissection(source), Clusters(Analysis)
+    watch = Watch(clusters)
+    found = []
+    for batch, beat_ns in dissection.beats(BEAT_NS):
+        clusters.feed_batch(batch)
+        watch.note(batch)
+        if beat_ns is not None:
+            found += [(event, beat_ns) for event in watch.look(beat_ns, dissection.arriving())]
+    end_ns = dissection.statistics.last_ns or 0
+    return found + [(event, end_ns) for event in watch.look(end_ns)]
+
+
+def events(source: Source) -> list[ClusterEvent]:
+    return [event for event, _ in told(source)]
+
+
+@cache
+def told_of(file: str) -> list[tuple[ClusterEvent, int]]:
+    return told(PCAPS / file)

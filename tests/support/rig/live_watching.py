@@ -1,0 +1,121 @@
+"""What `live` told of a cluster, with what its servers logged, and all that must hold of the two."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import shutil
+import tempfile
+import traceback
+from contextlib import contextmanager
+from pathlib import Path
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from tests.support.drive.command import run
+from tests.support.rig.live_truth import (
+    SECOND,
+    Truth,
+    assert_connections_told_as_captured,
+    assert_told_as_logged,
+    events,
+    is_settled,
+    late,
+    of,
+)
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.drive.live_process import Line, Live
+    from tests.support.rig.rig import Rig
+    from tests.support.rig.servers import Record
+
+
+@contextmanager
+def shared_folder() -> Iterator[Path]:
+    """A folder of the user as whom root's `live` goes on."""
+    folder = Path(tempfile.mkdtemp(prefix="raft-live-"))
+    try:
+        if os.geteuid() == 0:
+            nobody = pwd.getpwnam("nobody")
+            os.chown(folder, nobody.pw_uid, nobody.pw_gid)
+        yield folder
+    finally:
+        shutil.rmtree(folder)
+
+
+class Watched(NamedTuple):
+    """A cluster that is over, and what was told of it."""
+
+    lines: list[Line]
+    too_late: list[tuple[float, Line]]
+    code: int | None
+    errors: str
+    file: Path
+    logs: dict[int, list[Record]]
+    hosts: dict[int, list[str]]
+
+
+def wait_until_told(cluster: Rig[Any], live: Live) -> None:
+    """Wait for what silence proves: how elections without a winner ended, and that former leaders lead no more."""
+    term, _ = max(Truth({id_: cluster.log(id_) for id_ in cluster.servers}).leaders)
+    live.wait_for("the last leader", lambda lines: any(line["term"] == term for line in of(lines, "leader")))
+    live.wait_for("all that is to be told", is_settled)
+
+
+def watched(cluster: Rig[Any], live: Live, file: Path, bound_ns: int = SECOND) -> Watched:
+    """End it, and collect what it told and what servers logged until then; `bound_ns` is when lines are too late."""
+    live.end()
+    lines = live.lines
+    hosts = {id_: [cluster.network.ip(id_), cluster.network.ip(id_, 6)] for id_ in cluster.servers}
+    logs = {
+        id_: [record for record in cluster.log(id_) if record["t"] <= lines[-1]["time_ns"]] for id_ in cluster.servers
+    }
+    return Watched(lines, late(live, bound_ns), live.code, live.errors, file, logs, hosts)
+
+
+def assert_well_told(seen: Watched, since_ns: int = 0) -> None:
+    """It ended well, told what was logged and what TCP did and nothing else, soon, and the file tells the same.
+
+    `since_ns` is when the capture was there, in nanoseconds since the epoch, if servers ran before that.
+    """
+    for check in _CHECKS:
+        check(seen, since_ns)
+
+
+def differences(seen: Watched, since_ns: int = 0) -> list[str]:
+    """What does not hold of all that `assert_well_told` asserts: where each was found, and the values there."""
+    found = []
+    for check in _CHECKS:
+        try:
+            check(seen, since_ns)
+        except AssertionError as error:
+            (*_, place) = traceback.TracebackException.from_exception(error, capture_locals=True).stack
+            values = (f"  {name} = {value[:_SHOWN]}" for name, value in (place.locals or {}).items())
+            found.append("\n".join([f"{place.name}, line {place.lineno}: {place.line} {error}", *values]))
+    return found
+
+
+def _ended_well(seen: Watched, _: int) -> None:
+    assert (seen.code, seen.errors) == (0, "")
+
+
+def _told_as_logged(seen: Watched, since_ns: int) -> None:
+    assert_told_as_logged(seen.lines, seen.logs, seen.hosts, since_ns)
+
+
+def _told_as_captured(seen: Watched, _: int) -> None:
+    assert_connections_told_as_captured(seen.lines, seen.file, seen.hosts)
+
+
+def _told_soon(seen: Watched, _: int) -> None:
+    assert not seen.too_late, seen.too_late[0]
+
+
+def _told_as_written(seen: Watched, _: int) -> None:
+    assert run("events", "--json", str(seen.file)).records == events(seen.lines)
+
+
+_CHECKS = (_ended_well, _told_as_logged, _told_as_captured, _told_soon, _told_as_written)
+_SHOWN = 500
+"""Characters of a value."""

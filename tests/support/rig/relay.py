@@ -1,0 +1,96 @@
+"""TLS between servers that know none, as LXD and go-dqlite have it: a relay beside each server.
+
+What a server sends to another one's Raft port is redirected to its own relay, which talks TLS to the other one's.
+This file is also the program of the relay.
+"""
+
+from __future__ import annotations
+
+import asyncio
+import os
+import socket
+import ssl
+import struct
+import sys
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from tests.support.paths import CERTIFICATE
+from tests.support.rig.rig import PORT
+from tests.support.rig.servers import Program
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from tests.support.rig.network import Network
+
+TLS_PORT = 9443
+"""Where relays listen for one another."""
+INSIDE_PORT = 9001
+"""Where a relay takes the connections of its own server."""
+ORIGINAL_DESTINATION = 80
+"""SO_ORIGINAL_DST: where a connection went before it was redirected."""
+PATIENCE = 1.0
+"""Seconds until a server hears that its connection failed; it tries again at once, and not after a while."""
+
+
+class Relay(Program):
+    """The relay of a host, which must be there already, and its server not yet."""
+
+    def __init__(self, network: Network, host: int, folder: Path) -> None:
+        command = [*network.command(host), sys.executable, "-m", "tests.support.rig.relay", network.ip(host)]
+        super().__init__(command, folder)
+        folder.mkdir()
+        network.redirect(host, PORT, INSIDE_PORT)
+
+    def ready(self) -> bool:
+        """Whether it takes connections."""
+        return "ready" in self.output
+
+
+async def _run(ip: str) -> None:
+    server_side = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+    server_side.load_cert_chain(CERTIFICATE)
+    client_side = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    client_side.check_hostname = False
+    client_side.verify_mode = ssl.CERT_NONE
+
+    async def outgoing(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        wanted = writer.get_extra_info("socket").getsockopt(socket.SOL_IP, ORIGINAL_DESTINATION, 16)
+        host = socket.inet_ntoa(struct.unpack("!4x4s8x", wanted)[0])
+        await _join(reader, writer, host, TLS_PORT, client_side)
+
+    async def incoming(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+        await _join(reader, writer, ip, PORT, None)
+
+    await asyncio.start_server(outgoing, "127.0.0.1", INSIDE_PORT)
+    await asyncio.start_server(incoming, ip, TLS_PORT, ssl=server_side)
+    print("ready", flush=True)
+    await asyncio.to_thread(os.read, 0, 1)
+
+
+async def _join(
+    reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str, port: int, tls: ssl.SSLContext | None
+) -> None:
+    """Connect further, and pass on what comes from either side until one of them ends."""
+    try:
+        other_reader, other_writer = await asyncio.open_connection(host, port, ssl=tls)
+    except OSError:
+        await asyncio.sleep(PATIENCE)
+        writer.close()
+        return
+    ways = [asyncio.create_task(_pass(reader, other_writer)), asyncio.create_task(_pass(other_reader, writer))]
+    await asyncio.wait(ways, return_when=asyncio.FIRST_COMPLETED)
+    writer.close()
+    other_writer.close()
+
+
+async def _pass(reader: asyncio.StreamReader, writer: asyncio.StreamWriter) -> None:
+    with suppress(OSError):
+        while data := await reader.read(65536):
+            writer.write(data)
+            await writer.drain()
+
+
+if __name__ == "__main__":
+    asyncio.run(_run(sys.argv[1]))

@@ -1,0 +1,177 @@
+"""`live` beside a real cluster: it tells what the servers logged, nothing else, soon, and as the written file does."""
+
+from __future__ import annotations
+
+import pwd
+import shutil
+import signal
+from collections import Counter
+from pathlib import Path
+from typing import TYPE_CHECKING, NamedTuple
+
+import pytest
+
+import raft_dissect
+from tests.support.drive.command import run
+from tests.support.drive.live_metrics import PORT, Samples, scraped, value
+from tests.support.drive.live_process import Live
+from tests.support.effort import thorough
+from tests.support.rig import Cluster, needs_clusters
+from tests.support.rig.live_truth import (
+    assert_connections_told_as_captured,
+    assert_told_as_logged,
+    events,
+    is_committed,
+    of,
+    proven_by_packet,
+)
+from tests.support.rig.live_watching import Watched, shared_folder, wait_until_told, watched
+from tests.support.rig.waiting import wait_for
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.drive.live_process import Line
+
+pytestmark = [needs_clusters(), pytest.mark.xdist_group("live cluster")]  # which is started once
+
+
+class Lively(NamedTuple):
+    """Everything that befalls a cluster, as it was told."""
+
+    seen: Watched
+    status: dict[str, str]
+    """What Linux said of the process that told it."""
+    text: list[str]
+    """The lines of text of another `live`, which wrote a file of its own, and served metrics."""
+    text_file: Path
+    samples: Samples
+
+
+@pytest.fixture(scope="module")
+def lively(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lively]:
+    """A leader that comes back to a snapshot, a partition, a transfer, servers that join, move, leave and hang.
+
+    Whom root becomes may not read root's own folders, where virtual environments often are, and so is the program.
+    Elections take their time, so that a server that gets no processor for a while still leads.
+    """
+    code = tmp_path_factory.mktemp("code")
+    shutil.copytree(Path(raft_dissect.__file__).parent, code / "raft_dissect")
+    code.chmod(0o700)
+    with (
+        shared_folder() as folder,
+        Cluster(election_ms=1000, threshold=100, trailing=20, snapshot_size=100_000) as cluster,
+    ):
+        network, file, text_file = cluster.network, folder / "live.pcapng", folder / "text.pcapng"
+        with_metrics = ["-i", "br0", "--write", str(text_file), "--metrics", f":{PORT}", "--user", "root"]
+        with (
+            Live(network, "-i", "br0", "--write", str(file), code=code) as live,
+            Live(network, *with_metrics, json_lines=False) as text,
+        ):
+            status = live.status
+            first = cluster.start(3)
+            cluster.load(100, 100)
+            cluster.apply(20)
+            cluster.kill(first)
+            sent = [r for r in cluster.log(first, "send") if r["type"] == "append_entries"]
+            last = max(r["prev_log_index"] + r["n_entries"] for r in sent)
+            second = cluster.wait_for_leader()
+            cluster.apply(300)
+            wait_for("the need of a snapshot", lambda: cluster.is_left_behind(first, last, 20))
+            cluster.restart(first)
+            cluster.load_off()
+            cluster.wait_until_applied()
+            others = {1, 2, 3} - {second}
+            cluster.partition([second])
+            cluster.servers[cluster.wait_for_leader(among=others)].do("apply 3 64")
+            cluster.heal()
+            cluster.wait_until_applied()
+            cluster.transfer((others - {cluster.wait_for_leader()}).pop())
+            cluster.wait_until_applied()
+            cluster.add(4)
+            leader = cluster.wait_for_leader()
+            moved, removed = sorted({1, 2, 3} - {leader})
+            cluster.kill(moved)
+            cluster.remove(moved)
+            cluster.restart(moved, port=9100)
+            cluster.add(moved)
+            cluster.remove(removed)
+            cluster.stop(removed)  # it does not learn of that, and would ask for votes again and again
+            cluster.wait_until_applied(among={leader, 4, moved})
+            cluster.pause(4)
+            live.wait_for("its silence", lambda lines: 4 in followers(lines, "follower_silent"))
+            cluster.resume(4)
+            live.wait_for("its return", lambda lines: 4 in followers(lines, "follower_returned"))
+            leader = wait_for("a leader that all follow", cluster.agreed_leader)
+            index = cluster.state(leader)["configuration_index"]
+            live.wait_for("the commit of the last change", lambda lines: is_committed(lines, index))
+            samples = wait_for("the same in the metrics", lambda: complete(scraped(network), live.lines, cluster))
+            wait_until_told(cluster, live)
+            seen = watched(cluster, live, file)
+            text.end(signal.SIGHUP)
+        assert text.code == 0
+        yield Lively(seen, status, [line.text for line in text.told], text_file, samples)
+
+
+def followers(lines: list[Line], event: str) -> set[int]:
+    return {line["follower"] for line in of(lines, event)}
+
+
+def complete(samples: Samples, lines: list[Line], cluster: Cluster) -> Samples | None:
+    """The metrics, if they count all events that were told in lines, and say who leads now as the servers do."""
+    leader = cluster.agreed_leader()
+    if leader is None or not value(samples, "raft_dissect_server_state", state="leader", server=leader):
+        return None
+    if value(samples, "raft_dissect_cluster_term") != cluster.state(leader)["term"]:
+        return None
+    told = Counter(line["event"] for line in events(lines))
+    counted = Counter({kind: value(samples, "raft_dissect_events_total", kind=kind) for kind in told})
+    return samples if told <= counted else None
+
+
+def test_live_tells_what_servers_logged_and_nothing_else(lively: Lively) -> None:
+    assert_told_as_logged(lively.seen.lines, lively.seen.logs, lively.seen.hosts)
+    assert (lively.seen.code, lively.seen.errors) == (0, "")
+
+
+@thorough
+def test_what_a_packet_proves_is_told_within_a_second(lively: Lively) -> None:
+    assert not lively.seen.too_late
+
+
+def test_connections_are_told_as_tcp_opened_and_ended_them(lively: Lively) -> None:
+    assert_connections_told_as_captured(lively.seen.lines, lively.seen.file, lively.seen.hosts)
+
+
+def test_the_written_file_tells_the_same(lively: Lively) -> None:
+    """But for what only the time proves that passed behind its last packet."""
+    records, told = run("events", "--json", str(lively.seen.file)).records, events(lively.seen.lines)
+    assert records == told[: len(records)]
+    assert not any(map(proven_by_packet, told[len(records) :]))
+
+
+def test_text_tells_the_same(lively: Lively) -> None:
+    """Beside what `events` prints there are findings of the audit, and the summary behind an empty line."""
+    printed = run("events", str(lively.text_file)).lines
+    told = lively.text[: lively.text.index("")]
+    assert [line for line in told if line in printed] == printed
+    assert all(line.startswith("  ") for line in told[: told.index(printed[-1])] if line not in printed)
+    assert " packets with " in lively.text[len(told) + 1]
+
+
+def test_metrics_say_what_servers_logged(lively: Lively) -> None:
+    """Who leads in which term was waited for."""
+    samples, logs = lively.samples, lively.seen.logs.values()
+    assert value(samples, "raft_dissect_server_state", state="leader") == 1
+    led = {r["term"] for log in logs for r in log if r["event"] == "state" and r["state"] == "leader"}
+    now = value(samples, "raft_dissect_cluster_term")
+    assert value(samples, "raft_dissect_leaderships_total") == sum(term <= now for term in led)
+    assert value(samples, "raft_dissect_dropped_packets_total") == 0
+
+
+def test_root_is_given_up(lively: Lively) -> None:
+    status, nobody = lively.status, pwd.getpwnam("nobody")
+    assert status["Uid"].split() == [str(nobody.pw_uid)] * 4
+    assert status["Gid"].split() == [str(nobody.pw_gid)] * 4
+    assert {status[name] for name in ("CapInh", "CapPrm", "CapEff", "CapAmb")} == {"0" * 16}
+    assert status["NoNewPrivs"] == "1"

@@ -1,0 +1,32 @@
+"""`health` beside a real cluster: what it says of members that are there or not, and how it waits for them."""
+
+from __future__ import annotations
+
+import subprocess
+
+from tests.support.drive.command import COMMAND, environment
+from tests.support.rig import Cluster, needs_clusters
+
+pytestmark = needs_clusters()
+
+
+def test_script_that_restarts_a_member_waits_until_it_is_back() -> None:
+    with Cluster(heartbeat_ms=100, election_ms=1000) as cluster:
+        leader = cluster.start(3)
+        restarted = next(id_ for id_ in cluster.servers if id_ != leader)
+        cluster.kill(restarted)
+
+        def health(*arguments: str) -> subprocess.Popen[str]:
+            command = [*cluster.network.command(0), *COMMAND, "health", "-i", "br0", *arguments]
+            return subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment())
+
+        with health("--wait", "60") as waiting, health() as asking:
+            said, _ = asking.communicate()
+            assert asking.returncode == 10
+            assert f"degraded: server 10.77.0.{leader} leads" in said
+            assert f"2 of 3 servers up, none more may fail; server 10.77.0.{restarted} is down: start it" in said
+            assert waiting.poll() is None
+            cluster.restart(restarted)
+            said, _ = waiting.communicate()
+            assert waiting.returncode == 0
+            assert "3 of 3 servers up, 1 more may fail" in said

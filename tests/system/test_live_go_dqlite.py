@@ -1,0 +1,123 @@
+"""What `live --process` tells of a cluster as MicroK8s and Juju run it: what its nodes log, and what packets show."""
+
+from __future__ import annotations
+
+import time
+from collections import Counter, defaultdict
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+import pytest
+
+from tests.support.drive.command import run
+from tests.support.drive.live_process import Live
+from tests.support.rig.go_dqlite import GoCluster
+from tests.support.rig.live_hosts import leaders, members, missed, restarted
+from tests.support.rig.live_truth import SECOND, violations
+from tests.support.rig.live_watching import shared_folder
+from tests.support.rig.needs import missing_for_go, skip_module
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from tests.support.drive.live_process import Line
+
+skip_module(missing_for_go())
+pytestmark = pytest.mark.xdist_group("go-dqlite")  # whose cluster is started once
+
+LARGE = 1_000_000
+WHERE_IT_WAS_SEEN = ("frame", "time", "time_ns", "stream")
+HEALTHY = {"server", "term_change", "connection_opened", "configuration", "configuration_committed", "summary"}
+OF_THE_KILL = {
+    *("connection_closed", "connection_reset", "leader_ended", "server_missing", "server_back", "restart"),
+    *("election_begun", "election_ended", "leader", "rejection", "catch_up_begun", "catch_up_ended"),
+}
+Talk = dict[tuple[str, str], list[tuple[int, dict[str, Any]]]]
+"""By the ends of each connection: its messages, with the nanoseconds since the epoch at which each was seen."""
+
+
+class Seen(NamedTuple):
+    lines: list[Line]
+    """What was told by a `live` that began when the cluster was at work."""
+    killed: int
+    elected: list[int]
+    terms: list[int]
+    members: set[int]
+    kills_ns: list[int]
+    """When each process was killed: the first leader, and in the end all."""
+    clear: Talk
+    """From a `live` that was there before the cluster."""
+    decrypted: Talk
+    clear_sql: list[dict[str, Any]]
+    decrypted_sql: list[dict[str, Any]]
+
+
+@pytest.fixture(scope="module")
+def seen() -> Iterator[Seen]:
+    with shared_folder() as folder, GoCluster() as cluster:
+        network, clear, packets, keys = cluster.network, folder / "clear.pcapng", folder / "tls.pcap", folder / "keys"
+        with (
+            network.capture(packets),
+            Live(network, "--process", cluster.program, "--clients", "--write", str(clear)) as whole,
+        ):
+            cluster.start()
+            with Live(network, "--process", cluster.program) as live:
+                live.wait_for("the leader", leaders)
+                first = cluster.wait_for_leader()
+                terms = [cluster.term(first)]
+                kills_ns = [time.time_ns()]
+                cluster.kill(first)
+                second = cluster.wait_for_leader()
+                terms.append(cluster.term(second))
+                live.wait_for("that the killed node is missed", missed)
+                cluster.servers[first].start()
+                live.wait_for("the return of the killed node", restarted)
+                cluster.servers[first].do(f"write {LARGE}")
+                nodes = set(cluster.members())
+                live.end()
+            kills_ns.append(time.time_ns())
+            for node in cluster.servers.values():
+                node.kill()
+            whole.end()
+        keys.write_text("".join((node.folder / "keys").read_text() for node in cluster.servers.values()))
+        decrypted = talk(str(packets), "--tls-keys", str(keys))
+        asked = [run("sql", "--json", *a).records for a in ([str(clear)], [str(packets), "--tls-keys", str(keys)])]
+        yield Seen(live.lines, first, cluster.elected(), terms, nodes, kills_ns, talk(str(clear)), decrypted, *asked)
+
+
+def talk(*arguments: str) -> Talk:
+    found: Talk = defaultdict(list)
+    for message in run("messages", "--json", *arguments).records:
+        said = {key: value for key, value in message.items() if key not in WHERE_IT_WAS_SEEN}
+        found[message["src"], message["dst"]].append((message["time_ns"], said))
+    return found
+
+
+def test_a_running_cluster_is_read_through_the_loss_of_its_leader(seen: Seen) -> None:
+    assert leaders(seen.lines) == list(zip(seen.elected, seen.terms, strict=True))
+    assert members(seen.lines) == seen.members == {1, 2, 3}
+    assert restarted(seen.lines) == missed(seen.lines) == [seen.killed]
+    assert {line["event"] for line in seen.lines} - {"finding"} <= HEALTHY | OF_THE_KILL
+    assert not violations(seen.lines)
+    assert (seen.lines[-1]["gaps"], seen.lines[-1]["sources"][0]["dropped"]) == (0, 0)
+
+
+def test_the_messages_are_those_of_the_decrypted_packets(seen: Seen) -> None:
+    for ends in seen.clear.keys() | seen.decrypted.keys():
+        both = [[said for _, said in talk[ends]] for talk in (seen.clear, seen.decrypted)]
+        common = min(map(len, both))
+        assert both[0][:common] == both[1][:common]
+        for at_ns, said in seen.clear[ends][common:] + seen.decrypted[ends][common:]:
+            assert min(abs(at_ns - kill_ns) for kill_ns in seen.kills_ns) < SECOND, f"not cut off by a kill: {said}"
+    large = [said for messages in seen.clear.values() for _, said in messages if said["payload_length"] > LARGE]
+    assert len(large) == 2, "one for each follower"
+
+
+def test_what_clients_asked_is_what_the_decrypted_packets_hold(seen: Seen) -> None:
+    """The clients are in the nodes, and ask whoever leads; the packets to a node's own address pass no network."""
+    clear, decrypted = (
+        Counter((one["client"], one["server"], one["statement"], one["outcome"]) for one in asked)
+        for asked in (seen.clear_sql, seen.decrypted_sql)
+    )
+    assert "INSERT INTO test VALUES (randomblob(?))" in [statement for _, _, statement, _ in clear]
+    assert not decrypted - clear
+    assert all(client.partition(":")[0] == server.partition(":")[0] for client, server, _, _ in clear - decrypted)

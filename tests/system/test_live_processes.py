@@ -1,0 +1,73 @@
+"""`live --process` for its user: a private file of what was said, and what is missing where it cannot work."""
+
+from __future__ import annotations
+
+import os
+import pwd
+import subprocess
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+import pytest
+from scapy.utils import rdpcap
+
+from raft_dissect.capture.processes.permission import too_old
+from tests.support.build.plaintext import HEARTBEAT, HELLO
+from tests.support.drive.command import COMMAND, environment, run
+from tests.support.drive.live_command import line_with, live
+from tests.support.drive.written import tshark
+from tests.support.rig import networks
+from tests.support.rig.live_watching import shared_folder
+from tests.support.rig.networks import needs_root
+from tests.support.rig.proxying import speakers
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+
+@needs_root
+def test_the_file_that_is_written_is_private_and_says_who_spoke() -> None:
+    with networks.new_namespace(), shared_folder() as folder, speakers() as both:
+        file = folder / "clear.pcapng"
+        process_id, name = int(both.connecting), Path(f"/proc/{both.connecting}/comm").read_text()[:-1]
+        with live("--process", both.connecting, "--write", str(file)) as process:
+            both.say(HELLO, HEARTBEAT)
+            assert "server 7 connected to" in line_with(process, "connected")
+            both.close()
+            process.wait(timeout=60)
+        status = file.stat()
+        messages = run("messages", "--json", str(file)).records
+        told = {(packet.sniffed_on, packet.process_information["proc"]["id"]) for packet in rdpcap(str(file))}
+        shown = tshark(file, "frame.interface_name")
+    assert (status.st_uid, status.st_mode & 0o777) == (pwd.getpwnam("nobody").pw_uid, 0o600)
+    assert [(each["message"], each["term"]) for each in messages] == [("AppendEntries", 3)]
+    assert told == {(f"{name}[{process_id}]", process_id)}
+    assert {interface for (interface,) in shown} == {f"{name}[{process_id}]"}, "also for who does not know processes"
+
+
+@needs_root
+def test_the_servers_that_are_read_come_first() -> None:
+    with live("--process", str(os.getpid())) as process:
+        assert os.getpriority(os.PRIO_PROCESS, process.pid) > os.getpriority(os.PRIO_PROCESS, 0)
+
+
+@needs_root
+@pytest.mark.parametrize(
+    ("before", "missing"),
+    [
+        (["unshare", "--pid", "--fork", "--mount-proc"], "from their host alone, not from inside a container"),
+        (["setpriv", "--bounding-set=-bpf,-perfmon,-sys_admin"], "root lacks one of CAP_BPF, CAP_PERFMON"),
+    ],
+)
+def test_one_line_says_what_is_missing_and_what_works_without_it(before: Sequence[str], missing: str) -> None:
+    command = [*before, *COMMAND, "live", "--process", "lxd"]
+    done = subprocess.run(command, capture_output=True, text=True, env=environment(), check=False)
+    (line,) = done.stderr.splitlines()
+    assert done.returncode == 4
+    assert missing in line
+    assert "`raft-dissect report` estimates who leads" in line
+
+
+@pytest.mark.parametrize(("release", "told"), [("5.4.0-216-generic", "5.4"), ("5.8.0", None), ("6.1.0-13-amd64", None)])
+def test_a_kernel_without_ring_buffers_is_too_old(release: str, told: str | None) -> None:
+    assert too_old(release) == told

@@ -1,0 +1,118 @@
+"""Packets of an interface and the words of a process at one end, together: one connection that has both."""
+
+from __future__ import annotations
+
+import socket
+import time
+from contextlib import suppress
+from threading import Timer
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.dissection import Dissection
+from raft_dissect.streams.segments import Segment, decode_segment
+from raft_dissect.tls.joined import open_both
+from raft_dissect.values import Diagnostic, Message, StreamClosed, TransportEvent
+from raft_dissect.values.batches import PacketBlock
+from raft_dissect.wire.client_codec import encode_request
+from tests.support.build.plaintext import HEADER, HEARTBEAT, HELLO, SQL
+from tests.support.rig import networks
+from tests.support.rig.networks import needs_root
+from tests.support.rig.proxying import speakers
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from raft_dissect.tls.joined import JoinedCapture
+    from raft_dissect.values import Event
+
+pytestmark = needs_root
+
+BEAT_SECONDS = 0.1
+"""Packets that are further apart than 50 ms cannot be taken for one another."""
+OTHER_PORT = 1
+
+
+@pytest.fixture(autouse=True)
+def _namespace() -> Iterator[None]:
+    with networks.new_namespace():
+        yield
+
+
+def events(capture: JoinedCapture) -> list[Event]:
+    """All of a capture that ends as soon as the last packets have been given out by the kernel."""
+    Timer(0.5, capture.stop).start()
+    return list(Dissection(capture))
+
+
+def messages(found: Collection[Event]) -> list[Message]:
+    return [event for event in found if isinstance(event, Message)]
+
+
+def test_the_packets_of_a_connection_have_its_messages_and_measure_the_network() -> None:
+    with speakers() as both, open_both(["lo"], [both.connecting]) as capture:
+        both.say(HELLO, HEARTBEAT, HEARTBEAT)
+        with suppress(ConnectionRefusedError):
+            socket.create_connection(("127.0.0.1", OTHER_PORT))
+        both.close()
+        found = events(capture)
+    told = messages(found)
+    assert [message.header for message in told] == [HEADER, HEADER]
+    assert {capture.files[message.place.file] for message in told} == {"lo"}
+    assert told[0].stream.round_trips, "the network's, which no process knows"
+    assert sorted(event.kind for event in found if isinstance(event, TransportEvent)) == ["closed", "refused"]
+    assert [event.reason for event in found if isinstance(event, StreamClosed)] == ["fin"]
+
+
+def test_a_connection_that_had_begun_before_finds_its_packets() -> None:
+    with speakers() as both:
+        both.say(HELLO, HEARTBEAT)
+        with open_both(["lo"], [both.accepting]) as capture:
+            for _ in range(3):
+                both.say(HEARTBEAT)
+                time.sleep(BEAT_SECONDS)
+            both.close()
+            found = events(capture)
+    assert [message.header for message in messages(found)] == [HEADER] * 3
+    assert capture.files[messages(found)[-1].place.file] == "lo"
+    assert not any(isinstance(event, Diagnostic) for event in found)
+
+
+def test_messages_that_follow_one_another_quickly_find_their_own_packets() -> None:
+    """They are equally long, so many places may be those at which the process began to count."""
+    with speakers() as both:
+        both.say(HELLO, HEARTBEAT)
+        with open_both(["lo"], [both.accepting]) as capture:
+            for _ in range(8):
+                both.say(HEARTBEAT)
+                time.sleep(BEAT_SECONDS / 10)
+            both.close()
+            found = messages(events(capture))
+    assert len({message.place for message in found}) == len(found) == 8
+
+
+def test_requests_of_a_client_that_was_connected_before_stay_apart() -> None:
+    """It takes several to know that they are a client's, and until then they wait."""
+    statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(8)]
+    with speakers() as both:
+        both.say(SQL)
+        with open_both(["lo"], [both.accepting], clients=True) as capture:
+            for statement in statements:
+                both.say(statement)
+                time.sleep(BEAT_SECONDS / 10)
+            both.close()
+            Timer(0.5, capture.stop).start()
+            packets = [packet for item in capture.blocks() if isinstance(item, PacketBlock) for packet in item]
+    segments = [segment for segment in map(decode_segment, packets) if isinstance(segment, Segment)]
+    assert [segment.data for segment in segments if segment.data] == statements
+
+
+def test_what_passes_no_interface_is_told_by_the_process_alone() -> None:
+    with speakers() as both, open_both(["lo"], [both.connecting], [OTHER_PORT]) as capture:
+        both.say(HELLO, HEARTBEAT, HEARTBEAT)
+        both.close()
+        told = messages(events(capture))
+    assert [message.header for message in told] == [HEADER, HEADER]
+    assert {capture.files[message.place.file] for message in told} == {both.connecting}
+    assert told[0].stream.round_trips is None

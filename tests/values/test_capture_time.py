@@ -1,0 +1,126 @@
+"""Captures of which the clock was set back while they were taken: the same story, at the times that the clock said."""
+
+from __future__ import annotations
+
+import json
+from typing import TYPE_CHECKING, Any
+
+import pytest
+
+from raft_dissect.values import CaptureProblem, Packet, TimePassed
+from raft_dissect.values.capture_time import Beats, Item, RunningTime
+from tests.support import captures
+from tests.support.build.capture_files import FIRST, SECOND, packet, pcap
+from tests.support.drive.command import run
+from tests.support.paths import PCAPS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+FILE = "s4-64k-canon-0.18.1.pcap"
+STEP = 353
+"""The last frame before the clock is set, in the middle of a follower's way back."""
+HOUR = 3600 * SECOND
+TIMES = ("time", "time_ns", "from", "to", "first_seen", "last_seen", "started", "finished", "answered")
+
+
+@pytest.fixture(scope="module", params=[-HOUR, -15 * SECOND])
+def set_back(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, int]:
+    """The capture with its clock set while it was taken, and by how many nanoseconds."""
+    by: int = request.param
+    path = tmp_path_factory.mktemp("set") / FILE
+    moved = [one._replace(time_ns=one.time_ns + (by if one.frame > STEP else 0)) for one in captures.packets(FILE)]
+    path.write_bytes(pcap(*moved))
+    return path, by
+
+
+def test_everything_is_told_at_the_time_that_the_clock_said(set_back: tuple[Path, int]) -> None:
+    path, by = set_back
+    told = run("events", "--json", str(path)).records
+    expected = run("events", "--json", str(PCAPS / FILE)).records
+    for one in expected:
+        one["time_ns"] += by if one["frame"] > STEP else 0
+    changes = [one for one in told if one["event"] == "diagnostic"]
+    assert [(one["diagnostic"], one["frame"]) for one in changes] == [("clock_set", STEP)]
+    rest = [one for one in told if one["event"] != "diagnostic"]
+    assert [without_times(one) for one in rest] == [without_times(one) for one in expected]
+    assert [one["time_ns"] for one in rest] == [one["time_ns"] for one in expected]
+
+
+def without_times(record: Any) -> Any:
+    """The record without times of day, and with durations to a tenth of a second: none passes while a clock is set."""
+    if isinstance(record, dict):
+        return {key: without_times(value) for key, value in record.items() if key not in TIMES}
+    if isinstance(record, list):
+        return [without_times(value) for value in record]
+    return round(record, 1) if isinstance(record, float) else record
+
+
+def test_durations_are_what_they_were(set_back: tuple[Path, int]) -> None:
+    path, _ = set_back
+    reports = (json.loads(run("report", "--json", str(one)).out) for one in (path, PCAPS / FILE))
+    (then,), (before,) = (report["clusters"] for report in reports)
+    for key in ("leaders", "leaderless", "snapshots", "elections", "rejections", "term_changes"):
+        assert without_times(then[key]) == without_times(before[key]), key
+
+
+def test_the_audit_says_what_it_says_of_the_same_without(set_back: tuple[Path, int]) -> None:
+    path, _ = set_back
+    then, before = (run("audit", "--json", str(one)).records for one in (path, PCAPS / FILE))
+    assert [(one["rule"], one["frame"]) for one in then[:-1]] == [(one["rule"], one["frame"]) for one in before[:-1]]
+
+
+# What a clock does
+
+
+def shown(clocks: list[int]) -> tuple[list[int], list[str], list[int]]:
+    """Running seconds of packets with these seconds, what is said of the clock, and what it said at those times."""
+    time = RunningTime()
+    items = list(time.run(packet(number, FIRST + clock * SECOND) for number, clock in enumerate(clocks, 1)))
+    packets = [item for item in items if isinstance(item, Packet)]
+    said = [
+        item.detail.removeprefix("the clock of the capture was set ")
+        for item in items
+        if isinstance(item, CaptureProblem)
+    ]
+    return (
+        [(one.time_ns - FIRST) // SECOND for one in packets],
+        said,
+        [(time.clock_ns(one.time_ns) - FIRST) // SECOND for one in packets],
+    )
+
+
+def test_late_packets_change_nothing() -> None:
+    assert shown([0, 9, 1, 10, 3, 1000, 991]) == ([0, 9, 1, 10, 3, 1000, 991], [], [0, 9, 1, 10, 3, 1000, 991])
+
+
+def test_time_runs_on_when_the_clock_is_set_back_and_forward_again() -> None:
+    running, said, clocks = shown([100, 101, 1, 2, 103, 104])
+    assert running == [100, 101, 101, 102, 103, 104]
+    assert said == ["back by 100 s", "forward again by 100 s"]
+    assert clocks == [100, 101, 1, 2, 103, 104]
+
+
+def test_what_goes_wrong_with_a_live_capture_is_behind_its_last_packet() -> None:
+    """Otherwise packets that were dropped would be missing before the clock was set back, and not where they are."""
+    time = RunningTime()
+    noticed = [FIRST - HOUR + SECOND, FIRST - HOUR + 3 * SECOND]
+    drops = [CaptureProblem("dropped", 0, 1, 0, "dropped", 1, moment) for moment in noticed]
+    items = list(time.run([packet(1, FIRST), drops[0], packet(2, FIRST - HOUR + 2 * SECOND), drops[1]]))
+    first, second = (item.time_ns for item in items if isinstance(item, CaptureProblem) and item.kind == "dropped")
+    assert first is not None
+    assert second is not None
+    assert FIRST <= first < second
+    assert time.clock_ns(second) == noticed[1]
+
+
+def test_beats_go_on_when_nothing_comes_but_time() -> None:
+    def items() -> Iterator[Item]:
+        yield packet(1, FIRST)
+        for second in range(5):
+            yield TimePassed(FIRST - HOUR + second * SECOND)
+
+    beats = Beats(SECOND)
+    times = [item.time_ns for item in RunningTime().run(items()) if isinstance(item, (Packet, TimePassed))]
+    assert sum(len(beats.pass_to(time_ns)) for time_ns in times) == 4
