@@ -1,0 +1,33 @@
+"""The members of a cluster with their roles, as a server reports them or as the user supplies them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+if TYPE_CHECKING:
+    from raft_dissect.values.messages import Endpoint, Place
+
+MemberRole = Literal["voter", "standby", "spare"]
+
+
+class Member(NamedTuple):
+    """One server in a list of members."""
+
+    address: str
+    """`host:port` without a scheme; an IPv6 address is in brackets, and the host may be a name."""
+    role: MemberRole | None
+    """None when the source has no roles."""
+    id: int | None = None
+    """The Raft server id, if the source has it."""
+    name: str | None = None
+    """The member's name in LXD or Incus, if the source has it."""
+
+
+class MemberList(NamedTuple):
+    """All members of one cluster, from a `Cluster` response of dqlite's client protocol or from the user's file."""
+
+    members: tuple[Member, ...]
+    place: Place | None = None
+    """The packet that completed the response; None for a list that the user supplied."""
+    responder: Endpoint | None = None
+    """The server that sent the response; None for a list that the user supplied."""
