@@ -18,7 +18,15 @@ from raft_dissect.audit.verdicts import Tally, Verdicts
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.replication.facts import loses_messages
 from raft_dissect.util.units import duration
-from raft_dissect.values import Diagnostic, HostNotice, Message, StreamClosed, StreamOpened, TransportEvent
+from raft_dissect.values import (
+    Diagnostic,
+    HostNotice,
+    Message,
+    ProcessEvent,
+    StreamClosed,
+    StreamOpened,
+    TransportEvent,
+)
 from raft_dissect.values.steady import lasting
 
 if TYPE_CHECKING:
@@ -105,7 +113,7 @@ class ClusterAudit:
             self._message(event)
             return
         self.judge.advance(event.place.time_ns)
-        if isinstance(event, HostNotice):
+        if isinstance(event, (HostNotice, ProcessEvent)):
             return
         if isinstance(event, TransportEvent):
             if event.kind == "retransmission":

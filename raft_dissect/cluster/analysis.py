@@ -29,7 +29,15 @@ from raft_dissect.cluster.state.majority import judged_by_majority
 from raft_dissect.cluster.state.server_states import Present
 from raft_dissect.cluster.state.visibility import Visibility
 from raft_dissect.cluster.tail import lately
-from raft_dissect.values import Diagnostic, HostNotice, Message, Place, StreamClosed, StreamOpened, TransportEvent
+from raft_dissect.values import (
+    Diagnostic,
+    HostNotice,
+    Message,
+    Place,
+    StreamClosed,
+    StreamOpened,
+    TransportEvent,
+)
 from raft_dissect.values.steady import lasting
 from raft_dissect.wire import table
 
@@ -124,7 +132,7 @@ class Analysis:
             if event.reason not in ("capture_end", "limit"):
                 self.unread.closed(event.stream, event.place)
                 self._closed(event.stream, event.place, event.reason)
-        elif event.message is not None:
+        elif isinstance(event, Diagnostic) and event.message is not None:
             stream = event.message.stream
             self.replication.unfinished(event.message, self.servers.sender(stream), self.servers.receiver(stream))
 

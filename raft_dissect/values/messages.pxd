@@ -11,6 +11,7 @@ cdef class Stream:
     cdef public object opening
     cdef public long long segments
     cdef public Histogram round_trips
+    cdef public bint synthesized
 
     cpdef count_round_trip(self, long long elapsed_ns)
 

@@ -160,7 +160,7 @@ class ConnectionOpening(NamedTuple):
 class Stream:
     """One direction of one TCP connection."""
 
-    __slots__ = ("destination", "handshake", "number", "opening", "round_trips", "segments", "source")
+    __slots__ = ("destination", "handshake", "number", "opening", "round_trips", "segments", "source", "synthesized")
 
     def __init__(self, number: int, source: Endpoint, destination: Endpoint) -> None:
         self.number = number
@@ -178,6 +178,12 @@ class Stream:
 
         Segments whose bytes were sent again are left out (RFC 6298, section 3: Karn's algorithm). One segment is timed
         at a time, and none within 20 ms of the beginning of the one before.
+        """
+        self.synthesized = False
+        """True while its packets are made from a process's system calls alone, as by `live --process`.
+
+        Such a stream has no real ACKs, retransmissions, windows or round-trip times. It becomes false once packets of
+        an interface are joined to its connection.
         """
 
     def count_round_trip(self, elapsed_ns: int) -> None:
@@ -296,6 +302,30 @@ class HostNotice(NamedTuple):
     heard_ns: int | None = None
     """When anything had last come from the host, at the last request but one: later it may have been back. Known of
     `unresolved` alone."""
+
+
+ProcessEventKind = Literal["attached", "started", "exited", "connect_failed"]
+ConnectError = Literal["refused", "timeout", "unreachable", "prohibited"]
+
+
+class ProcessEvent(NamedTuple):
+    """Something that only a followed process knows, as recorded by `live --process`.
+
+    `attached`: recording began on a running process. `started`: a followed program was started during the recording.
+    `exited`: the process ended, in whatever way. `connect_failed`: one of its TCP connection attempts failed.
+    """
+
+    kind: ProcessEventKind
+    place: Place
+    hosts: tuple[str, ...]
+    """The process's own IP addresses as far as they are known: the local ends of its TCP sockets.
+
+    Loopback addresses are included only if there is no other.
+    """
+    peer: Endpoint | None = None
+    """The destination of `connect_failed`."""
+    error: ConnectError | None = None
+    """Why `connect_failed`; `timeout` also covers an attempt that the process abandoned at its own deadline."""
 
 
 class Message:
@@ -490,5 +520,5 @@ class Diagnostic(NamedTuple):
     """Of `malformed`: what is."""
 
 
-Event = Message | Diagnostic | StreamOpened | StreamClosed | TransportEvent | HostNotice
+Event = Message | Diagnostic | StreamOpened | StreamClosed | TransportEvent | HostNotice | ProcessEvent
 """What the stream engine gives, in the order in which it becomes certain."""
