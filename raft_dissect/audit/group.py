@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import defaultdict
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.judge import NEVER_NS
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

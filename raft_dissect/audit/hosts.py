@@ -10,14 +10,15 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group, given_up, listeners
-from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Judge
+from raft_dissect.audit.judge import GRACE_NS, Judge
 from raft_dissect.audit.knowledge import Knowledge
 from raft_dissect.audit.quiet import QuietMessages
 from raft_dissect.audit.rules import answers, commit, leaders, log_matching, monotonicity, replication
 from raft_dissect.audit.step import Step
 from raft_dissect.audit.talks import NONE
-from raft_dissect.cluster.servers.addresses import is_loopback
+from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import MOST, put
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:

@@ -9,6 +9,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.verdicts import AuditFinding, Tally
+from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Sequence
@@ -17,8 +18,6 @@ if TYPE_CHECKING:
     from raft_dissect.audit.verdicts import Reason, Verdict
     from raft_dissect.values import Place
 
-NEVER_NS = 2**62
-"""A time that no capture reaches."""
 GRACE_NS = 3_000_000_000
 """How long rules wait for packets that may come late: a hole in a stream may hold back messages for a second, and
 capture points may have different clocks."""

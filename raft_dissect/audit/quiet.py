@@ -13,9 +13,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import overriding
-from raft_dissect.audit.judge import NEVER_NS
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.talks import NONE, STALE, JudgedAppends, JudgedResults, Lead, Talk, take_rows
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import template
 from raft_dissect.wire import table
 

@@ -6,11 +6,12 @@ import struct
 from typing import TYPE_CHECKING
 from zlib import crc32
 
-from raft_dissect.audit.judge import NEVER_NS
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.knowledge.named import Span
 from raft_dissect.audit.knowledge.timers import SHORTEST_NS
 from raft_dissect.util import octets
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.batches import column
 from raft_dissect.wire import table
 from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD
@@ -93,7 +94,7 @@ class Lead:
         self._timers = knowledge.timers
         self._followers: dict[int, Follower] = {}
         self._voters = [self.follower(voter) for voter in voters if voter != reign.leader]
-        self.needed = len(voters) // 2 + 1 - (reign.leader in voters)
+        self.needed = majority(len(voters)) - (reign.leader in voters)
         self.known = bool(voters)
         self._heeded_ns = -1
         """Until then a majority has answered it for sure within an election timeout."""

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.capture.pcapng_blocks import ENHANCED_PACKET, INTERFACE, SECTION, written_block
 from raft_dissect.capture.records import LINK_RAW, LINK_TOLD
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from raft_dissect.values import Packet
 
-_SECOND = 1_000_000_000
 _PCAP_HEADER = struct.Struct("<IHHiIII")
 _PCAP_RECORD = struct.Struct("<IIII")
 _PCAP_MAGIC = 0xA1B23C4D
@@ -34,7 +34,7 @@ def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
     """The pieces of a pcap file with packets of one link type."""
     yield _PCAP_HEADER.pack(_PCAP_MAGIC, 2, 4, 0, 0, _SNAPLEN, link_type)
     for packet in packets:
-        seconds, rest = divmod(packet.time_ns, _SECOND)
+        seconds, rest = divmod(packet.time_ns, SECOND_NS)
         yield _PCAP_RECORD.pack(seconds, rest, len(packet.data), packet.original_length) + packet.data
 
 

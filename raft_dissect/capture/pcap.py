@@ -20,11 +20,11 @@ from raft_dissect.capture.pcap_records import (
 )
 from raft_dissect.capture.pcap_scan import scan_records
 from raft_dissect.capture.records import LARGEST_RECORD, MIN_LARGEST_RECORD, RecordReader
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from raft_dissect.capture.records import Item
 
-_SECOND = 1_000_000_000
 _LINK_TYPE_MASK = 0xFFFF
 """The rest of the field is the length of the frame check sequence and reserved bits."""
 
@@ -92,7 +92,7 @@ class PcapReader(RecordReader):
         if row > before:
             position = columns.starts[row - 1] + columns.captured[row - 1]
             self._longest = max(self._longest, columns.longest(before, row))
-            self._seconds = columns.times[row - 1] // _SECOND
+            self._seconds = columns.times[row - 1] // SECOND_NS
             self.frame += row - before
             self._rows = row
             self._end_block(buffer, items)
@@ -108,7 +108,7 @@ class PcapReader(RecordReader):
         columns.starts[row] = position + HEADER_SIZE
         columns.captured[row] = header.captured
         columns.originals[row] = header.original
-        columns.times[row] = header.seconds * _SECOND + header.fraction * records.fraction_ns
+        columns.times[row] = header.seconds * SECOND_NS + header.fraction * records.fraction_ns
         end = self._take_rows(row + 1, buffer, position, items)
         # The fraction may be a second and more.
         self._seconds = header.seconds

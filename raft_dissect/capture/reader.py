@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
 from raft_dissect.capture.tellers import Tellers
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import TlsSecrets
 from raft_dissect.values.batches import PacketBlock
 
@@ -18,8 +19,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.records import Item
     from raft_dissect.values import CaptureProblem, ClockDifference, Packet
-
-_AFTER_ALL_TIMES = 2**63
 
 
 def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
@@ -150,7 +149,7 @@ def _merge(
     tellers = Tellers()
     while turns:
         time_ns, index, items, item = heapq.heappop(turns)
-        end_of_turn = turns[0][:2] if turns else (_AFTER_ALL_TIMES, 0)
+        end_of_turn = turns[0][:2] if turns else (NEVER_NS, 0)
         for each in items if item is None else chain((item,), items):
             if not isinstance(each, PacketBlock):
                 yield each

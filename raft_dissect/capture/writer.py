@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, NamedTuple, cast
 from raft_dissect.capture.errors import CaptureError, UnavailableError
 from raft_dissect.capture.record_writing import rows_before
 from raft_dissect.capture.written_formats import Format, Pcap, Pcapng
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing
@@ -22,7 +23,6 @@ if TYPE_CHECKING:
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _ETHERNET = 1
 _NO_LIMIT = 2**62
-_SECOND = 1_000_000_000
 _MODE = 0o600
 """As Wireshark does it: packets hold what others must not read."""
 _RETRY_SECONDS = 2.0
@@ -151,7 +151,7 @@ class CaptureWriter:
         room = _NO_LIMIT if size is None else size - self._size
         if seconds is None:
             return room, _NO_LIMIT
-        span_ns = round(seconds * _SECOND)
+        span_ns = round(seconds * SECOND_NS)
         # When the clock is set back, the file would be written for longer than was asked for.
         return room, since_ns + span_ns if time_ns > since_ns - span_ns else time_ns
 
@@ -185,7 +185,7 @@ class CaptureWriter:
     def _next_path(self) -> Path:
         if not self._rotates:
             return self._path
-        moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self._last_ns // _SECOND))
+        moment = time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(self._last_ns // SECOND_NS))
         return self._path.with_name(f"{self._path.stem}-{self._begun + 1:07}-{moment}{self._path.suffix}")
 
     def _end(self) -> None:

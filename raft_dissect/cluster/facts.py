@@ -648,6 +648,15 @@ class ClusterFacts(NamedTuple):
         """The last configuration that was not rolled back; None when none was seen."""
         return next((one for one in reversed(self.configurations) if one.committed is not False), None)
 
+    def server(self, name: ServerName) -> ServerFact | None:
+        """Return the server with this name; None if the cluster has none."""
+        return next((server for server in self.servers if server.name == name), None)
+
+    def last_seen(self, name: ServerName) -> Place | None:
+        """Return the place of a server's last message; None if it sent none, or is unknown."""
+        server = self.server(name)
+        return None if server is None else server.last_seen
+
     def leader_at(self, place: Place) -> Leadership | None:
         """Who led at a place, or had its last message there; None if nobody did."""
         return leader_at(self.leaders, place)

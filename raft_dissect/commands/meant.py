@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.cluster.subjects import is_about
+from raft_dissect.util.addresses import split
 from raft_dissect.values.selection import is_called, spelled
 
 if TYPE_CHECKING:
@@ -33,12 +34,12 @@ class Meant:
 
     def learn(self, name: ServerName, addresses: Iterable[str]) -> None:
         """Know where a server is."""
-        hosts = (part for address in addresses for part in (address, address.rpartition(":")[0]))
+        hosts = (part for address in addresses for part in (address, split(address)[0]))
         self._names.setdefault(name, {spelled(str(name))}).update(map(spelled, hosts))
 
     def __call__(self, name: ServerName) -> bool:
         """Whether a server was named."""
-        names = self._names.get(name) or {spelled(str(name)), spelled(str(name).rpartition(":")[0])}
+        names = self._names.get(name) or {spelled(str(name)), spelled(split(str(name))[0])}
         return any(is_called(one, names) for one in self._wanted)
 
     def unknown(self) -> str | None:

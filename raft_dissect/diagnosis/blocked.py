@@ -63,7 +63,7 @@ def lost_ways(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _goes_on(facts: ClusterFacts, lost: Unreached) -> bool:
     """Whether the receiver of what is lost goes on to speak: then it is there, and only one direction is cut."""
-    last = next((one.last_seen for one in facts.servers if one.name == lost.receiver), None)
+    last = facts.last_seen(lost.receiver)
     return last is not None and seconds_between(lost.place, last) >= _SHORT_SECONDS
 
 

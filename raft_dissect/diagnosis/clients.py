@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import capital, server
+from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
@@ -91,7 +92,7 @@ def _server_at(facts: ClusterFacts, endpoint: Endpoint) -> ServerName | None:
     """The server that listens there; one that is alone on its host may be known by that only."""
     hosts = {endpoint.host, f"[{endpoint.host}]"}
     found = [one for one in facts.servers if str(endpoint) in one.addresses] or [
-        one for one in facts.servers if any(at in hosts or at.rpartition(":")[0] in hosts for at in one.addresses)
+        one for one in facts.servers if any(at in hosts or split(at)[0] == endpoint.host for at in one.addresses)
     ]
     return found[0].name if len(found) == 1 else None
 

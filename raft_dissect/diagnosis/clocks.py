@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.servers.addresses import split
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import server
+from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:

@@ -5,9 +5,10 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.servers.addresses import is_loopback, is_place, own_alone
+from raft_dissect.cluster.servers.addresses import own_alone
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server
+from raft_dissect.util.addresses import is_loopback, is_place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -105,7 +106,8 @@ def _is_it(facts: ClusterFacts, one: ServerFact, lost: Unreached) -> bool:
     if one.name == lost.receiver:
         is_double = any(double.server == one.name for double in facts.two_hosts)
         return len(places) > 1 and places[-1] != lost.address and not is_double
-    never_seen = all(each.first_seen is None for each in facts.servers if each.name == lost.receiver)
+    receiver = facts.server(lost.receiver)
+    never_seen = receiver is None or receiver.first_seen is None
     served = any(pair.follower == one.name for pair in facts.replication)
     asks = any(election.candidate == one.name for election in facts.elections)
     return never_seen and asks and not served and one.name != lost.sender

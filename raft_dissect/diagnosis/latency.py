@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server, servers
 from raft_dissect.util.percentiles import Spread, median
+from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -71,7 +72,7 @@ def _awaited(
     else:
         voters = {one.id for one in configuration.servers if one.role_name == "voter"}
         voting = [pair for pair in pairs if pair.follower in voters]
-        needed = len(voters) // 2 + 1 - (leader in voters)
+        needed = majority(len(voters)) - (leader in voters)
     known = [follower for pair in voting if (follower := _follower(pair, trips)) is not None]
     return sorted(known, key=lambda follower: follower.seconds)[needed - 1 :] if needed > 0 else []
 

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
+from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 from raft_dissect.wire import table
 
@@ -87,7 +88,7 @@ def unseen_voters(facts: ClusterFacts) -> Iterator[Finding]:
     if not unseen or not seen:
         return
     left = len(voters) - len(unseen)
-    lost = left <= len(voters) // 2
+    lost = left < majority(len(voters))
     # A follower hears its leader alone, and that is no sign of anything.
     is_expected = bool(ends_of_all((*facts.traffic, *facts.paths)))
     yield Finding(

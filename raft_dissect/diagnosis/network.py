@@ -8,7 +8,7 @@ from raft_dissect.cluster.intervals import Spans
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.visibility import is_seen
 from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
-from raft_dissect.util.units import counted, duration
+from raft_dissect.util.units import NEVER_NS, counted, duration
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
@@ -28,8 +28,6 @@ _MANY_ENDS = 5
 """Fewer connections between two servers end for other reasons: a stop, a removal, an address that changed."""
 _JUST_BEFORE_NS = 1_000_000_000
 """Nanoseconds before a server is known to be missing in which its connections may have ended for that."""
-_NEVER_NS = 1 << 63
-"""A time that no capture reaches."""
 
 
 def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:
@@ -69,7 +67,7 @@ def broken_connections(facts: ClusterFacts) -> Iterator[Finding]:
     for path in facts.paths:
         pair = path.sender, path.receiver
         missing = Spans(
-            (one.begun.time_ns - _JUST_BEFORE_NS, _NEVER_NS if one.ended is None else one.ended.time_ns)
+            (one.begun.time_ns - _JUST_BEFORE_NS, NEVER_NS if one.ended is None else one.ended.time_ns)
             for one in facts.absences
             if one.server in pair
         )

@@ -6,6 +6,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import listed, seconds_between
+from raft_dissect.util.addresses import split
+from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
@@ -38,14 +40,14 @@ def peers_down(unreached: Sequence[Unreached], tls_ports: Collection[int] = ()) 
     by_port: dict[int, list[Unreached]] = {}
     ports: dict[str | int, set[int]] = {}
     for one in unreached:
-        port = int(one.address.rpartition(":")[2]) if one.kind not in ("unresolved", "too_big") else 0
+        port = int(split(one.address)[1]) if one.kind not in ("unresolved", "too_big") else 0
         if port >= _WELL_KNOWN and one.times >= _FEW and seconds_between(one.place, one.last) >= _SHORT_SECONDS:
             by_port.setdefault(port, []).append(one)
             ports.setdefault(one.sender, set()).add(port)
     for port, tried in by_port.items():
         tried = [one for one in tried if len(ports[one.sender]) <= _MOST_PORTS and one.ended is None]
         addresses = tuple(dict.fromkeys(one.address for one in tried))
-        hosts = {one.sender for one in tried} | {address.rpartition(":")[0] for address in addresses}
+        hosts = {one.sender for one in tried} | {split(address)[0] for address in addresses}
         if len(hosts) > 2 or sum(one.times for one in tried) >= _MANY:
             yield _finding(tried, addresses, len(hosts), port in tls_ports)
 
@@ -54,7 +56,7 @@ def _finding(tried: Sequence[Unreached], addresses: tuple[str, ...], hosts: int,
     askers = tuple(dict.fromkeys(one.sender for one in tried))
     first, last = min(one.place for one in tried), max(one.last for one in tried)
     how = listed(tuple(dict.fromkeys(_HOW[one.kind] for one in tried)))
-    needed, left = hosts // 2 + 1, hosts - len(addresses)
+    needed, left = majority(hosts), hosts - len(addresses)
     alone = ", and it can get no leader until enough of them are back" if left < needed else ""
     tls = " The port carries TLS, so who leads cannot be read." if sealed else ""
     return Finding(

@@ -85,7 +85,8 @@ def restarted_servers(facts: ClusterFacts) -> Iterator[Finding]:
 
 def _times_without_a_process(facts: ClusterFacts, name: ServerName) -> Spans:
     """When a server was started anew, and when nobody listened in its place or only a proxy that ended connections."""
-    restarts = [place for one in facts.servers if one.name == name for place in one.restarts]
+    fact = facts.server(name)
+    restarts = [] if fact is None else list(fact.restarts)
     refused = [(one.place, one.last) for one in facts.unreached if one.receiver == name and one.kind == "refused"]
     for path in facts.paths:
         if path.receiver == name:

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, PathEvent, PathFact, ServerFact
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.util.addresses import split
+from raft_dissect.util.quorum import majority
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -43,7 +45,7 @@ def cluster_of(sealed: SealedFacts, unreached: Sequence[Unreached]) -> ClusterFa
         )
         for peer in sealed.peers
     )
-    named = (one._replace(receiver=one.address.rpartition(":")[0].strip("[]") or one.address) for one in unreached)
+    named = (one._replace(receiver=split(one.address)[0] or one.address) for one in unreached)
     leaders = tuple(_leaderships(sealed))
     facts = ClusterFacts(
         servers,
@@ -144,5 +146,5 @@ def _without_majority(facts: ClusterFacts) -> Iterator[Leaderless]:
     members = quorum(facts, end)
     if members.spare < 0 and members.shows_all:
         begun = sorted(one.begun for one in missing)
-        enough = len(facts.servers) - (len(facts.servers) // 2 + 1)
+        enough = len(facts.servers) - majority(len(facts.servers))
         yield Leaderless(begun[min(enough, len(begun) - 1)], end, "unknown", "capture_end")

@@ -15,7 +15,8 @@ _RESULT = MESSAGE_NAMES[table.APPEND_ENTRIES_RESULT]
 
 def is_seen(facts: ClusterFacts, name: ServerName) -> bool:
     """Whether anything that a server sent is in the capture."""
-    return any(server.name == name and server.first_seen is not None for server in facts.servers)
+    fact = facts.server(name)
+    return fact is not None and fact.first_seen is not None
 
 
 def unseen_leaders(facts: ClusterFacts) -> tuple[ServerName, ...]:

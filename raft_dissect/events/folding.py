@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.cluster.facts import Leadership
 from raft_dissect.cluster.subjects import SUBJECTS
 from raft_dissect.events.kinds import BEGINNINGS
-from raft_dissect.events.pace import NEVER
+from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -130,7 +130,7 @@ class Folding:
         due = [loss.event.place.time_ns + _LASTING_NS for loss in self._losses.values() if not loss.is_told]
         if self._counted is not None:
             due.append(self._counted.time_ns)
-        return min(due, default=NEVER)
+        return min(due, default=NEVER_NS)
 
     def pass_to(self, now_ns: int, *, is_over: bool = False) -> Iterator[ClusterEvent | Repetitions]:
         """What there is to tell when time has passed; when it `is_over`, also what would have waited."""

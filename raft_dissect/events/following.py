@@ -5,8 +5,9 @@ from __future__ import annotations
 from bisect import bisect_left
 from typing import TYPE_CHECKING
 
-from raft_dissect.events.pace import NEVER, PAUSE_NS
+from raft_dissect.events.pace import PAUSE_NS
 from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -112,4 +113,4 @@ class Following:
         return min(self._watch.due_ns(), self._due_folded())
 
     def _due_folded(self) -> int:
-        return NEVER if self._folding is None else self._folding.due_ns()
+        return NEVER_NS if self._folding is None else self._folding.due_ns()

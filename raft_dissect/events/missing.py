@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import sys
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.events.certain import CertainEvent
 from raft_dissect.events.kinds import VoterCount
-from raft_dissect.events.pace import NEVER
+from raft_dissect.util.addresses import split
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -65,7 +67,7 @@ class Missing:
         kept = {one.server for one in facts.absences}
         for server in facts.servers:
             addresses = server.addresses
-            for host in (*addresses, *(address.rpartition(":")[0].strip("[]") for address in addresses)):
+            for host in (*addresses, *(split(address)[0] for address in addresses)):
                 if host != server.name and host in self._told and host not in kept:
                     self._told[server.name] = self._told.pop(host)._replace(server=server.name)
 
@@ -131,12 +133,12 @@ class Missing:
 
 def _is_replaced(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether another server has begun to speak where the missing one was: then nobody is back."""
-    known = next((one.addresses for one in facts.servers if one.name == absence.server), ())
-    was_at = {absence.server, *known}
+    missing = facts.server(absence.server)
+    was_at = {absence.server, *(() if missing is None else missing.addresses)}
     for one in facts.servers:
         if one.name != absence.server and one.first_seen is not None and one.first_seen > absence.begun:
             address = one.addresses[-1]
-            if address in was_at or address.rpartition(":")[0].strip("[]") in was_at:
+            if address in was_at or split(address)[0] in was_at:
                 return True
     return False
 
@@ -151,15 +153,15 @@ def _lasts(absence: Absence, listening: Listening) -> bool:
 def _is_as_it_seems(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether nothing speaks against what an absence is called, and nothing else tells it."""
     if absence.kind == "gone":
-        seen = next((one.last_seen for one in facts.servers if one.name == absence.server), None)
+        seen = facts.last_seen(absence.server)
         return absence.ended is not None or seen is None or seen.time_ns <= absence.begun.time_ns + _ON_ITS_WAY_NS
     if absence.kind == "cut_off":  # from its leader, or from one that another has followed
         before, now = facts.leader_at(absence.place), max(facts.leaders, key=_last_of, default=None)
         return before is not None and now is not None and before.leader == now.leader
     if absence.kind != "hung":
         return True
-    until_ns = NEVER if absence.ended is None else absence.ended.time_ns
-    meanwhile = between(facts.silences, Place(absence.begun.time_ns, 0), Place(until_ns, NEVER))
+    until_ns = NEVER_NS if absence.ended is None else absence.ended.time_ns
+    meanwhile = between(facts.silences, Place(absence.begun.time_ns, 0), Place(until_ns, sys.maxsize))
     return all(one.follower != absence.server for one in meanwhile)  # `follower_silent` tells these
 
 

@@ -13,8 +13,6 @@ if TYPE_CHECKING:
 _OPEN_NS = 60_000_000_000
 """Nanoseconds after which what is open stays so until something new comes."""
 _BEGINNINGS = frozenset(BEGINNINGS.values())
-NEVER = 1 << 64
-"""A time that no capture reaches."""
 PAUSE_NS = 1_000_000_000
 """Nanoseconds without a message after which a silence may have begun; dqlite's leaders send two a second."""
 _RETURN_NS = 5_000_000_000

@@ -11,7 +11,8 @@ from raft_dissect.events.certain import Listening, begun_snapshot, certain_event
 from raft_dissect.events.finished import Finished
 from raft_dissect.events.kinds import ClusterEvent
 from raft_dissect.events.missing import Missing
-from raft_dissect.events.pace import NEVER, Pace
+from raft_dissect.events.pace import Pace
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Diagnostic
 from raft_dissect.wire import table
 
@@ -123,8 +124,8 @@ class Watch:
     def _pending_ns(self) -> int:
         """When to look at what is open, though nothing came but steady traffic."""
         if self._pace.was_calm:
-            return NEVER
-        return min((self._next_look_ns(known) for known in self._clusters.values()), default=NEVER)
+            return NEVER_NS
+        return min((self._next_look_ns(known) for known in self._clusters.values()), default=NEVER_NS)
 
     def _next_look_ns(self, known: _Cluster) -> int:
         """What time decides it decides soon: the longer nothing has changed, the less is left to find."""

@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.report.cells import column, count, duration, worded
 from raft_dissect.report.words import LEADER_ENDS
+from raft_dissect.util.addresses import split
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -94,10 +95,6 @@ def _unless_said(name: str) -> Cell:
     """A server's host, unless one of its addresses says the same."""
 
     def cell(fact: ServerFact, writer: Writer, _: object) -> str:
-        from raft_dissect.cluster.servers.addresses import (
-            split,  # the help of `report` needs these tables, and no analysis
-        )
-
         host = getattr(fact, name)
         return writer.nothing if host is None or host in {split(one)[0] for one in fact.addresses} else str(host)
 

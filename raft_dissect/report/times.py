@@ -5,11 +5,11 @@ from __future__ import annotations
 from datetime import UTC, datetime
 from typing import TYPE_CHECKING
 
+from raft_dissect.util.units import SECOND_NS
+
 if TYPE_CHECKING:
     from collections.abc import Callable
     from datetime import tzinfo
-
-_SECOND = 1_000_000_000
 
 
 class Clock:
@@ -28,7 +28,7 @@ class Clock:
         """ISO 8601 with nanoseconds, such as 2026-11-23T04:46:26.214704000Z."""
         time_ns = self._turn(time_ns)
         before, after = self._iso
-        return f"{before}.{time_ns % _SECOND:09d}{after}"
+        return f"{before}.{time_ns % SECOND_NS:09d}{after}"
 
     def day(self, time_ns: int) -> str:
         """Date, time to the second and zone, such as 2026-11-23 04:46:26 UTC."""
@@ -38,13 +38,13 @@ class Clock:
     def time(self, time_ns: int, digits: int = 6) -> str:
         """Time of day with `digits` digits of the second, such as 04:46:26.214704."""
         time_ns = self._turn(time_ns)
-        fraction = f".{time_ns % _SECOND:09d}"[: digits + 1] if digits else ""
+        fraction = f".{time_ns % SECOND_NS:09d}"[: digits + 1] if digits else ""
         return self._time_of_day + fraction
 
     def _turn(self, time_ns: int) -> int:
         """Make ready the second of a time; give what the clock said then."""
         clock_ns = self.nanoseconds(time_ns)
-        second = clock_ns // _SECOND
+        second = clock_ns // SECOND_NS
         if second != self._second:
             self._second = second
             self._moment = datetime.fromtimestamp(second, self._zone)

@@ -6,6 +6,7 @@ import re
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from raft_dissect.util.addresses import split
 from raft_dissect.values import STREAM_KINDS
 
 if TYPE_CHECKING:
@@ -190,7 +191,8 @@ class ServerNames:
 
 
 def _host_of(address: str) -> str:
-    return address.rpartition(":")[0].strip("[]")
+    """The host of an address; empty without a port, because LXD's placeholder `1` is no host."""
+    return split(address)[0] if ":" in address else ""
 
 
 def names_in(clusters: Iterable[ClusterFacts], given: Mapping[str, str] | None = None) -> ServerNames:

@@ -9,6 +9,7 @@ from raft_dissect.cluster.state.quorum import FEW, Quorum
 from raft_dissect.diagnosis.next_step import first_sentence
 from raft_dissect.diagnosis.words import bring_back
 from raft_dissect.results.condition import Condition
+from raft_dissect.util.addresses import split
 from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
@@ -26,7 +27,7 @@ def without_raft(report: Report, ports: Collection[int]) -> Condition:
         senders = {str(one.sender) for one in tried}
         members = _members(senders, tried)
         # Anybody's clients may look for servers in vain; on a port that is known to be Raft's they are its servers.
-        if members.spare < 0 and all(one.address.rpartition(":")[2] in map(str, ports) for one in tried):
+        if members.spare < 0 and all(split(one.address)[1] in map(str, ports) for one in tried):
             return Condition("no_leader", members, next_step=bring_back(members))
         return Condition(
             "unknown", members, reason=first_sentence(lonely.text), next_step=first_sentence(lonely.advice)

@@ -15,6 +15,7 @@ from raft_dissect.capture.interfaces.ring_scan import LINK_RAW
 from raft_dissect.capture.processes.packets import AROUND_RECORD, Packets
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Segment, decode_segment, reverse_key
 from raft_dissect.tls.rewriting import Positions, rewritten
+from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -34,7 +35,6 @@ _MOST_PLACES = 16
 """At which the process may have begun to count; one is enough where no packet was delayed."""
 _MOST_CONNECTIONS = 4096
 _MASK = 0xFFFFFFFF
-_NEVER = 2**63 - 1
 
 
 class _Captured(NamedTuple):
@@ -80,7 +80,7 @@ class _Way:
         self.back = self
         self.is_new = self.is_opened = False
         """Whether its SYN was captured."""
-        self.ended_ns = _NEVER
+        self.ended_ns = NEVER_NS
         """When the process has seen the connection end, which says better than TCP who has ended it."""
         self.first = 1
         """Number of sequence of the first byte in clear."""
@@ -134,7 +134,7 @@ class _Way:
             for number, told in enumerate(self.waiting)
             if segment.length - len(told.data) in AROUND_RECORD
         ]
-        apart_ns, number = min(near, default=(_NEVER, 0))
+        apart_ns, number = min(near, default=(NEVER_NS, 0))
         if apart_ns >= _SAME_NS:
             return None
         on_wire, *others = (told.on_wire for told in self.waiting[number : number + 2])
@@ -279,7 +279,7 @@ class Carrying(Packets):
         if segment is None or way is None or segment.flags & SYN:
             yield from self._block(packet.link_type, packet.file)
             self.add(interface, packet.time_ns, packet.data, packet.original_length)
-        elif way.is_carried and packet.time_ns < way.ended_ns and not (segment.flags & RST and way.ended_ns < _NEVER):
+        elif way.is_carried and packet.time_ns < way.ended_ns and not (segment.flags & RST and way.ended_ns < NEVER_NS):
             yield from self._block(LINK_RAW, packet.file)
             clear = _in_clear(way, packet, segment)
             self.count_for(way.interface)
@@ -327,7 +327,7 @@ def _in_clear(way: _Way, packet: Packet, segment: Segment) -> Packet:
         begin = max(way.clear(0), min(way.clear(place), stop - 2))
         data = bytes(stop - begin)
     acknowledged = back.clear(back.place(segment.acknowledgement)) if segment.flags & ACK else 0
-    fin = bool(segment.flags & FIN) and way.ended_ns == _NEVER
+    fin = bool(segment.flags & FIN) and way.ended_ns == NEVER_NS
     return rewritten(packet, segment, way.first + begin, back.first + acknowledged, data, fin=fin)
 
 

@@ -9,6 +9,7 @@ from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 from raft_dissect.capture.interfaces.ring_scan import LINK_RAW, RingColumns
 from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.tls.carrying import HOLD_NS, Carrying
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import TimePassed
 from raft_dissect.values.batches import PacketBlock
 
@@ -17,8 +18,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.interfaces.live import LiveCapture
     from raft_dissect.values import CaptureProblem
-
-_AFTER_ALL_TIMES = 2**63 - 1
 
 
 def open_both(
@@ -89,7 +88,7 @@ class JoinedCapture(Capturing):
         self._hearing.stop()
         while self._hearing.hear():
             pass
-        yield from self._numbered(_AFTER_ALL_TIMES)
+        yield from self._numbered(NEVER_NS)
         yield from self._hearing.problems(self.frame)
 
     def _hold(self, block: PacketBlock) -> int:

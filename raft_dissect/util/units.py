@@ -1,6 +1,10 @@
-"""Numbers as a person reads them: sizes, durations, counts with their nouns."""
+"""Units of time, and numbers as a person reads them: sizes, durations, counts with their nouns."""
 
 from __future__ import annotations
+
+SECOND_NS = 1_000_000_000
+NEVER_NS = 2**63 - 1
+"""Later than any capture time, and longer than any timeout. Fits a C `long long`."""
 
 
 def size(count: int) -> str:

@@ -7,6 +7,8 @@ from datetime import UTC, datetime, timedelta
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple, get_args
 
+from raft_dissect.util.addresses import split
+from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import DiagnosticKind, Message
 from raft_dissect.wire import table
 
@@ -17,7 +19,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import Identities, Identity
     from raft_dissect.values import Diagnostic, Endpoint, Stream
 
-_SECOND = 1_000_000_000
 _SINCE_BEGIN = 10**8
 """Smaller numbers are seconds since the beginning of the capture: nobody has one from before 1973."""
 _NANOSECONDS = 10**15
@@ -50,10 +51,10 @@ class Moment:
             hours, minutes, seconds = int(found[1]), int(found[2]), int(found[3] or 0)
             if hours > 23 or minutes > 59 or seconds > 59:
                 raise ValueError(f"no time of day: {text}")
-            self._time_of_day = (hours * 3600 + minutes * 60 + seconds) * _SECOND + _nanoseconds(found[4])
+            self._time_of_day = (hours * 3600 + minutes * 60 + seconds) * SECOND_NS + _nanoseconds(found[4])
         elif found := re.fullmatch(_ISO, text):
             moment = _in_zone(found[1], found[3], zone)
-            self._time_ns = round(moment.timestamp()) * _SECOND + _nanoseconds(found[2])
+            self._time_ns = round(moment.timestamp()) * SECOND_NS + _nanoseconds(found[2])
         else:
             raise ValueError(
                 f"no time: {text} (give 2026-11-23T04:46:26.2, 04:46:26.2, or seconds since the beginning or the epoch)"
@@ -61,9 +62,9 @@ class Moment:
 
     def _number(self, whole: int, fraction_ns: int) -> None:
         if whole < _SINCE_BEGIN:
-            self._since_begin = whole * _SECOND + fraction_ns
+            self._since_begin = whole * SECOND_NS + fraction_ns
         else:
-            self._time_ns = whole if whole >= _NANOSECONDS else whole * _SECOND + fraction_ns
+            self._time_ns = whole if whole >= _NANOSECONDS else whole * SECOND_NS + fraction_ns
 
     def nanoseconds(self, begin_ns: int) -> int:
         """Nanoseconds since the Unix epoch, for a capture that begins at `begin_ns`."""
@@ -77,10 +78,11 @@ class Moment:
 
     def _on_the_right_day(self, begin_ns: int, time_of_day: int) -> int:
         """A time of day before the beginning is that of the next day where the capture reaches it, or it is nearer."""
-        begin = datetime.fromtimestamp(begin_ns // _SECOND, self._zone)
+        begin = datetime.fromtimestamp(begin_ns // SECOND_NS, self._zone)
         midnight = begin.replace(hour=0, minute=0, second=0, microsecond=0)
         same, next_ = (
-            round((midnight + timedelta(days, time_of_day // _SECOND)).timestamp()) * _SECOND + time_of_day % _SECOND
+            round((midnight + timedelta(days, time_of_day // SECOND_NS)).timestamp()) * SECOND_NS
+            + time_of_day % SECOND_NS
             for days in (0, 1)
         )
         if same >= begin_ns:
@@ -155,7 +157,7 @@ class Selection(NamedTuple):
 
 def _names(identity: Identity, end: Endpoint) -> set[str]:
     """All that a server may be called."""
-    host = None if identity.address is None else identity.address.rpartition(":")[0]
+    host = None if identity.address is None else split(identity.address)[0]
     return {spelled(str(name)) for name in (identity.id, identity.address, host, end, end.host) if name is not None}
 
 

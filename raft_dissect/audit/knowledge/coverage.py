@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.judge import GRACE_NS
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -20,8 +21,7 @@ _MAX_OVER = 64
 """Connections of one server to another that are over and still remembered."""
 _MAX_UNKNOWN = 4096
 """Connections that are remembered although it is not known between whom they are."""
-_NEVER_NS = -(2**63)
-_ALWAYS_NS = 2**63
+_BEFORE_ALL_NS = -(2**63)
 _SYNCHRONOUS = 2
 """Messages that follow one another, after which it is certain that the next one begins where the last one ends."""
 
@@ -146,7 +146,7 @@ class ClusterCoverage:
         self._between: dict[int, dict[int, list[Coverage]]] = {}  # by sender and receiver
         self._unknown: dict[int, Coverage] = {}  # those of which an end is not known
         self._forgotten_ns: dict[tuple[int, int], int] = {}  # when the last one between two servers was over
-        self._forgotten_unknown_ns = _NEVER_NS  # when the last one was over of which an end was not known
+        self._forgotten_unknown_ns = _BEFORE_ALL_NS  # when the last one was over of which an end was not known
         self.changes = 0
         """Counts how often the connections between some two servers became others."""
         self.unordered_ns = 0
@@ -181,7 +181,7 @@ class ClusterCoverage:
             if line.end is not None:
                 lines.remove(line)
                 self._lines.pop(line.number, None)
-                self._forgotten_ns[pair] = max(line.end.time_ns, self._forgotten_ns.get(pair, _NEVER_NS))
+                self._forgotten_ns[pair] = max(line.end.time_ns, self._forgotten_ns.get(pair, _BEFORE_ALL_NS))
                 return
 
     def _forget_unknown(self) -> None:
@@ -192,7 +192,7 @@ class ClusterCoverage:
         )
         del self._unknown[number]
         if line.end is None:
-            self._forgotten_unknown_ns = _ALWAYS_NS
+            self._forgotten_unknown_ns = NEVER_NS
         else:
             del self._lines[number]
             self._forgotten_unknown_ns = max(line.end.time_ns, self._forgotten_unknown_ns)
@@ -353,7 +353,7 @@ class ClusterCoverage:
             return "unknown_server" if self._forgotten_unknown_ns >= began_ns else None
         return "unknown_server" if self._may_be_others(sender, receiver, began_ns) else None
 
-    def forgets(self, sender: int, receiver: int, began_ns: int = _NEVER_NS) -> bool:
+    def forgets(self, sender: int, receiver: int, began_ns: int = _BEFORE_ALL_NS) -> bool:
         """Whether a connection of one server to another is forgotten, that was there after a time."""
         until_ns = self._forgotten_ns.get((sender, receiver))
         return until_ns is not None and until_ns >= began_ns

@@ -16,7 +16,8 @@ from raft_dissect.diagnosis.leaderless import without_leader
 from raft_dissect.diagnosis.replication import is_silent
 from raft_dissect.diagnosis.visibility import shows_leaders
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
-from raft_dissect.util.units import counted, duration, size
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.units import SECOND_NS, counted, duration, size
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -153,7 +154,6 @@ EVEN = Rule(
     "The configuration at 253 has 4 voters: two failures stop it, as with 3.",
     "None to data. The cluster bears no more failures than with one voter less.",
 )
-_SECOND = 1e9
 _ROUNDS = 3
 _STORM_TIMEOUTS = 10
 _FLAPPING_TIMEOUTS = 60
@@ -190,7 +190,7 @@ class AvailabilityRules(Group):
         """The election timeout in seconds, not too short; None when nothing tells it."""
         known = self.knowledge.timers.election_ns()
         if known is not None:
-            return known / _SECOND
+            return known / SECOND_NS
         waits: dict[tuple[ServerName, ServerName | None], float] = {}
         for election in facts.elections:
             if election.silent_seconds is not None and election.cause in _IMPATIENT:
@@ -472,7 +472,7 @@ class AvailabilityRules(Group):
             if one.last_seen is not None and seconds_between(interval.first, one.last_seen) > timeout
         }
         here = [id_ for id_ in voters if id_ in alive]
-        if self.judge.holds(QUORUM, 2 * len(here) > len(voters)):
+        if self.judge.holds(QUORUM, len(here) >= majority(len(voters))):
             return
         missing = " and ".join(str(id_) for id_ in voters if id_ not in alive)
         heard = servers(here) if here else "none"
@@ -496,7 +496,7 @@ class AvailabilityRules(Group):
                 IDLE,
                 pairs[0].place,
                 f"An idle leader {leader} sends {size(total)} to {counted(len(pairs), 'follower')} every "
-                f"{duration(heartbeat / _SECOND)}: {size(round(total * _SECOND / heartbeat))}/s.",
+                f"{duration(heartbeat / SECOND_NS)}: {size(round(total * SECOND_NS / heartbeat))}/s.",
                 Subject(id_of(leader)),
             )
 
@@ -546,7 +546,7 @@ def _until_won(facts: ClusterFacts, timeout: float) -> Iterator[list[Election]]:
 
     Who asks for votes in a term in which somebody leads by then, or an election timeout later, has not caused it.
     """
-    led = {one.term: one.first.time_ns - timeout * _SECOND for one in reversed(facts.leaders)}
+    led = {one.term: one.first.time_ns - timeout * SECOND_NS for one in reversed(facts.leaders)}
     group: list[Election] = []
     for election in facts.elections:
         if election.outcome == "won" and not election.pre_vote:

@@ -10,6 +10,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import kept
+from raft_dissect.util.quorum import majority
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of
 
@@ -140,7 +141,7 @@ class CandidateRules(Group):
             return
         missing = [voter for voter in voters if voter != candidate and not self._pre_granted(voter, asked)]
         granted = len(voters) - len(missing)
-        if self.judge.holds(PRE_VOTE_FIRST, 2 * granted > len(voters)):
+        if self.judge.holds(PRE_VOTE_FIRST, granted >= majority(len(voters))):
             return
         pre = self.knowledge.votes.round(candidate, term, pre_vote=True)
         since = asked.place if pre is None else min(pre.first, asked.place)

@@ -6,11 +6,13 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
+from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import listed
 from raft_dissect.util.bounded import put
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
@@ -330,7 +332,7 @@ class CommitRules(Group):
         others = asked | reign.sent.keys()
         has = self._acked_in_time if final else self._acked
         have = frozenset(id_ for id_ in others if has(commit, id_))
-        if self.judge.holds(MAJORITY, 2 * len(have) > len(asked)):
+        if self.judge.holds(MAJORITY, len(have) >= majority(len(asked))):
             return
         if not final:
             self.judge.later(lambda: self._advance_later(commit), commit.place)
@@ -357,7 +359,7 @@ class CommitRules(Group):
         return pair.acked_by(commit.term, commit.log_index, until_ns)
 
     def _has_majority(self, commit: _Commit, ids: frozenset[int]) -> bool:
-        return sum(self._acked(commit, id_) for id_ in ids) > len(ids) // 2
+        return sum(self._acked(commit, id_) for id_ in ids) >= majority(len(ids))
 
     def _minority(self, commit: _Commit, reign: ShownReign, voters: list[frozenset[int]]) -> None:
         """Judge what no majority was known to have acknowledged when it was called committed."""
@@ -367,9 +369,9 @@ class CommitRules(Group):
             have = frozenset(id_ for id_ in ids if self._acked_in_time(commit, id_))
             reasons = [self._hides_answers(commit, id_) for id_ in sorted(ids - have)]
             missing = [reason for reason in reasons if reason is not None]
-            if self.judge.holds(MAJORITY, len(have) > len(ids) // 2):
+            if self.judge.holds(MAJORITY, len(have) >= majority(len(ids))):
                 return
-            if len(have) + len(missing) > len(ids) // 2:
+            if len(have) + len(missing) >= majority(len(ids)):
                 hidden = hidden or missing
         if hidden:
             self.judge.skip(MAJORITY, hidden[0])

@@ -7,10 +7,11 @@ from typing import TYPE_CHECKING
 
 from raft_dissect import wire
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import NEVER_NS, Subject
+from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import receiver_of, sender_of
 from raft_dissect.diagnosis.words import capital
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 

@@ -9,6 +9,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put, put_latest
+from raft_dissect.util.quorum import majority
 from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
@@ -163,7 +164,7 @@ class LeaderRules(Group):
         silent = [voter for voter, grant in grants if grant is None and voter != leader]
         late = [grant for _, grant in grants if grant is not None and self._is_late(grant)]
         granted = len(voters) - len(silent) - len(late)
-        if self.judge.holds(MAJORITY, 2 * granted > len(voters)):
+        if self.judge.holds(MAJORITY, granted >= majority(len(voters))):
             return
         since = min(asked, place)
         unseen = lines.misses_any([id_ for id_ in silent if not lines.apart(leader, id_, since)], leader, since, place)

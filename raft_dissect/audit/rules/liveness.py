@@ -6,11 +6,12 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import NEVER_NS, Subject
+from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import TIMEOUT_TOLD
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import kept, kept_latest, put
-from raft_dissect.util.units import duration
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.units import NEVER_NS, SECOND_NS, duration
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -74,7 +75,6 @@ CLOCKS = Rule(
     "file 1.",
     "None: it is about the capture. Durations between its files are wrong by as much.",
 )
-_SECOND = 1e9
 _MAX_KNOWN = 1024
 _MAX_GAPS = 8
 _INTERVALS = 3
@@ -201,7 +201,7 @@ class LivenessRules(Group):
     def _majority_heard(self, reign: ShownReign) -> int | None:
         """When a leader had last heard of a majority of the voters; None when that is not known."""
         voters = self.knowledge.configurations.voters(reign.end)
-        needed = len(voters) // 2 + 1 - (reign.leader in voters)
+        needed = majority(len(voters)) - (reign.leader in voters)
         if not voters or needed <= 0:
             return None
         heard = []
@@ -222,7 +222,7 @@ class LivenessRules(Group):
             ALONE,
             step.place,
             f"Leader {reign.leader} still sends AppendEntries of term {reign.term} "
-            f"{duration((step.place.time_ns - since_ns) / _SECOND)} after a majority answered it last.",
+            f"{duration((step.place.time_ns - since_ns) / SECOND_NS)} after a majority answered it last.",
             Subject(reign.leader, None, reign.term),
             about=reign.term,
         )
@@ -269,8 +269,8 @@ class LivenessRules(Group):
         self.judge.find(
             CLOCKS,
             step.place,
-            f"The clocks of the capture points differ by {duration((step.place.time_ns - place.time_ns) / _SECOND)} at "
-            f"least: the answer in file {place.file + 1} (frame {place.frame}) is older than its request in file "
+            f"The clocks of the capture points differ by {duration((step.place.time_ns - place.time_ns) / SECOND_NS)} "
+            f"at least: the answer in file {place.file + 1} (frame {place.frame}) is older than its request in file "
             f"{step.place.file + 1}.",
             Subject(),
             evidence=(place,),
@@ -329,10 +329,10 @@ class LivenessRules(Group):
     def _regular(self, facts: ClusterFacts) -> None:
         for (leader, follower), gaps in self._gaps.items():
             heartbeat, pace = self.knowledge.timers.heartbeat_ns(leader), self.knowledge.timers.pace_ns(leader)
-            every = f"with heartbeats every {duration((heartbeat or 0) / _SECOND)}"
+            every = f"with heartbeats every {duration((heartbeat or 0) / SECOND_NS)}"
             if heartbeat is None and pace is not None:
                 heartbeat = max(_BUSY * pace, _BUSY_NS)
-                every = f"and otherwise something every {duration(pace / _SECOND)}"
+                every = f"and otherwise something every {duration(pace / SECOND_NS)}"
             if heartbeat is None:
                 self.judge.skip(HEARTBEATS, "unknown_timers", gaps.appends)
                 continue
@@ -347,8 +347,8 @@ class LivenessRules(Group):
                 self.judge.find(
                     HEARTBEATS,
                     gap.place,
-                    f"Leader {leader} sends server {follower} nothing for {duration(gap.elapsed_ns / _SECOND)}, {every}"
-                    f"{': TCP sent segments again in that time' if again else ''}.",
+                    f"Leader {leader} sends server {follower} nothing for {duration(gap.elapsed_ns / SECOND_NS)}, "
+                    f"{every}{': TCP sent segments again in that time' if again else ''}.",
                     Subject(leader, follower, gap.term),
                     about=gap.place,
                 )

@@ -8,12 +8,14 @@ from operator import attrgetter, itemgetter
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
+from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import listed
-from raft_dissect.cluster.servers.addresses import is_loopback, own_alone
+from raft_dissect.cluster.servers.addresses import own_alone
+from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import kept_latest, put
-from raft_dissect.util.units import duration
+from raft_dissect.util.quorum import majority
+from raft_dissect.util.units import NEVER_NS, duration
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -552,7 +554,7 @@ class MembershipRules(Group):
         if not all(voters):
             self.judge.skip(ONE_CLUSTER, "unknown_voters")
             return
-        majorities = all(2 * len(group & ids) > len(ids) for group, ids in zip(groups, voters, strict=True))
+        majorities = all(len(group & ids) >= majority(len(ids)) for group, ids in zip(groups, voters, strict=True))
         if self.judge.holds(ONE_CLUSTER, not majorities or not groups[0].isdisjoint(groups[1])):
             return
         last = max(acks.last for acks in both[1].values())

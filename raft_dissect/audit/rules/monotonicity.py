@@ -7,11 +7,12 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import NEVER_NS, Subject
+from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.durable import VERIFYING
 from raft_dissect.audit.rule import Rule
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS
 from raft_dissect.util.bounded import put
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:

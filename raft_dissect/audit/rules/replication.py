@@ -5,9 +5,10 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
+from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import MOST, put
+from raft_dissect.util.units import NEVER_NS, SECOND_NS
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -79,12 +80,11 @@ WINDOW = Rule(
     "Leader 1 has 40 entries on their way to server 3 in term 3: 80 is sent, 40 acknowledged.",
     "None to data. A slow follower may need much memory.",
 )
-_SECOND = 1_000_000_000
 _REFUSALS = 10
 _RESENT = 5
 _STILL = 5
-_STILL_NS = 5 * _SECOND
-_PROMOTION_NS = 100 * 50 * _SECOND
+_STILL_NS = 5 * SECOND_NS
+_PROMOTION_NS = 100 * 50 * SECOND_NS
 """In so many rounds of so many seconds dqlite and cowsql let a server catch up before they promote it."""
 _WINDOW = 32
 _MOST_BEYOND = 64

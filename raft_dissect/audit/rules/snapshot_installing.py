@@ -6,11 +6,11 @@ from functools import partial
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import NEVER_NS, Subject
+from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.snapshots import answers
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import NEVER_NS, duration
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 

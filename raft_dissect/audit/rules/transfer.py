@@ -6,9 +6,10 @@ from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
-from raft_dissect.audit.judge import GRACE_NS, NEVER_NS, Subject
+from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:

@@ -10,8 +10,8 @@ from raft_dissect.audit.knowledge.reconnects import WITHIN_NS, Attempt, Reconnec
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.verdicts import NO_DEFECT
 from raft_dissect.audit.words import receiver_of, sender_of
-from raft_dissect.cluster.servers.addresses import is_loopback
 from raft_dissect.diagnosis.words import capital
+from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import put_anew
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces.names import InterfaceNames
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, TimePassed
 
 if TYPE_CHECKING:
@@ -33,7 +34,6 @@ _SETTLE_SECONDS = 0.02
 """How long another processor may take to put a packet that passed the filter into the ring."""
 _HOLD_NS = 250_000_000
 """Twice the time after which the kernel gives a block, and some more: what is older is in a ring that can be read."""
-_AFTER_ALL_TIMES = 2**63 - 1
 
 
 def open_interfaces(
@@ -155,7 +155,7 @@ class LiveCapture(Capturing):
             return None
         time_ns, number = min(times)
         turn = self._sources[number]
-        until_ns = min((other for other, each in times if each != number), default=_AFTER_ALL_TIMES)
+        until_ns = min((other for other, each in times if each != number), default=NEVER_NS)
         # Of a source that has none now older packets may still come, unless the clock was set back.
         is_certain = len(times) == len(self._sources) or turn.ring.is_pressed or time_ns > now_ns + _HOLD_NS
         if not is_certain:

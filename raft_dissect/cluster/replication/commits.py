@@ -6,6 +6,7 @@ from array import array
 from typing import TYPE_CHECKING, cast
 
 from raft_dissect.util.percentiles import Histogram
+from raft_dissect.util.quorum import majority
 from raft_dissect.values import Place
 from raft_dissect.wire import table
 
@@ -232,7 +233,7 @@ class LeaderLog:
         self._ids = ids
         self._asked = len(self.followers)
         self._others = len(ids) - (self.leader.id in ids)
-        self._needed = len(ids) // 2 + 1 - (self.leader.id in ids)
+        self._needed = majority(len(ids)) - (self.leader.id in ids)
         self._voting = [follower for follower in self.followers if follower.follower.id in ids]
 
     def acknowledged(self, index: int, time_ns: int) -> None:
@@ -249,14 +250,14 @@ class LeaderLog:
         if needed <= 0 or len(matches) < needed:
             return
         matches.sort(reverse=True)
-        majority = matches[needed - 1]
-        if majority > self.majority and majority >= self._own:
+        stored = matches[needed - 1]
+        if stored > self.majority and stored >= self._own:
             # A voter that the capture does not show may have been earlier.
             seen_ns = time_ns if len(matches) == self._others else 0
             first = max(self.majority - self._base, 0, self._count - self._mask - 1) + 1
-            for number in range(first, majority - self._base + 1):
+            for number in range(first, stored - self._base + 1):
                 self._acknowledged[number & self._mask] = seen_ns
-            self.majority = majority
+            self.majority = stored
 
     def _committed(self, index: int, time_ns: int) -> None:
         """A message shows that everything up to an index is committed, and none before it did."""

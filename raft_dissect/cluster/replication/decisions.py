@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.commits import LeaderLog
     from raft_dissect.values import Message, Place
 
-_NEVER = 2**64
+_BEYOND_ALL_INDEXES = 2**64
 """More than any index."""
 _MAX_WAITING = 256
 """Indexes that wait for a decision; the one that has waited longest is given up first."""
@@ -37,7 +37,7 @@ class Decisions:
     """
 
     def __init__(self) -> None:
-        self.awaited = _NEVER
+        self.awaited = _BEYOND_ALL_INDEXES
         """The lowest index that waits."""
         self.news: set[int] = set()
         """The indexes that were decided since facts were last made of that."""
@@ -72,7 +72,7 @@ class Decisions:
         if len(self._decided) > _MAX_DECIDED:
             del self._decided[next(iter(self._decided))]
         self._waiting.pop(index, None)
-        self.awaited = min(self._waiting, default=_NEVER)
+        self.awaited = min(self._waiting, default=_BEYOND_ALL_INDEXES)
 
     def of(self, index: int, term: int | None) -> tuple[bool, Place] | None:
         """Whether the entry of a term at an index is the committed one, and the first packet that proves it."""

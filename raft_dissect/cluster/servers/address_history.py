@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.servers.addresses import is_place, split
+from raft_dissect.util.addresses import is_place, split
 from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
@@ -39,8 +39,7 @@ class Tenants:
         """The only server on a host."""
         servers = {server.resolved for server in self._hosts.get(host, ())}
         if not servers:
-            bracketed = f"[{host}]" if ":" in host else host
-            servers = {s for s in self._servers.all() for a in s.addresses if a.rpartition(":")[0] == bracketed}
+            servers = {s for s in self._servers.all() for a in s.addresses if split(a)[0] == host}
         return servers.pop() if len(servers) == 1 else None
 
     def listener(self, address: Endpoint, then: Place | None = None) -> Server | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.util.addresses import is_literal, is_loopback, is_place, split
 from raft_dissect.values import Endpoint
 
 if TYPE_CHECKING:
@@ -11,22 +12,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.values import Stream
     from raft_dissect.wire import ConfigurationServer
-
-_DEFAULT_PORT = "8080"
-
-
-def is_place(address: str) -> bool:
-    """Whether somebody can be found by an address: LXD's first server is just called 1 until it starts again."""
-    return not address.isdigit()
-
-
-def is_literal(host: str) -> bool:
-    """Whether a host is an IP address, and not a name."""
-    return ":" in host or host.replace(".", "").isdigit()
-
-
-def is_loopback(host: str) -> bool:
-    return host.startswith("127.") or host == "::1"
 
 
 def own_alone(servers: Sequence[ConfigurationServer]) -> list[ConfigurationServer]:
@@ -40,12 +25,6 @@ def own_alone(servers: Sequence[ConfigurationServer]) -> list[ConfigurationServe
 
 def _is_own(host: str) -> bool:
     return is_loopback(host) or host in ("localhost", "0.0.0.0", "::")
-
-
-def split(address: str) -> tuple[str, str]:
-    """Host and port of an advertised address; the port that servers take when it names none (section 1.1)."""
-    host, colon, port = address.rpartition(":")
-    return (host.strip("[]"), port) if colon else (address, _DEFAULT_PORT)
 
 
 def port_of(stream: Stream) -> int | None:

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.addresses import split
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -121,11 +122,10 @@ class Identities:
             return _UNKNOWN
         ids = self._by_host.get(host)
         if not ids:
-            bracketed = f"[{host}]" if ":" in host else host
             ids = {
                 identity.id
                 for address, identity in self._by_address.items()
-                if identity.id is not None and address.rpartition(":")[0] in (host, bracketed)
+                if identity.id is not None and split(address)[0] == host
             }
         if len(ids) != 1:
             return _UNKNOWN

@@ -9,6 +9,7 @@ from raft_dissect import wire
 from raft_dissect.cluster.facts import ServerFact
 from raft_dissect.cluster.servers.identity import Identities
 from raft_dissect.cluster.servers.restarts import Restarts
+from raft_dissect.util.addresses import split
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -207,7 +208,7 @@ class Servers:
 
     def role(self, configured: wire.ConfigurationServer) -> Server:
         """Take note of what a configuration says of a server, and give the server."""
-        host = configured.address.rpartition(":")[0].strip("[]")
+        host = split(configured.address)[0]
         server = self._identified(configured.id, host, configured.address)
         server.known("configuration")
         if configured.address not in server.addresses:

@@ -5,8 +5,8 @@ from __future__ import annotations
 from bisect import bisect_left, insort
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.servers.addresses import is_literal, split
 from raft_dissect.cluster.tail import lately
+from raft_dissect.util.addresses import is_literal, split
 
 if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server

@@ -13,7 +13,8 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Absence, Unreached, leader_at
 from raft_dissect.cluster.intervals import Spans, between
-from raft_dissect.cluster.servers.addresses import is_loopback, split
+from raft_dissect.util.addresses import is_loopback, split
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -39,8 +40,6 @@ _BLOCKED = ("rejected", "unacknowledged", "unanswered", "unresolved")
 """How it shows that nothing gets through to a host, which may yet be heard."""
 _LONGEST_WAIT_NS = 120_000_000_000
 """Nanoseconds after which Linux sends again in any case what is not acknowledged."""
-_NEVER_NS = 1 << 63
-"""A time that no capture reaches."""
 
 
 class Left(NamedTuple):
@@ -207,7 +206,8 @@ def _down(facts: ClusterFacts, name: ServerName, left: Iterable[Left], network: 
 
     `left` are the times after which it was heard of no more as leader.
     """
-    restarts, addresses = next(((one.restarts, one.addresses) for one in facts.servers if one.name == name), ((), ()))
+    server = facts.server(name)
+    restarts, addresses = ((), ()) if server is None else (server.restarts, server.addresses)
     # There every packet is captured, and nobody knows who was refused.
     on_one_machine = any(is_loopback(split(one)[0]) for one in addresses)
     refusals = _refusals(facts, name, network)
@@ -221,7 +221,7 @@ def _down(facts: ClusterFacts, name: ServerName, left: Iterable[Left], network: 
     if not signs:
         return
     begun, ended, own, own_ended, *_ = connections = network.connections(name)
-    seen = _last_seen(facts, name)
+    seen = facts.last_seen(name)
     for since, place, refused in signs:
         # Who was started anew has opened its first connections just before it said something on one.
         before = bisect_left(own, Place(place.time_ns - _JUST_NOW_NS, 0))
@@ -278,7 +278,7 @@ def _refusing(facts: ClusterFacts, name: ServerName, network: _Network) -> Spans
 
 
 def _until_ns(absence: Absence) -> int:
-    return _NEVER_NS if absence.ended is None else absence.ended.time_ns
+    return NEVER_NS if absence.ended is None else absence.ended.time_ns
 
 
 def _refusals(facts: ClusterFacts, name: ServerName, network: _Network) -> list[Unreached]:
@@ -373,7 +373,7 @@ def _gone(facts: ClusterFacts, name: ServerName, network: _Network) -> Iterator[
         return
     rejected = [one for one in tried if one.kind == "rejected"]
     signs = [one for one in tried if not any(_coincide(one, other) for other in rejected)]
-    seen = _last_seen(facts, name)
+    seen = facts.last_seen(name)
     connections = network.connections(name)
     for sign in signs:
         back = sign.back or connections.next_begun(sign.last)
@@ -381,10 +381,6 @@ def _gone(facts: ClusterFacts, name: ServerName, network: _Network) -> Iterator[
             quiet_ns = _STEADY_NS if sign.kind != "unacknowledged" else max(_STEADY_NS, _next_try_ns(sign))
             back = _end_of(sign, signs, facts, quiet_ns)
         yield Absence(name, "gone", sign.place, sign.heard or sign.place, back, sign.ended)
-
-
-def _last_seen(facts: ClusterFacts, name: ServerName) -> Place | None:
-    return next((one.last_seen for one in facts.servers if one.name == name), None)
 
 
 def _coincide(one: Unreached, other: Unreached) -> bool:
@@ -412,7 +408,7 @@ def _hung(facts: ClusterFacts, name: ServerName) -> Iterator[Absence]:
 
 def _stuck(facts: ClusterFacts, name: ServerName) -> Iterator[Absence]:
     """Times in which a server took nothing any more, and was not heard: it hung before the capture began."""
-    here = next((one for one in facts.servers if one.name == name), None)
+    here = facts.server(name)
     first, last = (None, None) if here is None else (here.first_seen, here.last_seen)
     for sign in [one for one in facts.unreached if one.receiver == name and one.kind == "untaken"]:
         back = first if first is not None and first > sign.last else None
@@ -453,7 +449,7 @@ def freed(facts: ClusterFacts, sign: Unreached, signs: Iterable[Unreached]) -> P
     ended = sign.ended or last.ended or _connected_again(facts, last)
     if ended is not None:
         return ended
-    seen = _last_seen(facts, sign.receiver)
+    seen = facts.last_seen(sign.receiver)
     return _end_of(last, signs, facts, quiet_ns) if seen is not None and seen > last.last else None
 
 

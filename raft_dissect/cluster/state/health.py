@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.cluster.facts import Absence
-from raft_dissect.cluster.servers.addresses import split
 from raft_dissect.cluster.state.quorum import FEW, quorum
+from raft_dissect.util.addresses import split
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -84,13 +84,13 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
 
 def _is_missing(facts: ClusterFacts, absence: Absence) -> bool:
     """Whether a server has said nothing since, but for one that is there and not reached."""
-    seen = next((one.last_seen for one in facts.servers if one.name == absence.server), None)
+    seen = facts.last_seen(absence.server)
     return absence.kind == "cut_off" or seen is None or seen < absence.place
 
 
 def _follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
     """Whether a server speaks, and of anything but an election of its own."""
-    seen = next((one.last_seen for one in facts.servers if one.name == name), None)
+    seen = facts.last_seen(name)
     if seen is None or facts.end is None or facts.end.time_ns - seen.time_ns > _SILENT_NS:
         return False
     asked = next((one for one in reversed(facts.elections) if one.candidate == name), None)
@@ -127,7 +127,7 @@ def _not_reached(facts: ClusterFacts, name: ServerName, leader: Leadership) -> A
         kind = "cut_off"
     elif any(one.kind == "refused" for one in signs):
         kind = "down"
-    seen = next((one.last_seen for one in facts.servers if one.name == name), None)
+    seen = facts.last_seen(name)
     begun = min(places) if kind == "cut_off" else left or seen or min(places)
     if kind == "hung" and not _is_silent(facts, name, begun):
         return None

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.util.quorum import majority
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -37,7 +38,7 @@ class Quorum(NamedTuple):
     @property
     def needed(self) -> int:
         """How many voters make a majority."""
-        return len(self.voters) // 2 + 1
+        return majority(len(self.voters))
 
     @property
     def up(self) -> int:

@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.live.screen.picture import ClusterPicture, LeaderSpan, Rates, ServerRow
 from raft_dissect.live.screen.sampling import Kept
+from raft_dissect.util.addresses import split
+from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -17,7 +19,6 @@ if TYPE_CHECKING:
     from raft_dissect.report.words import ServerNames
     from raft_dissect.util.percentiles import Histogram
 
-_SECOND = 1_000_000_000
 _REIGNS = 500
 _SECONDS = 60
 """For so long it is remembered how much was sent."""
@@ -34,7 +35,7 @@ class Rate:
         self._samples: deque[tuple[int, int]] = deque(maxlen=_SECONDS + 1)
 
     def is_due(self, now_ns: int) -> bool:
-        return not self._samples or now_ns - self._samples[-1][0] >= _SECOND
+        return not self._samples or now_ns - self._samples[-1][0] >= SECOND_NS
 
     def note(self, now_ns: int, count: int) -> None:
         if self._samples and count < self._samples[-1][1]:
@@ -52,7 +53,7 @@ class Rate:
 
 
 def _growth(one: tuple[int, int], other: tuple[int, int]) -> float:
-    seconds = (other[0] - one[0]) / _SECOND
+    seconds = (other[0] - one[0]) / SECOND_NS
     return (other[1] - one[1]) / seconds if seconds > 0 else 0.0
 
 
@@ -143,7 +144,7 @@ class History:
 
 
 def _is_at(server: ServerState, host: str) -> bool:
-    return isinstance(server.name, int) and server.address.rpartition(":")[0].strip("[]") == host
+    return isinstance(server.name, int) and split(server.address)[0] == host
 
 
 def _quantiles(times: Histogram) -> tuple[float, float] | None:

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.live.screen.picture import MAX_HEADER, Seen
 from raft_dissect.report.text.lines import colour, details
+from raft_dissect.util.units import SECOND_NS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -19,7 +20,6 @@ PER_BEAT = 40
 """Messages of one beat that are looked at."""
 _KEPT = 300
 """Messages that are kept, of those that say something and of the others."""
-_SECOND = 1_000_000_000
 _STREAMS = 4096
 """Streams of which it is remembered what was said last."""
 
@@ -72,12 +72,12 @@ class Sampler:
     def beat(self, now_ns: int) -> None:
         """A beat has passed: as many messages can be looked at again."""
         self._left = PER_BEAT
-        if now_ns // _SECOND != self._second:
+        if now_ns // SECOND_NS != self._second:
             looked, messages = self._before
             looked, messages = self._looked - looked, self.messages - messages
             self.sampled = (looked, messages) if looked < messages else (0, 0)
             self._before = (self._looked, self.messages)
-            self._second = now_ns // _SECOND
+            self._second = now_ns // SECOND_NS
 
     def _choose(self, batch: MessageBatch) -> Iterable[int]:
         """As many rows as are left to look at: those of rare types, then the last ones."""

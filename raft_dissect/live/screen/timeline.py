@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from rich.text import Text
 
 from raft_dissect.live.screen.lines import name_of
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
     from raft_dissect.live.screen.picture import ClusterPicture, LeaderSpan
@@ -17,19 +17,18 @@ SPANS = (10, 30, 60, 120, 300, 600)
 """Seconds that the line can show."""
 _LONGEST = 120
 """Seconds that it shows at most unless somebody asks for more."""
-_SECOND = 1_000_000_000
 _COLOURS = ("black on green", "black on cyan", "black on yellow", "black on magenta", "white on blue")
 
 
 def span(cluster: ClusterPicture, now_ns: int) -> int:
     """Seconds that the line shows while nobody asks for other ones: as many as are known, within limits."""
-    known = (now_ns - cluster.reigns[0].begin_ns) / _SECOND
+    known = (now_ns - cluster.reigns[0].begin_ns) / SECOND_NS
     return next((seconds for seconds in SPANS if known <= seconds or seconds == _LONGEST), _LONGEST)
 
 
 def timeline(cluster: ClusterPicture, now_ns: int, seconds: int, width: int) -> Text:
     """The line; each cell shows who led at its end, and a segment has its leader and term in it where they fit."""
-    cell_ns = seconds * _SECOND // width
+    cell_ns = seconds * SECOND_NS // width
     times = [now_ns - cell_ns * (width - 1 - cell) for cell in range(width)]
     text = Text(end="")
     for reign, cells in groupby(_covering(cluster.reigns, times)):

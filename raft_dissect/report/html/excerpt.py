@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple, TypeGuard
 
 from raft_dissect.report.html.rows import values
 from raft_dissect.report.text.lines import details
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Diagnostic, Message
 from raft_dissect.wire import table
 
@@ -85,7 +86,7 @@ class IntervalCollector:
     def feed(self, batch: MessageBatch, begin_ns: int) -> None:
         rows = len(batch)
         self._first_ns = begin_ns if self._begin is None else self._begin.nanoseconds(begin_ns)
-        self._last_ns = 2**62 if self._end is None else self._end.nanoseconds(begin_ns)
+        self._last_ns = NEVER_NS if self._end is None else self._end.nanoseconds(begin_ns)
         times = values(batch.times, 0, rows)
         if rows and min(times) < self._last_ns and max(times) >= self._first_ns:
             for row, time_ns in enumerate(times):

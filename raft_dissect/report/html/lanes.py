@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 from raft_dissect.events.kinds import Restart
 from raft_dissect.report.html.presence import united
 from raft_dissect.report.words import ELECTION_CAUSES, REASONS
-from raft_dissect.util.units import duration
+from raft_dissect.util.units import NEVER_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
@@ -251,7 +251,7 @@ class _CandidateEnds:
         later = range(bisect_right(self._leaders, (begin, 2**64)), len(self._leaders))
         led = next((row for row in later if self._leaders[row][1] >= election.term), None)
         ends = turns[turn : turn + 1] if led is None else [*turns[turn : turn + 1], self._leaders[led][0]]
-        end = min(ends, default=2**63)
+        end = min(ends, default=NEVER_NS)
         return end if end - begin <= _CANDIDATE_NS else begin + round(election.seconds * 1e9)
 
 

@@ -256,8 +256,8 @@ class Timeline:
         return group
 
     def _server_label(self, server: ServerName, name: str, band: float) -> Iterator[Element]:
-        fact = next(fact for fact in self._facts.servers if fact.name == server)
-        address = fact.addresses[-1] if fact.addresses else ""
+        fact = self._facts.server(server)
+        address = fact.addresses[-1] if fact is not None and fact.addresses else ""
         lines = [f"server {name}" if isinstance(server, int) else name, address]
         for number, line in enumerate(lines):
             shown = line if len(line) <= 18 else line[:17] + "\N{HORIZONTAL ELLIPSIS}"

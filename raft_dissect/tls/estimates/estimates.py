@@ -22,6 +22,7 @@ from raft_dissect.tls.estimates.facts import (
     SealedPeer,
     SealedSilence,
 )
+from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint, Place
 
 if TYPE_CHECKING:
@@ -29,8 +30,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.tls.estimates.traffic import SealedTraffic, TlsConnection
 
-_SECOND = 1_000_000_000
-_SETTLED_NS = _SECOND
+_SETTLED_NS = SECOND_NS
 """After so long a handshake is over, and what an HTTP server says about an upgrade."""
 _BEGUN = 3
 """Records of the client after which the server has only tickets left to send: the end of the client's handshake, a
@@ -40,13 +40,13 @@ _FAREWELL = 40
 """Bytes: a record of no more at the end of a connection is TLS's own word that it is over."""
 _LEAST_RECORDS = 20
 """Records that a server must have sent to others before anything is said of them."""
-_LEAST_NS = 2 * _SECOND
+_LEAST_NS = 2 * SECOND_NS
 _LEAST_INTERVALS = 10
 _SAME = 1.15
 """Intervals within this factor are the same."""
 _LEAST_COVER = 0.4
 """Of the time in which a leader speaks, the part that its heartbeats must cover to be believed."""
-_UNKNOWN_INTERVAL_NS = _SECOND // 4
+_UNKNOWN_INTERVAL_NS = SECOND_NS // 4
 """Where writes leave no rhythm of heartbeats: between the 100 ms of C-Raft's default and the 500 ms of LXD's."""
 _PAUSE = 4
 """Intervals that are so many times as long are no part of that time."""
@@ -56,7 +56,7 @@ _SHORTEST_NS = 1_000_000
 _LEAST_ROUNDS = 5
 _WINDOW_INTERVALS = 10
 _SILENT_INTERVALS = 6
-_LEAST_SILENCE_NS = _SECOND
+_LEAST_SILENCE_NS = SECOND_NS
 _BURST_PAUSE_NS = 100_000_000
 _LEAST_BURST = 16 * 1024
 _CUT = 1200
@@ -159,7 +159,7 @@ class _Servers:
             interval_ns, count = None, 0
         return SealedFacts(
             tuple(self._peer(host) for host in self._hosts),
-            None if interval_ns is None else interval_ns / _SECOND,
+            None if interval_ns is None else interval_ns / SECOND_NS,
             count,
             tuple(leaders),
             tuple(self._bursts()),
@@ -225,7 +225,7 @@ class _Servers:
 
     def _leaders(self, rounds: Sequence[_Answered], interval_ns: int) -> list[SealedLeader]:
         """Who asked most in each short time, with neighbours that are the same taken together."""
-        window = max(_WINDOW_INTERVALS * interval_ns, _SECOND // 2)
+        window = max(_WINDOW_INTERVALS * interval_ns, SECOND_NS // 2)
         leaders: list[SealedLeader] = []
         at = 0
         while at < len(rounds):

@@ -1,0 +1,27 @@
+"""Addresses as servers advertise them: `host:port`, `[host]:port`, or a host alone."""
+
+from __future__ import annotations
+
+_DEFAULT_PORT = "8080"
+"""C-Raft's port for an address that names none."""
+
+
+def split(address: str) -> tuple[str, str]:
+    """Return the host, without IPv6 brackets, and the port of an address."""
+    host, colon, port = address.rpartition(":")
+    return (host.strip("[]"), port) if colon else (address, _DEFAULT_PORT)
+
+
+def is_place(address: str) -> bool:
+    """Whether an address can be connected to: LXD's first server advertises `1` until it restarts."""
+    return not address.isdigit()
+
+
+def is_literal(host: str) -> bool:
+    """Whether a host is an IP address, and not a name."""
+    return ":" in host or host.replace(".", "").isdigit()
+
+
+def is_loopback(host: str) -> bool:
+    """Whether a host is a loopback IP address."""
+    return host.startswith("127.") or host == "::1"
