@@ -5,13 +5,13 @@ from __future__ import annotations
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.clients.sql import understand
+from raft_dissect.clients.normal import understand
 from raft_dissect.wire.client_codec import decode_start
 from raft_dissect.wire.client_table import REQUEST_NUMBERS
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from raft_dissect.clients.sql import Sql
+    from raft_dissect.clients.normal import Sql
     from raft_dissect.values.clients import ClientMessage
 
 _WITH_NUMBER = (REQUEST_NUMBERS["EXEC"], REQUEST_NUMBERS["QUERY"])

@@ -6,7 +6,7 @@ from itertools import count
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.clients.asked import asked
-from raft_dissect.clients.sql import understand
+from raft_dissect.clients.normal import understand
 from raft_dissect.clients.statements import Failure, Statement, Transaction
 from raft_dissect.values.clients import ClientClosed, ClientGap
 from raft_dissect.wire.client_rows import rows_in
@@ -23,7 +23,7 @@ from raft_dissect.wire.errors import MalformedError
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.clients.sql import Sql
+    from raft_dissect.clients.normal import Sql
     from raft_dissect.clients.statements import StatementOutcome, TransactionEnd
     from raft_dissect.values import Place, Stream
     from raft_dissect.values.clients import ClientEvent, ClientExchange, ClientMessage

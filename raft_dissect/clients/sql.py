@@ -1,136 +1,250 @@
-"""What a text of SQL says without its values: its normal form, and the kinds of its statements.
+"""The SQL tokenizer: splits a text as SQLite does, and decides which tokens may be private.
 
-It takes linear time whatever the text is. Texts come back again and again, whole or with other values, so the last ones
-are remembered.
+It takes linear time and constant memory. It knows no schema, so a token is a name only where SQLite's grammar cannot
+read it as a value. In doubt, it is a value.
 """
 
 from __future__ import annotations
 
 import re
-from functools import lru_cache
-from typing import NamedTuple
+from enum import Enum
+from typing import TYPE_CHECKING, NamedTuple
 
-_PARTS = re.compile(
-    r"""['"`\[\d?:@$\#/-](?:
-        (?P<value>(?<=')[^']*(?:''[^']*)*(?:'|\Z)
-            |(?<=\d)(?<![\w$].)(?:[\w.]|(?<=[eE])[+-])*
-            |(?<=[?:@$\#])(?<![\w$].)[\w:]*)
-        |(?P<name>(?<=")[^"]*(?:""[^"]*)*(?:"|\Z)|(?<=`)[^`]*(?:`|\Z)|(?<=\[)[^\]]*(?:\]|\Z))
-        |(?<=-)-[^\n]*
-        |(?<=/)\*[^*]*(?:\*(?!/)[^*]*)*(?:\*/|\Z)
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+
+class TokenKind(Enum):
+    """What a token is."""
+
+    KEYWORD = "keyword"
+    """One of `KEYWORDS`, in any case."""
+    NAME = "name"
+    """An identifier, with its quotes if it has any: a table, column, function, type, PRAGMA and so on."""
+    OPERATOR = "operator"
+    """An operator or punctuation."""
+    VALUE = "value"
+    """Possibly private: a literal, a parameter, a doubtful double-quoted string, an argument of a PRAGMA or virtual
+    table, or all the rest of a text whose quoting is broken."""
+    COMMENT = "comment"
+    """Possibly private."""
+
+
+class Token(NamedTuple):
+    """A token, which is `text[start:end]`."""
+
+    kind: TokenKind
+    start: int
+    end: int
+
+    @property
+    def is_private(self) -> bool:
+        """Whether it may hold a value, and must be hidden."""
+        return self.kind is TokenKind.VALUE or self.kind is TokenKind.COMMENT
+
+
+def _words(text: str) -> frozenset[str]:
+    return frozenset(text.split())
+
+
+KEYWORDS = _words(
+    """ABORT ACTION ADD AFTER ALL ALTER ALWAYS ANALYZE AND AS ASC ATTACH AUTOINCREMENT BEFORE BEGIN BETWEEN BY CASCADE
+    CASE CAST CHECK COLLATE COLUMN COMMIT CONFLICT CONSTRAINT CREATE CROSS CURRENT CURRENT_DATE CURRENT_TIME
+    CURRENT_TIMESTAMP DATABASE DEFAULT DEFERRABLE DEFERRED DELETE DESC DETACH DISTINCT DO DROP EACH ELSE END ESCAPE
+    EXCEPT EXCLUDE EXCLUSIVE EXISTS EXPLAIN FAIL FILTER FIRST FOLLOWING FOR FOREIGN FROM FULL GENERATED GLOB GROUP
+    GROUPS HAVING IF IGNORE IMMEDIATE IN INDEX INDEXED INITIALLY INNER INSERT INSTEAD INTERSECT INTO IS ISNULL JOIN KEY
+    LAST LEFT LIKE LIMIT MATCH MATERIALIZED NATURAL NO NOT NOTHING NOTNULL NULL NULLS OF OFFSET ON OR ORDER OTHERS OUTER
+    OVER PARTITION PLAN PRAGMA PRECEDING PRIMARY QUERY RAISE RANGE RECURSIVE REFERENCES REGEXP REINDEX RELEASE RENAME
+    REPLACE RESTRICT RETURNING RIGHT ROLLBACK ROW ROWS SAVEPOINT SELECT SET TABLE TEMP TEMPORARY THEN TIES TO
+    TRANSACTION TRIGGER UNBOUNDED UNION UNIQUE UPDATE USING VACUUM VALUES VIEW VIRTUAL WHEN WHERE WINDOW WITH WITHOUT"""
+)
+"""SQLite's keywords, as `sqlite3_keyword_name()` lists them."""
+
+_LETTER = r"[^\x00-\x23\x25-\x2f\x3a-\x40\x5b-\x5e\x60\x7b-\x7f\xab\u2018-\u201f]"
+"""A character of an identifier: alphanumeric, `_`, `$` or not ASCII. Typographic quotes are left out, although SQLite
+accepts them, because they enclose what was meant as a string."""
+# Possessive repeats need no memory. An iteration of one must not fail halfway, which Python before 3.11.5 mishandles.
+_TOKEN = re.compile(
+    rf"""[ \t\n\f\r]*+(?:
+        (?P<string>[xX]?(?:'[^']*+'?)++)
+        |(?P<number>(?>0[xX][\da-fA-F_]+|(?:\d[\d_]*\.?|\.\d)[\d_]*(?:[eE][+-]?\d+)?)(?!{_LETTER}|\.))
+        |(?P<parameter>\?\d*|[:@$\#](?:{_LETTER}|:)++(?:\([^)]*\)?)?)
+        |(?P<word>(?!\d){_LETTER}+)
+        |(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))
+        |(?P<operator>->>?|\|\||<[<=>]|>[>=]|[=!]=|[-+*/%&|~<>=(),;]|\.(?!\d))
+        |(?P<quoted>(?:"[^"]*+"?)++)
+        |(?P<bracketed>(?:`[^`]*+`?)++|\[[^\]]*+\])
+        |(?P<illegal>.)
     )""",
-    re.VERBOSE,
+    re.VERBOSE | re.DOTALL | re.ASCII,
 )
-"""Values, names in quotes and comments, found by their first character, because searching for that is fast."""
-_BLOBS = re.compile(r"\b[xX]\?")
-_CONSTANTS = re.compile(r"([(,=<>] ?)(?:[-+] ?\?|(?:NULL|TRUE|FALSE)\b)", re.IGNORECASE)
-"""Values that are not one token alone, or that look like names."""
-_LISTS = re.compile(r"\?(?: ?, ?\?)+")
-_ROWS = re.compile(r"(\(\?(?:, \.\.\.)?\))(?: ?, ?\(\?(?:, \.\.\.)?\))+")
+_QUOTING = re.compile(r"""'[^']*+'|"[^"]*+"|`[^`]*+`|\[[^\]]*+\]|--[^\n]*|/\*.*?(?:\*/|\Z)|(['"`\[])""", re.DOTALL)
+"""Whatever can contain a quote. The group matches a quote that is never closed."""
+_LONGEST_KEYWORD = max(map(len, KEYWORDS))
 
-_QUOTED = re.compile(r'"[^"]*(?:""[^"]*)*(?:"|\Z)')
-_LAST = re.compile(r"(\w+|\S) ?\Z")
-_NEXT = re.compile(r" ?(\w+|\S)")
-_NAMED = "FROM|INTO|TABLE|INDEX|REFERENCES|SELECT|DISTINCT|BY|SET"
-_LIST_OF = re.compile(rf"\b(?:({_NAMED})|VALUES|WHERE|ON|HAVING|IN|LIMIT|RETURNING|DEFAULT|CHECK)\b", re.IGNORECASE)
-_BEFORE_NAMES = frozenset(
-    (
-        *_NAMED.split("|"),
-        *["JOIN", "UPDATE", "VIEW", "TRIGGER", "AS", "EXISTS", "COLUMN", "ADD", "RENAME", "TO", "SAVEPOINT", "RELEASE"],
-    )
+_BEFORE_NAME = _words(
+    """. ADD AS COLLATE COLUMN CONSTRAINT EXISTS FROM INDEX INTO JOIN RECURSIVE REFERENCES RELEASE RENAME SAVEPOINT
+    TABLE TO TRIGGER UPDATE VIEW WITH"""
 )
-_BEFORE_COMPARED = frozenset(("WHERE", "AND", "OR", "ON", "NOT", "HAVING", "WHEN"))
-_COMPARISONS = frozenset(("=", "<", ">", "!", "IS", "IN", "LIKE", "GLOB", "BETWEEN", "NOT"))
-_NEAR = 64
-"""Characters before a name that are looked at."""
-
-_CHANGES = frozenset(("INSERT", "UPDATE", "DELETE", "REPLACE"))
-_SCHEMA = frozenset(("CREATE", "DROP", "ALTER", "REINDEX", "ANALYZE", "VACUUM"))
-_LONGEST = 65536
-"""Characters of a text that is remembered."""
-
-
-class Sql(NamedTuple):
-    """What a text says without its values."""
-
-    normal: str
-    """The text with `?` for each value, `...` for the rest of a list of values, and one blank between tokens."""
-    statements: tuple[tuple[str, ...], ...]
-    """The first words of each statement, in capitals: enough to tell what it does to a transaction."""
-    changes_rows: bool
-    """Whether it inserts, updates or deletes."""
-    writes: bool
-    """Whether it does that, or changes the schema: then nobody else can write to the database meanwhile."""
+_CONFLICT_ACTIONS = _words("ABORT FAIL IGNORE REPLACE ROLLBACK")
+_BEFORE_COLUMN_LIST = _words("INTO KEY REFERENCES TABLE UNIQUE USING VIEW")
+"""Keywords that a list of column names follows, with nothing between them but the name of a table."""
+_IN_TABLE_NAME = _words(". AS EXISTS IF NOT")
+_AFTER_ASSIGNMENTS = _words("FROM LIMIT ON ORDER RETURNING WHERE")
+_AFTER_DEFAULT = _words("CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP DEFERRABLE NOT NULL ON VALUES")
+_AFTER_ALIAS = frozenset(("", ",", ")", ";", "FROM"))
+_NAME, _STRING, _OTHER = "name", "string", "other"
+"""Symbols of tokens that are no keywords or operators; those are their own symbols, in capitals."""
 
 
-def understand(text: str) -> Sql:
-    """Read a text of one or several statements, or what there is of one."""
-    return _remembered(text) if len(text) <= _LONGEST else _understand(text)
+def tokenize(text: str) -> Iterator[Token]:
+    """Yield the tokens of any text, in order. Only ASCII white space lies between them.
+
+    To get offsets in bytes, pass the bytes decoded as Latin-1.
+
+    Where quoting is broken, as in `'O'Brien'`, the content of strings looks like SQL. The rest of the text is then one
+    `VALUE`, as it is after a character or number that SQLite rejects.
+    """
+    context = _Context(text)
+    has_open_quote = any(found.lastindex for found in _QUOTING.finditer(text))
+    position = 0
+    while found := _TOKEN.match(text, position):
+        form = found.lastgroup or ""
+        start, position = found.span(form)
+        if form == "comment":
+            yield Token(TokenKind.COMMENT, start, position)
+            continue
+        symbol = _symbol(found)
+        is_unreliable = has_open_quote and form in ("string", "quoted", "bracketed")
+        if form == "illegal" or is_unreliable or context.is_stray(symbol, position):
+            yield Token(TokenKind.VALUE, start, len(text))
+            return
+        kind = context.classify(form, symbol, position)
+        context.advance(_STRING if form == "quoted" and kind is TokenKind.VALUE else symbol)
+        yield Token(kind, start, position)
 
 
-def _understand(text: str) -> Sql:
-    shape = " ".join(_PARTS.sub(_part, text).split()).strip(" ;")
-    has_blobs = "x'" in text or "X'" in text
-    return (_remembered_shape if len(shape) <= _LONGEST else _understand_shape)(shape, has_blobs)
+def _symbol(found: re.Match[str]) -> str:
+    """The symbol by which the grammar knows a token."""
+    form = found.lastgroup
+    if form == "operator":
+        return found[form]
+    if form == "word" and found.end() - found.start(form) <= _LONGEST_KEYWORD and found[form].isascii():
+        word = found[form].upper()
+        return word if word in KEYWORDS else _OTHER if word in ("TRUE", "FALSE") else _NAME
+    if form in ("word", "quoted", "bracketed"):
+        return _NAME
+    return _STRING if form == "string" else _OTHER
 
 
-def _understand_shape(normal: str, has_blobs: bool) -> Sql:
-    """The rest, which is the same for all texts that differ in plain values alone."""
-    if '"' in normal:
-        normal = _without_quoted_values(normal)
-    if has_blobs:
-        normal = _BLOBS.sub("?", normal)
-    normal = _CONSTANTS.sub(r"\1?", normal)
-    normal = _ROWS.sub(r"\1, ...", _LISTS.sub("?, ...", normal))
-    statements = tuple(tuple(words) for part in _statements(normal) if (words := part.upper().split(None, 3)[:3]))
-    changes = any(words[0] in _CHANGES for words in statements)
-    with_changes = any(words[0] == "WITH" for words in statements) and not _CHANGES.isdisjoint(normal.upper().split())
-    changes = changes or with_changes
-    return Sql(normal, statements, changes, changes or any(words[0] in _SCHEMA for words in statements))
+class _Context:
+    """The position in SQLite's grammar, as far as it separates names from values."""
 
+    def __init__(self, text: str) -> None:
+        self._text = text
+        self._last = self._before_last = ""
+        self._begin_statement()
 
-_remembered = lru_cache(maxsize=4096)(_understand)
-_remembered_shape = lru_cache(maxsize=4096)(_understand_shape)
+    def _begin_statement(self) -> None:
+        self._verb = ""
+        self._depth = 0
+        """Open parentheses. The following depths are -1 outside of their clauses."""
+        self._columns_depth = self._assignments_depth = self._rows_depth = -1
+        self._expects_columns = self._is_virtual = self._in_arguments = False
 
+    def is_stray(self, symbol: str, end: int) -> bool:
+        """Whether a token is a word that has probably escaped from a value."""
+        if symbol != _NAME:
+            return False
+        return self._last == ";" or (self._last == _STRING and self._peek(end) not in _AFTER_ALIAS)
 
-def _part(found: re.Match[str]) -> str:
-    if found.lastgroup == "name":
-        return found[0]
-    return "?" if found.lastgroup == "value" else " "
+    def classify(self, form: str, symbol: str, end: int) -> TokenKind:
+        """The kind of the next token, which ends at offset `end`."""
+        if symbol in (_STRING, _OTHER):
+            return TokenKind.VALUE
+        if self._is_argument(symbol):
+            return TokenKind.VALUE
+        if form == "operator":
+            return TokenKind.OPERATOR
+        if self._last == "DEFAULT" and symbol not in _AFTER_DEFAULT:
+            return TokenKind.VALUE
+        if symbol != _NAME:
+            return TokenKind.KEYWORD
+        is_name = self._must_be_name(end) if form == "quoted" else not self._may_be_string(end)
+        return TokenKind.NAME if is_name else TokenKind.VALUE
 
+    def advance(self, symbol: str) -> None:
+        """Move past a token."""
+        if symbol == ";":
+            self._begin_statement()
+        elif symbol == "(":
+            self._open()
+        elif symbol == ")":
+            self._close()
+        elif symbol in KEYWORDS:
+            self._enter_clause(symbol)
+        if symbol in ("=", "==") and self._verb == "PRAGMA":
+            self._in_arguments = True
+        if symbol != _NAME and symbol not in _IN_TABLE_NAME:
+            self._expects_columns = symbol in _BEFORE_COLUMN_LIST and self._verb not in ("ATTACH", "VACUUM")
+        self._before_last, self._last = self._last, symbol
 
-def _statements(normal: str) -> list[str]:
-    """The single statements; a trigger, in which there are others, ends the list."""
-    parts = normal.split(";")
-    for number, part in enumerate(parts):
-        if part.upper().split(None, 4)[:1] == ["CREATE"] and "TRIGGER" in part.upper().split(None, 4)[:4]:
-            return parts[: number + 1]
-    return parts
+    def _open(self) -> None:
+        self._depth += 1
+        if self._verb == "PRAGMA" or self._is_virtual:
+            self._in_arguments = True
+        elif self._expects_columns and self._last != "AS":
+            self._columns_depth = self._depth
 
+    def _close(self) -> None:
+        if self._depth == self._columns_depth:
+            self._columns_depth = -1
+        self._depth = max(0, self._depth - 1)
+        if self._depth < self._rows_depth - 1:
+            self._rows_depth = -1
 
-def _without_quoted_values(text: str) -> str:
-    """The text without values in double quotes: SQLite takes such a text for a value where it is no name."""
-    parts: list[str] = []
-    end, is_list_of_names = 0, False
-    for found in _QUOTED.finditer(text):
-        between = text[end : found.start()]
-        for word in _LIST_OF.finditer(between):
-            is_list_of_names = word[1] is not None
-        end = found.end()
-        before = _LAST.search(text[max(0, found.start() - _NEAR) : found.start()])
-        after = _NEXT.match(text, end)
-        is_name = _is_name(before[1].upper() if before else "", after[1].upper() if after else "", is_list_of_names)
-        parts += (between, found[0] if is_name else "?")
-    return "".join((*parts, text[end:]))
+    def _enter_clause(self, keyword: str) -> None:
+        if not self._verb and keyword not in ("EXPLAIN", "QUERY", "PLAN"):
+            self._verb = keyword
+        if keyword == "SET":
+            self._assignments_depth = self._depth
+        elif keyword == "VALUES":
+            self._rows_depth = self._depth + 1
+        elif keyword == "VIRTUAL" and self._last == "CREATE":
+            self._is_virtual = True
+        elif keyword in _AFTER_ASSIGNMENTS and self._depth == self._assignments_depth:
+            self._assignments_depth = -1
+        if keyword == "SELECT" or (keyword != "VALUES" and self._depth < self._rows_depth):
+            self._rows_depth = -1
 
+    def _is_argument(self, symbol: str) -> bool:
+        """Whether a token belongs to the argument of a PRAGMA or a virtual table, which can be any text."""
+        if symbol in (";", "(", ")"):
+            return False
+        if self._in_arguments:
+            return True
+        return self._verb == "PRAGMA" and self._last not in ("PRAGMA", ".") and symbol not in (".", "=", "==")
 
-def _is_name(before: str, after: str, is_list_of_names: bool) -> bool:
-    """Whether a text in double quotes between two tokens must be a name."""
-    if "." in (before, after) or before in _BEFORE_NAMES:
-        return True
-    return is_list_of_names if before in (",", "(") else before in _BEFORE_COMPARED and after in _COMPARISONS
+    def _may_be_string(self, end: int) -> bool:
+        """Whether an identifier without double quotes stands where SQLite or its author may mean a string."""
+        if self._verb in ("ATTACH", "VACUUM"):
+            return self._last not in ("AS", "VACUUM")
+        if self._last == _STRING or (self._last == "," and self._before_last in _CONFLICT_ACTIONS):  # RAISE(FAIL, x)
+            return True
+        # A row of VALUES has no columns to refer to, except those of a trigger.
+        return self._depth == self._rows_depth and self._last != "." and self._peek(end) not in ("(", ".")
 
+    def _must_be_name(self, end: int) -> bool:
+        """Whether a double-quoted token stands where no expression can. Elsewhere SQLite may read it as a string."""
+        last, following = self._last, self._peek(end)
+        if self._may_be_string(end) or (last, self._before_last) == ("FROM", "DISTINCT"):
+            return False
+        if last in _BEFORE_NAME or following in (".", "(") or (last in _CONFLICT_ACTIONS and self._before_last == "OR"):
+            return True
+        if self._depth == self._columns_depth:
+            return last in ("(", ",")
+        return self._depth == self._assignments_depth and last in ("SET", ",") and following == "="
 
-def without_values(message: str) -> str:
-    """A message of SQLite without what it quotes from a statement."""
-    return re.sub(r"\"[^\n]*\"|'[^\n]*'", '"?"', message)
+    def _peek(self, position: int) -> str:
+        found = _TOKEN.match(self._text, position)
+        return _symbol(found) if found else ""

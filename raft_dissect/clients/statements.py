@@ -5,11 +5,11 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.clients.sql import without_values
+from raft_dissect.clients.normal import without_values
 from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER
 
 if TYPE_CHECKING:
-    from raft_dissect.clients.sql import Sql
+    from raft_dissect.clients.normal import Sql
     from raft_dissect.values import Place, Stream
     from raft_dissect.values.clients import ClientMessage
     from raft_dissect.wire.client_codec import Value

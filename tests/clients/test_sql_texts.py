@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import pytest
 
-from raft_dissect.clients.sql import understand, without_values
+from raft_dissect.clients.normal import understand, without_values
 
 
 @pytest.mark.parametrize(
