@@ -21,6 +21,7 @@ from raft_dissect.util.units import duration
 from raft_dissect.values import (
     Diagnostic,
     HostNotice,
+    MemberList,
     Message,
     ProcessEvent,
     StreamClosed,
@@ -107,6 +108,8 @@ class ClusterAudit:
 
     def feed(self, event: Event) -> None:
         self.analysis.feed(event)
+        if isinstance(event, MemberList):
+            return
         self._name()
         if isinstance(event, Message):
             self.messages += 1
@@ -116,10 +119,7 @@ class ClusterAudit:
         if isinstance(event, (HostNotice, ProcessEvent)):
             return
         if isinstance(event, TransportEvent):
-            if event.kind == "retransmission":
-                self.knowledge.lines.resent(event.stream, event.place)
-            for group in self._groups:
-                group.transport(event)
+            self._transport(event)
             return
         self._quiet.end()
         self._hosts.end()
@@ -135,6 +135,12 @@ class ClusterAudit:
             self._between.pop(event.stream, None)
         else:
             self._diagnostic(event)
+
+    def _transport(self, event: TransportEvent) -> None:
+        if event.kind == "retransmission":
+            self.knowledge.lines.resent(event.stream, event.place)
+        for group in self._groups:
+            group.transport(event)
 
     def _name(self) -> None:
         """Somebody became known: perhaps it is who speaks or listens on a connection without a name."""

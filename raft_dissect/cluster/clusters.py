@@ -7,7 +7,16 @@ from typing import TYPE_CHECKING, Generic, Protocol, TypeVar
 
 from raft_dissect.cluster.servers.addresses import configured_key, keys_of, port_of
 from raft_dissect.cluster.servers.answers import partners, same_candidate
-from raft_dissect.values import Diagnostic, Endpoint, HostNotice, Message, ProcessEvent, StreamClosed, TransportEvent
+from raft_dissect.values import (
+    Diagnostic,
+    Endpoint,
+    HostNotice,
+    MemberList,
+    Message,
+    ProcessEvent,
+    StreamClosed,
+    TransportEvent,
+)
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -369,7 +378,7 @@ def _stream_of(event: Event) -> Stream | None:
     """The stream that an event tells a cluster of; None if it tells clusters nothing."""
     if isinstance(event, Diagnostic):
         return None if event.message is None else event.message.stream
-    return None if isinstance(event, (HostNotice, ProcessEvent)) or _is_failure(event) else event.stream
+    return None if isinstance(event, (HostNotice, MemberList, ProcessEvent)) or _is_failure(event) else event.stream
 
 
 def _is_failure(event: Event) -> bool:

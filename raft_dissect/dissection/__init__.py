@@ -16,6 +16,7 @@ from raft_dissect.streams.wrappers import FEW, is_wrapped, wrappers
 from raft_dissect.values import (
     CaptureProblem,
     Diagnostic,
+    MemberList,
     Message,
     Packet,
     Place,
@@ -86,6 +87,7 @@ class Dissection:
         watch_sealed: bool = False,
         time: RunningTime | None = None,
         period: Period | None = None,
+        members: MemberList | None = None,
     ) -> None:
         """With `digest_data` each message has the CRC-32 of the data of each of its entries.
 
@@ -96,7 +98,10 @@ class Dissection:
         `watch_sealed` what TLS shows without its keys is known in the
         end, see `sealed`. `time` gives times that run on when the clock of the capture is set back; without it they are
         those of the capture. Of what is before a `period` there is only who is who, and what is after it is not read.
+        `members` is only stored, for the analysis.
         """
+        self.members = members
+        """The list of members that the user supplied, if any; lists that servers send are events."""
         self._period = period
         self._waits = period is not None and not period.has_begun
         self._samples = samples
@@ -253,7 +258,7 @@ class Dissection:
         """What a batch has for the period that is looked at: all, or before that only who is who."""
         if not self._waits:
             return batch
-        return MessageBatch.of([event for _, event in batch.others if isinstance(event, StreamOpened)])
+        return MessageBatch.of([event for _, event in batch.others if isinstance(event, (StreamOpened, MemberList))])
 
     def sealed(self) -> tuple[SealedFacts, ...]:
         """What is estimated so far of servers inside TLS that was not decrypted.

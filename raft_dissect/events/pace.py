@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.events.kinds import BEGINNINGS
+from raft_dissect.values import MemberList
 
 if TYPE_CHECKING:
     from raft_dissect.values import Stream
@@ -37,7 +38,8 @@ class Pace:
         """Take note of who speaks in a batch from a row on, and of everything in it that is no message."""
         self.heard(batch, row, batch.rows)
         for _, event in batch.others:
-            self._stir(event.place.time_ns)
+            if not isinstance(event, MemberList):
+                self._stir(event.place.time_ns)
 
     def heard(self, batch: MessageBatch, row: int, end: int) -> None:
         """Take note of who speaks in a batch from a row on, before `end`."""

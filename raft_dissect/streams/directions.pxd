@@ -55,6 +55,7 @@ cdef class Direction:
     cdef public long long former
     cdef public int identification
     cdef public bint speaks
+    cdef public bint in_member_list
     cdef public long long stamp
     cdef public long long sent
     cdef public long long sent_end

@@ -36,7 +36,7 @@ PAYLOAD = 2  # inside the payload of a message
 LOST = 3  # looking for a message's first byte
 UNSURE = 4  # after a message that was found while lost, waiting for what follows to confirm it
 MIDWAY = 5  # at the first bytes that were captured of a stream whose SYN was not
-OTHER = 6  # no Raft: passing over everything
+OTHER = 6  # no Raft, like all later states: passing over everything
 CLIENT = 7  # no Raft: what dqlite's clients say was asked for, and this may be it
 
 NEVER = 2**63 - 1
@@ -116,6 +116,7 @@ class Direction:
         "host",
         "hosts",
         "identification",
+        "in_member_list",
         "key",
         "last_file",
         "last_frame",
@@ -190,6 +191,8 @@ class Direction:
         """The last window of zero."""
         self.speaks = False
         """Whether it said something since the other side did, where that is no Raft."""
+        self.in_member_list = False
+        """Whether its last segment ended inside what may be a list of cluster members."""
         self.timed = UNKNOWN
         """Position after the segment whose acknowledgement is awaited to know the time of a round trip."""
         self.timed_ns = 0

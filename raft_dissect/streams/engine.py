@@ -418,7 +418,10 @@ class Engine:
         direction.seen(place)
         direction.stray = None
         chunk = Chunk(position, segment.data, position + segment.length, self._fast.order, place)
+        is_new = position >= reassembly.next
         reassembly.receive(chunk, segment, before)
+        if is_new and not direction.framer.is_raft:
+            self._member_list(direction, chunk)
         if direction.framer.state == OTHER:
             self.turns.speak(direction, segment.data, 0)
         self._count_held(direction)
@@ -426,6 +429,11 @@ class Engine:
             self._relieve(place)
         if reassembly.limit_reached:
             self._limit(direction, f"more than {MAX_PENDING} bytes wait behind a gap", MAX_PENDING)
+
+    def _member_list(self, direction: Direction, chunk: Chunk) -> None:
+        found = self._fast.member_lists.take(direction, chunk.position, chunk.data)
+        if found is not None:
+            self._events.append(found)
 
     def _relieve(self, place: Place) -> None:
         """Give up what waits where most of it does, until half of the bound is free again."""

@@ -10,7 +10,7 @@ import struct
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams import directions as state
-from raft_dissect.streams import doubts, segments
+from raft_dissect.streams import doubts, member_lists, segments
 from raft_dissect.streams.link import LINK_TYPES
 from raft_dissect.streams.reassembly import Chunk
 from raft_dissect.streams.turns import Turns
@@ -34,6 +34,7 @@ _IN_ORDER, _IGNORED = state.IN_ORDER, state.IGNORED
 _MESSAGES, _PAYLOAD, _OTHER, _CLIENT = state.MESSAGES, state.PAYLOAD, state.OTHER, state.CLIENT
 _UNKNOWN = state.UNKNOWN
 _NO_STAMP = segments.NO_STAMP
+_SERVERS, _TYPE_AT = member_lists.SERVERS, member_lists.TYPE_AT
 
 NEVER = state.NEVER
 _IPV4, _IPV6 = 0x0800, 0x86DD
@@ -127,6 +128,7 @@ class FastPath:
         "directions",
         "due",
         "every",
+        "member_lists",
         "now",
         "order",
         "samples",
@@ -163,6 +165,7 @@ class FastPath:
         """Nanoseconds between the beats of capture time; 0 where there are none."""
         self.turns = Turns()
         """Takes note of what is said that is no Raft."""
+        self.member_lists = member_lists.MemberLists()
         self._slots: list[Direction | None] = [None] * (_LAST_SLOT + 1)
 
     def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls cost more than all it does
@@ -326,11 +329,13 @@ class FastPath:
 
     def _payload(self, direction: Direction, at: int, stop: int) -> None:
         framer = direction.framer
-        if framer.state == _OTHER:
-            self.turns.speak(direction, self._data, at)
-            return
-        if framer.state == _CLIENT:
-            self._said(direction, at, stop)
+        if framer.state >= _OTHER:
+            if framer.state == _CLIENT:
+                self._said(direction, at, stop)
+            else:
+                self.turns.speak(direction, self._data, at)
+            if (stop - at > _TYPE_AT and self._data[at + _TYPE_AT] == _SERVERS) or direction.in_member_list:
+                self._member_list(direction, at, stop)
             return
         if framer.state == _PAYLOAD:
             remaining = framer.remaining
@@ -348,6 +353,13 @@ class FastPath:
             at = self._messages(direction, at, stop)
         if at < stop:
             self._rest(direction, at, stop)
+
+    def _member_list(self, direction: Direction, at: int, stop: int) -> None:
+        """Take a segment that may be a part of dqlite's response with the members of the cluster."""
+        found = self.member_lists.take(direction, direction.reassembly.next - (stop - at), self._data[at:stop])
+        if found is not None:
+            self.end_at_beat()
+            self._batch.add(found)
 
     def _complete(self, direction: Direction) -> None:
         """The payload that was passing is over."""

@@ -1,5 +1,6 @@
 """The plain values that one stage of the pipeline passes to the next."""
 
+from raft_dissect.values.members import Member, MemberList
 from raft_dissect.values.messages import (
     STREAM_KINDS,
     Arrival,
@@ -52,6 +53,8 @@ __all__ = [
     "HostNoticeKind",
     "Malformed",
     "MalformedPart",
+    "Member",
+    "MemberList",
     "Message",
     "Packet",
     "Place",

@@ -7,6 +7,7 @@ from typing import Literal, NamedTuple
 
 from raft_dissect import wire
 from raft_dissect.util.percentiles import Histogram
+from raft_dissect.values.members import MemberList
 
 _SHORT = 64
 """Bytes of the longest header that is compared with those before it."""
@@ -520,5 +521,5 @@ class Diagnostic(NamedTuple):
     """Of `malformed`: what is."""
 
 
-Event = Message | Diagnostic | StreamOpened | StreamClosed | TransportEvent | HostNotice | ProcessEvent
+Event = Message | Diagnostic | StreamOpened | StreamClosed | TransportEvent | HostNotice | ProcessEvent | MemberList
 """What the stream engine gives, in the order in which it becomes certain."""

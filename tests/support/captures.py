@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.capture import open_capture
 from raft_dissect.streams import Engine, Statistics
-from raft_dissect.values import Diagnostic, HostNotice, Message, Packet, ProcessEvent
+from raft_dissect.values import Diagnostic, HostNotice, MemberList, Message, Packet, ProcessEvent
 from raft_dissect.values.batches import PacketBlock, PacketColumns
 from tests.support.build.packets import Address
 from tests.support.effort import EVERY
@@ -140,14 +140,14 @@ def told(event: Event) -> tuple[object, ...]:
         stream = None if event.stream is None else event.stream.number
         inner = None if event.message is None else told(event.message)
         return (*event[:2], stream, *event[3:6], inner, event.gap)
-    if isinstance(event, (HostNotice, ProcessEvent)):
+    if isinstance(event, (HostNotice, MemberList, ProcessEvent)):
         return event
     return type(event), event.stream.number, *event[1:]
 
 
 def carried(events: Iterable[Event]) -> list[tuple[object, ...]]:
     """What is known in the end of how TCP carried each stream, in the order in which events first are of them."""
-    of_streams = (event.stream for event in events if not isinstance(event, (HostNotice, ProcessEvent)))
+    of_streams = (event.stream for event in events if not isinstance(event, (HostNotice, MemberList, ProcessEvent)))
     streams = {id(stream): stream for stream in of_streams if stream is not None}
     return [
         (stream.number, stream.opening, stream.segments, stream.round_trips and stream.round_trips.spread())
