@@ -1,8 +1,8 @@
-// A node of a cluster as MicroK8s and Juju run it: the package `app` of go-dqlite, with TLS.
+// A node of a cluster as MicroK8s and Juju run it: the package `app` of go-dqlite, with or without TLS.
 //
-// Arguments: FOLDER CERTIFICATE ADDRESS [ADDRESS OF A MEMBER]. The folder gets `data`, the secrets of the TLS sessions in
-// `keys`, and the UNIX socket `control`, which takes one of these lines and answers in JSON. The node ends when its
-// standard input does.
+// Arguments: [OPTIONS] FOLDER CERTIFICATE|- ADDRESS [ADDRESS OF A MEMBER]. The node ends when its standard input does.
+// On SIGTERM it hands over its role first. The folder gets `data`, the secrets of the TLS sessions in `keys`, JSON lines
+// in `log` (with -lease), and the UNIX socket `control`, which takes one of these lines and answers in JSON.
 //
 //	members            the members as their leader knows them, and the address of that leader
 //	write BYTES        a row with a value of so many bytes
@@ -16,21 +16,26 @@ import (
 	"crypto/x509"
 	"database/sql"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"os"
+	"os/signal"
 	"path/filepath"
+	"syscall"
 	"time"
 
 	"github.com/canonical/go-dqlite/app"
 	"github.com/canonical/go-dqlite/client"
 )
 
-const (
-	latency = 100 * time.Millisecond // dqlite elects another leader after 15 times that
-	rows    = 1000                   // that `pace` writes again and again, so that the database does not grow
+const rows = 1000 // that `pace` overwrites in turn, so that the database does not grow
+
+var (
+	latency = flag.Duration("latency", 100*time.Millisecond, "1/15 of the election timeout; 0 keeps dqlite's default")
+	lease   = flag.Duration("lease", 0, "renew a lease at this interval, and log the writes, the leader and the roles")
 )
 
 type answer struct {
@@ -42,20 +47,37 @@ type answer struct {
 }
 
 func main() {
-	folder, address, others := os.Args[1], os.Args[3], os.Args[4:]
-	listen, dial := encryption(os.Args[2], filepath.Join(folder, "keys"))
-	node, err := app.New(filepath.Join(folder, "data"), app.WithAddress(address), app.WithCluster(others),
-		app.WithTLS(listen, dial), app.WithNetworkLatency(latency))
+	flag.Parse()
+	folder, certificate, address := flag.Arg(0), flag.Arg(1), flag.Arg(2)
+	options := []app.Option{app.WithAddress(address), app.WithCluster(flag.Args()[3:])}
+	if certificate != "-" {
+		options = append(options, app.WithTLS(encryption(certificate, filepath.Join(folder, "keys"))))
+	}
+	if *latency != 0 {
+		options = append(options, app.WithNetworkLatency(*latency))
+	}
+	node, err := app.New(filepath.Join(folder, "data"), options...)
 	check(err)
 	go func() {
 		io.Copy(io.Discard, os.Stdin)
 		os.Exit(0)
 	}()
+	go stopOnSignal(node)
+	journal, err := os.OpenFile(filepath.Join(folder, "log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
+	check(err)
+	if *lease != 0 {
+		go poll(node, journal)
+	}
 	check(node.Ready(context.Background()))
 	database, err := node.Open(context.Background(), "test.db")
 	check(err)
-	_, err = database.Exec("CREATE TABLE IF NOT EXISTS test (value BLOB)")
-	check(err)
+	if *lease != 0 {
+		go renew(database, address, journal)
+	} else {
+		_, err = database.Exec("CREATE TABLE IF NOT EXISTS test (value BLOB)")
+		check(err)
+	}
+	os.Remove(filepath.Join(folder, "control"))
 	listener, err := net.Listen("unix", filepath.Join(folder, "control"))
 	check(err)
 	for {
@@ -63,6 +85,51 @@ func main() {
 		check(err)
 		go serve(connection, node, database)
 	}
+}
+
+// Shut down as k8s-dqlite does.
+func stopOnSignal(node *app.App) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGTERM)
+	<-signals
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	node.Handover(ctx)
+	node.Close()
+	os.Exit(0)
+}
+
+// Log the leader and the roles that this node knows. The connection is local, so it adds no network traffic.
+func poll(node *app.App, journal io.Writer) {
+	for range time.Tick(500 * time.Millisecond) {
+		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
+		if local, err := node.Client(ctx); err == nil {
+			leader, leaderErr := local.Leader(ctx)
+			members, membersErr := local.Cluster(ctx)
+			if leaderErr == nil && membersErr == nil {
+				record(journal, "poll", map[string]any{"leader": leader.Address, "members": members})
+			}
+			local.Close()
+		}
+		cancel()
+	}
+}
+
+// Write through the leader at a fixed interval, as the leases of Kubernetes and Juju do.
+func renew(database *sql.DB, holder string, journal io.Writer) {
+	const table = "CREATE TABLE IF NOT EXISTS lease (holder TEXT PRIMARY KEY, renewed INT) WITHOUT ROWID"
+	for tick := time.Tick(*lease); ; <-tick {
+		ctx, cancel := context.WithTimeout(context.Background(), 4*time.Second)
+		database.ExecContext(ctx, table)
+		_, err := database.ExecContext(ctx, "REPLACE INTO lease VALUES (?, ?)", holder, time.Now().UnixNano())
+		cancel()
+		record(journal, "write", map[string]any{"ok": err == nil})
+	}
+}
+
+func record(journal io.Writer, event string, fields map[string]any) {
+	fields["event"], fields["t"] = event, float64(time.Now().UnixNano())/1e9
+	json.NewEncoder(journal).Encode(fields)
 }
 
 func check(err error) {

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+import http.client
 import json
 import os
 import shutil
 import signal
+import socket
 import subprocess
 import tempfile
+import time
 from contextlib import ExitStack, suppress
 from functools import cache
 from pathlib import Path
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from tests.support.rig.needs import may_make_namespaces
 from tests.support.rig.network import Network
@@ -20,13 +23,16 @@ from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
     from types import TracebackType
+    from typing import Self
 
 _PROGRAMS = ("lxd", "lxc", "ip", "unshare", "dnsmasq")
 _PACKAGES = "lxd lxd-client dnsmasq-base iproute2"
-_PORT = 8443
+PORT = 8443
+_POLL_SECONDS = 0.1
 _FIRST = """\
 config:
   core.https_address: {address}
+  images.auto_update_interval: "0"
 cluster:
   server_name: node1
   enabled: true
@@ -55,24 +61,26 @@ class Member(NamedTuple):
     is_online: bool
     is_leader: bool
     is_voter: bool
+    is_standby: bool
 
 
 class LxdCluster:
-    """Daemons 1, 2 and 3, each on a host of a network that leads nowhere else, and so are all clients."""
+    """Daemons 1, 2, 3 ..., each on a host of a network that leads nowhere else, and so are all clients."""
 
-    def __init__(self) -> None:
+    def __init__(self, size: int = 3) -> None:
+        self.hosts = range(1, size + 1)
         self.network = Network()
         self.program = f"lxd{os.getpid()}"
         """The name of its processes, which no others have."""
         self._daemons: dict[int, subprocess.Popen[bytes]] = {}
 
-    def __enter__(self) -> LxdCluster:
+    def __enter__(self) -> Self:
         with ExitStack() as undo:
             undo.enter_context(self.network)
             self._folder = Path(tempfile.mkdtemp(prefix="lxd"))  # a short path: that of a UNIX socket has limits
             undo.callback(shutil.rmtree, self._folder, ignore_errors=True)
             undo.callback(self._kill_all)
-            (self._folder / self.program).symlink_to(str(shutil.which("lxd")))
+            self._install()
             self._begin()
             self._undo = undo.pop_all()
         return self
@@ -83,39 +91,44 @@ class LxdCluster:
         self._undo.close()
 
     def _begin(self) -> None:
-        for host in (1, 2, 3):
+        for host in self.hosts:
             self.network.add(host)
             self.start(host)
         self._initialise(1, _FIRST.format(address=self.address(1)))
-        for host in (2, 3):
+        for host in self.hosts[1:]:
             token = self.client(1, "cluster", "add", f"node{host}", "--quiet").split()[-1]
             self._initialise(host, _OTHER.format(address=self.address(host), token=token))
-        wait_for("three voters", lambda: all(member.is_voter for member in self.members(1).values()))
+        wait_for("three voters", lambda: sum(member.is_voter for member in self.members(1).values()) == 3)
 
     def _kill_all(self) -> None:
         for host in list(self._daemons):
             self.kill(host)
 
     def address(self, host: int) -> str:
-        return f"{self.network.ip(host)}:{_PORT}"
+        return f"{self.network.ip(host)}:{PORT}"
 
     def process(self, host: int) -> int:
         """The number of a daemon."""
         return self._daemons[host].pid
 
+    def is_running(self, host: int) -> bool:
+        return host in self._daemons and self._daemons[host].poll() is None
+
     def start(self, host: int) -> None:
-        """Start a daemon, with mounts and a host name of its own, and wait until it answers."""
+        """Start a daemon, and wait until it answers."""
+        self.launch(host)
+        wait_for(f"LXD on host {host}", lambda: self._answers(host))
+
+    def launch(self, host: int) -> None:
+        """Start a daemon, with mounts and a host name of its own, without waiting for it."""
         (self._folder / str(host)).mkdir(exist_ok=True)
-        begin = f'hostname node{host}; exec "$0" --group root --logfile {self._folder}/{host}.log'
-        command = ["unshare", "--uts", "--mount", "sh", "-c", begin, str(self._folder / self.program)]
         self._daemons[host] = subprocess.Popen(
-            [*self.network.command(host), *command],
+            self._daemon_command(host),
             env=self._environment(host),
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
         )
-        wait_for(f"LXD on host {host}", lambda: self._answers(host))
 
     def stop(self, host: int) -> None:
         """End a daemon as systemd does."""
@@ -133,7 +146,7 @@ class LxdCluster:
     def client(self, host: int, *arguments: str, answers: str | None = None) -> str:
         """What `lxc` prints on a host; `answers` are its standard input."""
         done = subprocess.run(
-            [*self.network.command(host), "lxc", *arguments],
+            [*self._client_command(host), *arguments],
             env=self._environment(host),
             input=answers,
             capture_output=True,
@@ -143,12 +156,30 @@ class LxdCluster:
         )
         return done.stdout
 
-    def members(self, host: int) -> dict[int, Member]:
+    def request(self, host: int, method: str, path: str, body: object = None, timeout: float = 60) -> Any:
+        """Call the REST API on a daemon's UNIX socket, which costs far less than starting `lxc`. Raises OSError."""
+        connection = http.client.HTTPConnection("lxd")
+        with socket.socket(socket.AF_UNIX) as connection.sock:
+            connection.sock.settimeout(timeout)
+            connection.sock.connect(str(self._folder / str(host) / "unix.socket"))
+            try:
+                connection.request(method, path, None if body is None else json.dumps(body))
+                response = json.load(connection.getresponse())
+            except (http.client.HTTPException, ValueError) as error:
+                raise OSError(f"{path}: {error!r}") from error
+        if response["type"] == "error":
+            raise OSError(f"{path}: {response['error']}")
+        return response["metadata"]
+
+    def members(self, host: int, timeout: float = 60) -> dict[int, Member]:
         """The members by their hosts, as one of them says it."""
-        members = json.loads(self.client(host, "query", "/1.0/cluster/members?recursion=1"))
+        members = self.request(host, "GET", "/1.0/cluster/members?recursion=1", timeout=timeout)
         return {
             int(member["server_name"].removeprefix("node")): Member(
-                member["status"] == "Online", "database-leader" in member["roles"], "database" in member["roles"]
+                is_online=member["status"] == "Online",
+                is_leader="database-leader" in member["roles"],
+                is_voter="database" in member["roles"],
+                is_standby="database-standby" in member["roles"],
             )
             for member in members
         }
@@ -162,8 +193,10 @@ class LxdCluster:
         return stored_term(self._folder / str(host) / "database" / "global")
 
     def _answers(self, host: int) -> bool:
-        with suppress(subprocess.CalledProcessError):
-            return bool(self.client(host, "query", "/1.0"))
+        with suppress(OSError):
+            self.request(host, "GET", "/internal/ready")
+            return True
+        time.sleep(_POLL_SECONDS)
         return False
 
     def _end(self, host: int, number: signal.Signals) -> None:
@@ -172,10 +205,24 @@ class LxdCluster:
         daemon.wait(timeout=60)
 
     def _initialise(self, host: int, answers: str) -> None:
-        command = [*self.network.command(host), str(self._folder / self.program), "init", "--preseed"]
+        command = [*self._init_command(host), "--preseed"]
         subprocess.run(
             command, env=self._environment(host), input=answers.encode(), capture_output=True, timeout=60, check=True
         )
+
+    def _install(self) -> None:
+        (self._folder / self.program).symlink_to(str(shutil.which("lxd")))
+
+    def _daemon_command(self, host: int) -> list[str]:
+        begin = f'hostname node{host}; exec "$0" --group root --logfile {self._folder}/{host}.log'
+        unshared = ["unshare", "--uts", "--mount", "sh", "-c", begin, str(self._folder / self.program)]
+        return [*self.network.command(host), *unshared]
+
+    def _client_command(self, host: int) -> list[str]:
+        return [*self.network.command(host), "lxc"]
+
+    def _init_command(self, host: int) -> list[str]:
+        return [*self.network.command(host), str(self._folder / self.program), "init"]
 
     def _environment(self, host: int) -> dict[str, str]:
         return {**os.environ, "LXD_DIR": str(self._folder / str(host))}
