@@ -1,0 +1,54 @@
+"""Check a cause that the output attributes to a server against the faults that the server had."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from benchmarks.drills.causes import ABSENCE_KINDS, CAUSES, EXITS, LINK_KINDS, NEED_THE_WIRE, NETWORK
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from benchmarks.drills.scene import Json, Scene
+    from benchmarks.drills.truth import Fault
+
+
+def false_cause(scene: Scene, kind: str, servers: Sequence[int], until: float | None = None) -> Iterator[str]:
+    """Yield why a finding of this kind about these servers is false, if it is. Later faults do not excuse it."""
+    blamed = servers if kind in LINK_KINDS else servers[:1]
+    if kind == "process_exited":
+        blamed = blamed or [scene.view.member]
+    if not blamed or any(kind in _true_kinds(scene, member, until) for member in blamed):
+        return
+    faults = [fault.kind for member in blamed for fault in scene.faults_of(member, until)]
+    yield f"{kind} of {blamed[0]} ({'+'.join(dict.fromkeys(faults)) or 'healthy'})"
+
+
+def false_absence(scene: Scene, absence: Json, until: float | None = None) -> Iterator[str]:
+    """The same for a missing server of `health` or `events`. An unknown `kind` only claims that it is missing."""
+    member = scene.timeline.member(absence["server"])
+    if member is None:
+        return
+    lossy = [fault for host in (member, scene.view.member) for fault in scene.faults_of(host, until)]
+    if absence["kind"] != "cut_off" or not any(fault.kind in ("mtu", "loss") for fault in lossy):
+        yield from false_cause(scene, ABSENCE_KINDS.get(absence["kind"], "server_unresponsive"), [member], until)
+
+
+def _true_kinds(scene: Scene, member: int, until: float | None) -> set[str]:
+    """The findings that are true of a member, or that its links to the vantage point justify."""
+    observer = [fault for fault in scene.faults_of(scene.view.member, until) if fault.kind in NETWORK]
+    kinds = {kind for fault in scene.faults_of(member, until) + observer for kind in _kinds_of(scene, fault)}
+    if member != scene.view.member:
+        kinds.discard("process_exited")
+        if not scene.sees_wire:
+            kinds -= NEED_THE_WIRE
+    return kinds
+
+
+def _kinds_of(scene: Scene, fault: Fault) -> set[str]:
+    kinds = {*CAUSES[fault.kind].naming, *CAUSES[fault.kind].symptoms}
+    if fault.kind in EXITS and fault.end is not None:
+        kinds.add("server_restarted")
+    if not scene.sees_wire:
+        kinds.add("silent_follower")
+    return kinds

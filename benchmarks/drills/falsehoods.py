@@ -1,0 +1,131 @@
+"""Find the false statements in the output of `report`, `health` and `events`."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+from benchmarks.drills.blame import false_absence, false_cause
+from benchmarks.drills.causes import CAUSE_KINDS, CLIENT_KINDS, ELECTION_KINDS, NETWORK
+from benchmarks.drills.timeline import INTERMITTENT, SLACK_SECONDS, moments
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from benchmarks.drills.scene import Json, Output, Scene
+
+_CLAIMS_QUORUM = re.compile(r"can bear|more may fail|can tolerate|more failures? (loses|would lose)", re.IGNORECASE)
+_NOTICE_SECONDS = 10.0
+"""How long the output may go on calling a server up after it stopped sending."""
+_STILL_SENDING = INTERMITTENT | {"drop", "reject", "mtu"}
+
+
+def falsehoods(scene: Scene, output: Output) -> list[str]:
+    found = [f"crash: {crash}" for crash in output.crashes]
+    for finding in output.findings:
+        found += [f"report: {reason}" for reason in (*_in_finding(scene, finding), *_in_quorum_claim(scene, finding))]
+    for health in output.health.get("clusters", [output.health] if output.health else []):
+        reasons = (*_in_state(scene, health), *_in_leader(scene, health), *_in_members(scene, health))
+        found += [f"health: {reason}" for reason in reasons]
+    for event in output.events:
+        found += [f"events: {reason}" for reason in _in_event(scene, event)]
+    return list(dict.fromkeys(found))
+
+
+def _recent(scene: Scene) -> list[float]:
+    """The moments that a statement about the end of the view may describe."""
+    return list(moments(scene.now - SLACK_SECONDS, scene.now))
+
+
+def _is_cut_off(scene: Scene) -> bool:
+    """Whether the vantage point has had a network fault, so that it cannot know the state of the others."""
+    return any(fault.kind in NETWORK for fault in scene.faults_of(scene.view.member))
+
+
+def _had_steady_leader(scene: Scene) -> bool:
+    leader = scene.timeline.steady_leader(scene.view.begin - SLACK_SECONDS, scene.view.end)
+    return leader is not None and not scene.faults_of(leader)
+
+
+def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iterator[str]:
+    kind, is_alarm = finding["kind"], finding.get("severity") != "note"
+    for claim in (finding, *finding.get("effects", ())):
+        is_harmless = claim["kind"] == "retransmissions" and not (is_alarm and claim is finding)
+        if claim["kind"] in CAUSE_KINDS and not is_harmless:
+            yield from false_cause(scene, claim["kind"], scene.servers(claim), until)
+    if not is_alarm or (kind in ELECTION_KINDS and not _had_steady_leader(scene)):
+        return
+    if not scene.faults:
+        yield f"{kind} in a healthy cluster"
+    elif kind == "no_leader" and not _is_cut_off(scene):
+        yield "no_leader, although the leader never changed"
+    elif kind not in CAUSE_KINDS | CLIENT_KINDS and _blames_only_healthy(scene, finding):
+        yield f"{kind} of {', '.join(map(str, sorted(scene.involved(finding))))} (healthy)"
+
+
+def _blames_only_healthy(scene: Scene, finding: Json) -> bool:
+    involved = scene.involved(finding)
+    return bool(involved) and not any(scene.faults_of(member) for member in involved) and not _is_cut_off(scene)
+
+
+def _in_quorum_claim(scene: Scene, finding: Json) -> Iterator[str]:
+    if _CLAIMS_QUORUM.search(finding["text"]) and all(scene.timeline.tolerance(t) < 0 for t in _recent(scene)):
+        yield f"{finding['kind']} claims a quorum that is lost"
+
+
+def _in_state(scene: Scene, health: Json) -> Iterator[str]:
+    timeline, state = scene.timeline, health["state"]
+    if state == "healthy" and all(timeline.victims(t, ["loss"]) & {*timeline.roles(t).voters} for t in _recent(scene)):
+        yield "healthy"
+    if state == "degraded" and not scene.faults:
+        yield "degraded in a healthy cluster"
+    if state == "no_leader" and not _is_cut_off(scene) and timeline.steady_leader(scene.now - SLACK_SECONDS, scene.now):
+        yield "no leader"
+    tolerance = max(timeline.tolerance(moment, INTERMITTENT) for moment in _recent(scene))
+    if (health["may_fail"] or 0) > max(tolerance, 0):
+        yield f"{health['may_fail']} may fail"
+
+
+def _in_leader(scene: Scene, health: Json) -> Iterator[str]:
+    timeline, claimed = scene.timeline, scene.timeline.member(health["leader"])
+    if _is_cut_off(scene):
+        possible = timeline.named_leaders(scene.view.begin - SLACK_SECONDS, scene.now + SLACK_SECONDS)
+    else:
+        possible = {timeline.leader(moment) for moment in moments(scene.now - SLACK_SECONDS, scene.now + SLACK_SECONDS)}
+    if claimed is not None and claimed not in possible:
+        yield f"leader {claimed}"
+
+
+def _in_members(scene: Scene, health: Json) -> Iterator[str]:
+    timeline = scene.timeline
+    for absence in health["missing"]:
+        yield from false_absence(scene, absence)
+    silent = timeline.victims(scene.now, _STILL_SENDING) & timeline.victims(scene.now - _NOTICE_SECONDS, _STILL_SENDING)
+    if _is_cut_off(scene):
+        silent.discard(scene.view.member)
+    yield from (f"{member} is up" for member in map(timeline.member, health["up"]) if member in silent)
+
+
+def _in_event(scene: Scene, event: Json) -> Iterator[str]:
+    """An event is dated by its first packet, which may precede the fault by a heartbeat or so."""
+    timeline = scene.timeline
+    moment = event["time_ns"] / 1e9 if event.get("time_ns") else scene.view.end
+    until = moment + SLACK_SECONDS
+    match event["event"]:
+        case "finding":
+            yield from _in_finding(scene, event, until)
+        case "server_missing":
+            yield from false_absence(scene, event, until)
+        case "follower_silent":
+            yield from false_absence(scene, {"server": event["follower"], "kind": "unresponsive"}, until)
+        case "restart":
+            yield from false_cause(scene, "server_restarted", scene.servers({"servers": [event["server"]]}), until)
+        case "leader":
+            claimed = timeline.member(event["leader"])
+            if claimed is not None and claimed not in timeline.named_leaders(
+                moment - SLACK_SECONDS, until + SLACK_SECONDS
+            ):
+                yield f"leader {claimed}"
+        case "quorum_lost" if not _is_cut_off(scene):
+            if all(timeline.tolerance(t, ()) >= 0 for t in moments(moment - SLACK_SECONDS, until)):
+                yield "quorum_lost"

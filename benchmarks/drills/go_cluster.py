@@ -1,0 +1,90 @@
+"""A go-dqlite cluster for drills. Each node polls itself and renews a lease, and logs the results."""
+
+from __future__ import annotations
+
+from contextlib import contextmanager
+from typing import TYPE_CHECKING
+
+from benchmarks.drills import clock
+from benchmarks.drills.cluster import Answer, Write
+from tests.support.rig.build import built_go
+from tests.support.rig.go_dqlite import CERTIFICATE
+from tests.support.rig.rig import PORT, Rig
+from tests.support.rig.servers import Program
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from benchmarks.drills.plan import Plan
+    from tests.support.rig.servers import Record
+
+SOURCE = "go_node.go"
+_IDLE_LEASE_SECONDS = 5
+_LOADED_WRITES_PER_SECOND = 2.5
+_VOTER, _STANDBY = 0, 1
+_YAML_ITEM = "- Address: {Address}\n  ID: {ID}\n  Role: {Role}\n"
+
+
+class _Node(Program):
+    def ready(self) -> bool:
+        """Do not wait: a node that starts during a fault may never become ready."""
+        return True
+
+
+class GoDrillCluster(Rig[_Node]):
+    port = PORT
+
+    def form(self, plan: Plan) -> None:
+        lease = plan.members / _LOADED_WRITES_PER_SECOND if plan.loaded else _IDLE_LEASE_SECONDS
+        certificate = str(CERTIFICATE) if plan.product == "go-tls" else "-"
+        for host in range(1, plan.members + 1):
+            folder = self.folder / str(host)
+            program = [*self.network.command(host), str(built_go(SOURCE)), "-latency=0", f"-lease={lease}s"]
+            arguments = [str(folder), certificate, self.address(host), *([self.address(1)] if host > 1 else [])]
+            self._start_in_namespace(host, _Node([*program, *arguments], folder))
+            clock.require(f"node {host} joins", (folder / "control").exists, 60)
+
+    def process(self, host: int) -> int | None:
+        return self.servers[host].pid if self.servers[host].running else None
+
+    def launch(self, host: int) -> None:
+        self.servers[host].kill()  # reaps the previous process
+        self.servers[host].start()
+
+    def answers(self, host: int) -> list[Answer]:
+        return [
+            Answer(line["t"], self._host(line["leader"]), self._with(_VOTER, line), self._with(_STANDBY, line))
+            for line in self.log(host, "poll")
+        ]
+
+    def writes(self, host: int) -> list[Write]:
+        return [Write(line["t"], line["ok"]) for line in self.log(host, "write")]
+
+    def identities(self) -> dict[int, tuple[int, str | None]]:
+        members = self.log(1, "poll")[-1]["members"]
+        return {self._hosts[member["Address"]]: (member["ID"], None) for member in members}
+
+    def save_member_list(self, folder: Path) -> str:
+        """Write what the nodes will write at their next refresh: their own files lag by up to 30 s."""
+        members = self.log(1, "poll")[-1]["members"]
+        (folder / "cluster.yaml").write_text("".join(_YAML_ITEM.format_map(member) for member in members))
+        return "cluster.yaml"
+
+    @property
+    def _hosts(self) -> dict[str, int]:
+        return {self.address(host): host for host in self.servers}
+
+    def _host(self, address: str) -> int | None:
+        return self._hosts.get(address)
+
+    def _with(self, role: int, line: Record) -> tuple[int, ...]:
+        hosts = self._hosts
+        return tuple(sorted(hosts[member["Address"]] for member in line["members"] or () if member["Role"] == role))
+
+
+@contextmanager
+def go_cluster(plan: Plan) -> Iterator[GoDrillCluster]:
+    with GoDrillCluster() as cluster:
+        cluster.form(plan)
+        yield cluster

@@ -1,0 +1,88 @@
+"""The true state of a cluster over time, from the faults that were inflicted and the answers of the members."""
+
+from __future__ import annotations
+
+import math
+import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from benchmarks.drills.truth import Claim, Fault, Truth
+
+SLACK_SECONDS = 4.0
+"""Members are polled, so their state is known only this precisely. A statement must be false for this long to count."""
+INTERMITTENT = frozenset({"loss", "crashloop"})
+"""Faults whose victim takes part some of the time."""
+_STEP_SECONDS = 0.5
+
+
+def moments(begin: float, end: float) -> Iterator[float]:
+    """Sample an interval, backwards from its end."""
+    return (end - step * _STEP_SECONDS for step in range(math.floor((end - begin) / _STEP_SECONDS) + 1))
+
+
+def is_active(fault: Fault, moment: float) -> bool:
+    return fault.start <= moment and (fault.end is None or moment < fault.end)
+
+
+class Timeline:
+    def __init__(self, truth: Truth) -> None:
+        self._truth = truth
+        self._numbers = {
+            str(alias): member.number
+            for member in truth.members
+            for alias in (member.id, member.name, member.host, f"{member.host}:{member.port}")
+            if alias is not None
+        }
+
+    def member(self, name: object) -> int | None:
+        """The member that the output means by an id, a name or an address."""
+        return self._numbers.get(str(name)) or self._numbers.get(str(name).rpartition(":")[0])
+
+    def mentioned(self, text: str) -> set[int]:
+        """The members that a sentence names. Small ids are left out, because they look like any number."""
+        words = re.findall(r"\d+\.\d+\.\d+\.\d+|\d{10,}|node\d+", text)
+        return {number for word in words if (number := self.member(word))}
+
+    def victims(self, moment: float, ignoring: Collection[str] = ()) -> set[int]:
+        faults = [fault for fault in self._truth.faults if is_active(fault, moment) and fault.kind not in ignoring]
+        return {victim for fault in faults for victim in fault.victims}
+
+    def roles(self, moment: float) -> Claim:
+        """The latest answer of a leader about itself; followers may know an older configuration."""
+        claims = [claim for claim in self._truth.claims if claim.first <= moment] or self._truth.claims[:1]
+        return max(claims, key=lambda claim: (claim.leader == claim.member, min(claim.last, moment), claim.first))
+
+    def is_replica(self, member: int, moment: float) -> bool:
+        """Whether the leader replicates to a member, which it does not for a spare."""
+        roles = self.roles(moment)
+        return member in roles.voters or member in roles.standbys
+
+    def tolerance(self, moment: float, ignoring: Collection[str] = ("loss",)) -> int:
+        """How many more voters can fail; negative if the quorum is lost."""
+        voters = self.roles(moment).voters
+        return len(set(voters) - self.victims(moment, ignoring)) - len(voters) // 2 - 1
+
+    def leader(self, moment: float) -> int | None:
+        """The member that works as leader by its own answer, if there is a quorum."""
+        roles = self.roles(moment)
+        is_current = roles.leader == roles.member and moment <= roles.last + SLACK_SECONDS
+        is_able = roles.member not in self.victims(moment, INTERMITTENT) and self.tolerance(moment, INTERMITTENT) >= 0
+        return roles.member if is_current and is_able else None
+
+    def named_leaders(self, begin: float, end: float) -> set[int]:
+        """Every member that any member took for the leader during an interval."""
+        return {claim.leader for claim in self._claims(begin, end) if claim.leader is not None}
+
+    def steady_leader(self, begin: float, end: float) -> int | None:
+        """The leader of a whole interval, if no voter without a fault ever doubted it."""
+        leaders = {self.leader(moment) for moment in moments(begin, end)}
+        victims = {victim for fault in self._truth.faults if fault.start <= end for victim in fault.victims}
+        witnesses = set(self.roles(end).voters) & set(self.roles(begin).voters) - victims
+        leaders |= {claim.leader for claim in self._claims(begin, end) if claim.member in witnesses}
+        return leaders.pop() if len(leaders) == 1 else None
+
+    def _claims(self, begin: float, end: float) -> list[Claim]:
+        return [claim for claim in self._truth.claims if claim.first <= end and claim.last >= begin]
