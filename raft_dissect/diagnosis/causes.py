@@ -4,13 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.findings import SEVERITIES, Effect
+from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
 from raft_dissect.diagnosis.kinds import KINDS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
-
-    from raft_dissect.diagnosis.findings import Finding
 
 _AFTERMATH_NS = 2_000_000_000
 """Nanoseconds around a cause in which what follows from it begins."""
@@ -34,13 +32,26 @@ def folded(findings: Sequence[Finding]) -> list[Finding]:
     ]
 
 
+def flattened(roots: Sequence[Finding]) -> tuple[Finding, ...]:
+    """Return the root causes, followed by each of their effects as a finding with `caused_by`.
+
+    Scripts look for a kind in the list of findings, and must find it whether or not another finding explains it.
+    """
+    effects = (
+        Finding(**effect._asdict(), cluster=root.cluster, caused_by=index)
+        for index, root in enumerate(roots)
+        for effect in root.effects
+    )
+    return (*roots, *effects)
+
+
+def _as_effect(finding: Finding) -> Effect:
+    return Effect._make(getattr(finding, field) for field in Effect._fields)
+
+
 def _with_effects(finding: Finding, others: Sequence[Finding]) -> Finding:
     """A finding with others that follow from it."""
-    effects = [
-        effect
-        for other in others
-        for effect in (Effect(other.kind, other.text, other.servers, other.evidence), *other.effects)
-    ]
+    effects = [effect for other in others for effect in (_as_effect(other), *other.effects)]
     severity = min((finding.severity, *(other.severity for other in others)), key=SEVERITIES.index)
     return finding._replace(severity=severity, effects=(*finding.effects, *effects))
 

@@ -25,6 +25,9 @@ class Effect(NamedTuple):
     text: str
     servers: tuple[ServerName, ...]
     evidence: tuple[Place, ...]
+    severity: Severity = "note"
+    advice: str = ""
+    ended: Place | None = None
 
 
 class Finding(NamedTuple):
@@ -46,3 +49,5 @@ class Finding(NamedTuple):
     """When it was over; None if that was not seen."""
     effects: tuple[Effect, ...] = ()
     """What followed from it, in the order in which it was found."""
+    caused_by: int | None = None
+    """Index of its root cause in `Report.findings`; None for a root cause."""

@@ -109,6 +109,7 @@ class _Writer:
                 }
                 for effect in finding.effects
             ],
+            "caused_by": finding.caused_by,
         }
 
     def cluster(self, facts: ClusterFacts) -> Record:

@@ -109,7 +109,11 @@ _BEGIN, _END = _json(**{"from": "first.time"}), _packet("last", "to")
 
 FACTS: dict[str, Fact] = {
     "findings": _fact(
-        "", "", _csv("severity", "kind", "text", "advice", "servers", frames="evidence.file:frame"), placed=False
+        "",
+        "",
+        _csv("severity", "kind", "text", "advice", "servers", frames="evidence.file:frame"),
+        _csv("caused_by"),
+        placed=False,
     ),
     "servers": _fact(
         "ServerFact",

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 def telling_moments(report: Report, number: int) -> Iterator[int]:
     """Those of a cluster of a report, in nanoseconds since the epoch, the most telling ones first."""
     yield from _changes(report.clusters[number])
-    yield from (one.evidence[0].time_ns for one in report.findings if one.evidence and one.cluster == number)
+    yield from (one.evidence[0].time_ns for one in report.root_causes if one.evidence and one.cluster == number)
 
 
 def _changes(facts: ClusterFacts) -> Iterator[int]:

@@ -9,6 +9,7 @@ from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.cluster.network.reach import Reach
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
+from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.results.model import MAX_DIAGNOSTICS, CaptureFacts, Report
 from raft_dissect.values import Diagnostic, Endpoint, HostNotice, TransportEvent
 
@@ -84,7 +85,7 @@ class ReportBuilder:
         sealed, unreached = dissection.sealed(), self._reach.facts(_address)
         clocks = dissection.capture.clocks if dissection.capture is not None else ()
         found = diagnose(clusters, unreached, sealed, capture.tls_ports, clocks, capture.files, dissection.waited())
-        return Report(capture, clusters, found, sealed, unreached)
+        return Report(capture, clusters, flattened(found), sealed, unreached)
 
 
 def _address(host: str, port: int | None) -> str:

@@ -55,13 +55,13 @@ def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) ->
     `ports` are those that are known to carry Raft. So many servers must be heard at `least` to be taken for all.
     """
     found = [
-        _condition(facts, [one for one in report.findings if one.cluster == number], least)
+        _condition(facts, [one for one in report.root_causes if one.cluster == number], least)
         for number, facts in enumerate(report.clusters)
     ]
     for sealed in () if found else report.sealed:
         facts = cluster_of(sealed, report.unreached)
         names = {one.name for one in facts.servers}
-        findings = [one for one in report.findings if names.intersection(one.servers)]
+        findings = [one for one in report.root_causes if names.intersection(one.servers)]
         one = _condition(facts, findings, least)._replace(term=None, estimated=True)
         if one.state == "unknown" and one.leader is None:
             one = one._replace(reason="who leads cannot be told")

@@ -58,8 +58,13 @@ class Report(NamedTuple):
     capture: CaptureFacts
     clusters: tuple[ClusterFacts, ...]
     findings: tuple[Finding, ...] = ()
-    """What went wrong, most severe first."""
+    """What went wrong: the root causes, most severe first, and then their effects."""
     sealed: tuple[SealedFacts, ...] = ()
     """What is estimated of servers whose TLS was not decrypted."""
     unreached: tuple[Unreached, ...] = ()
     """Whom hosts could not reach, by hosts and addresses, where there is no cluster whose facts have it."""
+
+    @property
+    def root_causes(self) -> tuple[Finding, ...]:
+        """The findings that no other finding explains, most severe first."""
+        return tuple(finding for finding in self.findings if finding.caused_by is None)

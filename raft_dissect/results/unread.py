@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 def without_raft(report: Report, ports: Collection[int]) -> Condition:
     """What is known where there is no message of Raft; `ports` are those that are known to carry it."""
-    lonely = next((one for one in report.findings if one.kind == "peers_down"), None)
+    lonely = next((one for one in report.root_causes if one.kind == "peers_down"), None)
     if lonely is not None:
         tried = [one for one in report.unreached if one.address in lonely.servers]
         senders = {str(one.sender) for one in tried}

@@ -45,7 +45,7 @@ def test_twice_as_many_elections_take_twice_the_work() -> None:
 
 def test_leaders_that_fall_silent_again_and_again_are_one_finding() -> None:
     report = analyze(storm(50).packets())
-    assert [(one.severity, one.kind) for one in report.findings] == [("problem", "no_leader")]
+    assert [(one.severity, one.kind) for one in report.root_causes] == [("problem", "no_leader")]
     assert report.findings[0].text.startswith("No leader 49 times in 98 s, ")
     assert {effect.kind for effect in report.findings[0].effects} == {"restless_leadership"}
 
@@ -106,7 +106,7 @@ def test_text_says_how_many_rows_there_are_beside_those_it_shows() -> None:
 def test_long_outage_of_a_restless_cluster_is_told_apart() -> None:
     script = storm(50)
     beat(elect(script.at(400_000), 1, 90), 1, 90)
-    found = [one.text.partition(":")[0] for one in analyze(script.packets()).findings]
+    found = [one.text.partition(":")[0] for one in analyze(script.packets()).root_causes]
     assert len(found) == 2
     assert "No leader for 5 min 02 s" in found
 

@@ -74,8 +74,8 @@ def test_the_first_finding_names_the_cause(name: str) -> None:
 
 
 @pytest.mark.parametrize("name", SAID)
-def test_what_follows_from_it_is_no_finding_of_its_own(name: str) -> None:
-    cluster = [one for one in report(name).findings if one.severity != "note"]
+def test_what_follows_from_it_is_no_second_root_cause(name: str) -> None:
+    cluster = [one for one in report(name).root_causes if one.severity != "note"]
     assert len(cluster) == 1
 
 

@@ -206,7 +206,7 @@ class _Page:
     # Findings
 
     def _findings(self) -> Iterator[Element]:
-        findings = self._report.findings
+        findings = self._report.root_causes
         content = element("p", "No findings.")
         if findings:
             content = element("ol", *(self._finding(finding) for finding in findings), class_="findings")

@@ -50,8 +50,8 @@ def report_text(
     whole = whole or report
     page = Page(clock, style, names_in(whole.clusters, given), width, len(report.capture.files) > 1)
     yield from _status(whole, page)
-    if report.clusters or report.findings:
-        yield from _findings(report.findings, page, len(report.clusters), None if full else _FIRST_SCREEN)
+    if report.clusters or report.root_causes:
+        yield from _findings(report.root_causes, page, len(report.clusters), None if full else _FIRST_SCREEN)
         yield ""
     first, *others = _capture(report.capture, clock)
     yield from wrapped(first, width, "")
