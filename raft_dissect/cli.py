@@ -39,6 +39,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return _run(arguments)
     except KeyboardInterrupt:
         return 130
+    except Exception as error:
+        from raft_dissect.commands.exits import internal_error
+
+        return internal_error(error)
 
 
 def _run(arguments: Sequence[str] | None) -> int:

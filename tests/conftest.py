@@ -26,8 +26,9 @@ def pytest_configure() -> None:
     """Give the programs that tests start what they have where people start them.
 
     A shell that runs the suite in the background has them ignore SIGINT. Without bytecode each would compile itself
-    again, which takes longer than most of what it does.
+    again, which takes longer than most of what it does. An internal error shows its traceback.
     """
+    os.environ["RAFT_DISSECT_TRACEBACK"] = "1"
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)

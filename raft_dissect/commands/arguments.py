@@ -25,12 +25,12 @@ are one capture: parts of a rotation, or several capture points of one cluster."
 _EPILOG = f"""\
 {_FILES} Exit codes: 0 fine, 2 wrong usage, 3 a
 capture could not be read or is damaged (what could be decoded is printed), 4 the output cannot be written, or
-something outside is missing, such as tshark or the secrets of TLS."""
+something outside is missing, such as tshark or the secrets of TLS, 70 internal error."""
 AUDIT_EPILOG = f"""\
 {_FILES} Exit codes: 0 nothing found that --fail-on names,
 also where there is no Raft unless --require-raft is given; 1 something was found that it names, whatever else is wrong;
 2 wrong usage; 3 a capture could not be read or is damaged (what could be decoded is audited), and in that nothing was
-found that it names; 4 the output cannot be written, or something outside is missing."""
+found that it names; 4 the output cannot be written, or something outside is missing; 70 internal error."""
 
 
 class CommandParser(argparse.ArgumentParser):

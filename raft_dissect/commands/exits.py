@@ -20,6 +20,8 @@ FINE, FAILED, USAGE, DAMAGED, MISSING = 0, 1, 2, 3, 4
 """Exit codes; USAGE is also what argparse uses."""
 HEALTH: dict[HealthState, int] = {"healthy": FINE, "degraded": 10, "no_leader": 11, "unknown": 12}
 """Those of `health`, by how a cluster is."""
+INTERNAL_ERROR = 70
+"""An unexpected exception, in any command: EX_SOFTWARE of sysexits.h. Python's own 1 is a result of `audit`."""
 
 
 def complain(line: str, code: int = DAMAGED) -> int:
@@ -53,6 +55,35 @@ def unavailable(error: UnavailableError) -> int:
     for advice in error.advice:
         print(f"  {advice}", file=sys.stderr)
     return MISSING
+
+
+def internal_error(error: Exception) -> int:
+    """Report an unexpected exception in one line, after its traceback if RAFT_DISSECT_TRACEBACK is set.
+
+    The line omits the exception's message, which may quote captured data.
+    """
+    try:
+        sys.stdout.flush()
+    except OSError:
+        drop_output()  # otherwise the flush at exit fails too, and replaces the exit code
+    if os.environ.get("RAFT_DISSECT_TRACEBACK", "") not in ("", "0"):
+        sys.__excepthook__(type(error), error, error.__traceback__)
+    return complain(
+        f"internal error ({type(error).__name__} in {_origin(error)}); please report this bug with the output of "
+        "--version and the traceback that RAFT_DISSECT_TRACEBACK=1 prints",
+        INTERNAL_ERROR,
+    )
+
+
+def _origin(error: Exception) -> str:
+    """The innermost module and line of this package in an exception's traceback."""
+    origin, entry = "raft_dissect", error.__traceback__
+    while entry is not None:
+        module = entry.tb_frame.f_globals.get("__name__", "")
+        if module.startswith("raft_dissect."):
+            origin = f"{module}:{entry.tb_lineno}"
+        entry = entry.tb_next
+    return origin
 
 
 def usage(line: str) -> NoReturn:

@@ -24,7 +24,7 @@ _EPILOG = """\
 FILE is a capture as for the other commands, IFACE the name of an interface, a shell pattern such as 'veth*', or any.
 Exit codes: 0 healthy; 10 degraded: somebody leads, and servers are missing or not up to date; 11 no leader; 12 unknown,
 as the capture does not show it; of several clusters that of the worst one. 2 wrong usage, 3 a capture could not be read
-or is damaged, 4 something outside is missing, such as the permission to capture."""
+or is damaged, 4 something outside is missing, such as the permission to capture, 70 internal error."""
 _LOOK_NS = 1_000_000_000
 """Nanoseconds between one look at the clusters and the next."""
 _LEAST_SECONDS = 4.0

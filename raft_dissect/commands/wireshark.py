@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 _EPILOG = """\
 Exit codes: 0 fine, 2 wrong usage, 4 tshark is missing or too old, does not load the dissector, or its folder cannot be
-written."""
+written, 70 internal error."""
 
 
 def add(commands: Commands) -> None:

@@ -38,14 +38,19 @@ class _Snapshots(Collector):
 
     def __init__(self, known: Callable[[], Known]) -> None:
         self._known = known
+        self.error: Exception | None = None
 
     def describe(self) -> Iterator[Family]:
         """All families without their series."""
         return map(_family, METRICS)
 
     def collect(self) -> Iterator[Family]:
-        known = self._known()
-        return (_filled(metric, known) for metric in METRICS)
+        try:
+            known = self._known()
+            return iter([_filled(metric, known) for metric in METRICS])
+        except Exception as error:  # recorded here, since the server also catches what a malformed request causes
+            self.error = error
+            raise
 
 
 def _family(metric: Metric | HistogramMetric) -> Family:
@@ -121,7 +126,8 @@ class MetricsEndpoint:
 
     def __init__(self, address: Address, known: Callable[[], Known]) -> None:
         registry = CollectorRegistry()
-        registry.register(_Snapshots(known))
+        self._snapshots = _Snapshots(known)
+        registry.register(self._snapshots)
         ProcessCollector(registry=registry)
         handler = _Handler.factory(registry)
         found = socket.getaddrinfo(address.host, address.port, type=socket.SOCK_STREAM, flags=socket.AI_PASSIVE)
@@ -130,6 +136,11 @@ class MetricsEndpoint:
         self.address = Address(address.host, self._server.server_port)
         self._thread = Thread(target=self._server.serve_forever, args=(_POLL_SECONDS,), name="metrics", daemon=True)
         self._thread.start()
+
+    def check(self) -> None:
+        """Raise, in the calling thread, the exception that made a scrape fail."""
+        if self._snapshots.error is not None:
+            raise self._snapshots.error
 
     def close(self) -> None:
         """Stop, and leave no thread."""

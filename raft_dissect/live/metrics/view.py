@@ -91,6 +91,7 @@ class MetricsView(View):
         self.close()
 
     def _take(self, snapshot: LiveState, *, is_over: bool) -> None:
+        self._endpoint.check()
         clusters = snapshot.clusters
         acknowledged = self._acknowledged.cumulated(
             ((cluster.number, str(pair.leader), str(pair.follower)), pair.ack)

@@ -110,6 +110,15 @@ class ScreenApp(App[None]):
         self.ended_by: int | None = None
         """The signal that ended it, if one did."""
 
+    @property
+    def error(self) -> Exception | None:
+        """The unexpected exception that ended the app, if any."""
+        return self._exception
+
+    def _fatal_error(self) -> None:
+        """Exit without Textual's traceback, which shows local variables and with them captured data."""
+        self.panic()
+
     def compose(self) -> ComposeResult:
         with Vertical(id="main"):
             yield Panel("header")

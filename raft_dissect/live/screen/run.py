@@ -46,8 +46,8 @@ def run_screen(view: ScreenView, run: Callable[[], LiveState], stop: Callable[[]
     """Show a view until somebody leaves it; `run` is the loop that tells it, `stop` ends its packets.
 
     Both must be made for another thread than this, which must be the main one. When the packets end by themselves the
-    view stays until somebody leaves. What the loop raises is raised here, with the terminal as it was before. Ask
-    `what_is_missing` first.
+    view stays until somebody leaves. An exception in the loop or the view is raised here, after the terminal has been
+    restored. Call `what_is_missing` first.
     """
     from raft_dissect.live.screen.app import ScreenApp  # here because importing Textual takes a while
 
@@ -59,8 +59,9 @@ def run_screen(view: ScreenView, run: Callable[[], LiveState], stop: Callable[[]
         app.run(mouse=False)  # so that text can be marked and copied as in any terminal
     stop()
     runner.thread.join(_PATIENCE)
-    if runner.error is not None:
-        raise runner.error
+    error = runner.error or app.error
+    if error is not None:
+        raise error
     return ViewEnd(runner.last, app.ended_by)
 
 

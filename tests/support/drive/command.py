@@ -88,7 +88,7 @@ def run_process(*arguments: str, stdin: bytes | None = None, env: Mapping[str, s
     done = subprocess.run(
         [*COMMAND, *arguments], capture_output=True, cwd=PCAPS, env=environment(env), timeout=60, check=False, **source
     )
-    return Outcome(done.stdout.decode(), done.stderr.decode(), done.returncode)
+    return _without_crash(Outcome(done.stdout.decode(), done.stderr.decode(), done.returncode))
 
 
 def _run(arguments: Sequence[str], output: tuple[int, int], stdin: bytes | None, env: Mapping[str, str]) -> Outcome:
@@ -113,7 +113,13 @@ def _run(arguments: Sequence[str], output: tuple[int, int], stdin: bytes | None,
                 code = main(arguments)
             except SystemExit as end:
                 code = int(end.code or 0)
-    return Outcome(out.result().decode(), err.result().decode(), code)
+    return _without_crash(Outcome(out.result().decode(), err.result().decode(), code))
+
+
+def _without_crash(done: Outcome) -> Outcome:
+    """Fail on a traceback, also in a test that does not check the exit code."""
+    assert "Traceback (most recent call last)" not in done.err, done.err
+    return done
 
 
 def _write(pipe: int, data: bytes) -> None:
