@@ -228,6 +228,17 @@ def test_hostile_text_is_no_link_and_no_placeholder_in_sarif() -> None:
     assert uris[1:] == ["-", "file:///tmp/a%20b%3Ac.pcap", "a%3Ab"]
 
 
+@pytest.mark.parametrize("file", ["../b/x.pcap", "link/../x.pcap", "{tmp}/a/../b/x.pcap"])
+def test_sarif_uris_have_no_parent_segments(file: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "a").mkdir()
+    (tmp_path / "b" / "c").mkdir(parents=True)
+    (tmp_path / "a" / "link").symlink_to(tmp_path / "b" / "c")
+    monkeypatch.chdir(tmp_path / "a")
+    (log_run,) = sarif(audited(VIOLATION)._replace(files=(file.format(tmp=tmp_path),)))["runs"]
+    assert log_run["artifacts"][0]["location"]["uri"] == (tmp_path / "b" / "x.pcap").as_uri()
+    assert ".." not in str(log_run["results"][0]["locations"])
+
+
 # JUnit
 
 

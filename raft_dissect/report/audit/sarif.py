@@ -152,7 +152,13 @@ class _Locator:
 
 
 def _uri(file: str) -> str:
-    """A file name as a URI reference (RFC 3986); a colon in it would make what stands before it a scheme."""
+    """A file name as a URI reference (RFC 3986); a colon in it would make what stands before it a scheme.
+
+    SARIF forbids `..` segments (section 3.10.2), so such a path becomes absolute. Symbolic links are resolved then,
+    because `link/..` is the parent of the link's target.
+    """
+    if ".." in file.split("/"):
+        file = os.path.realpath(file)
     return ("file://" if file.startswith("/") else "") + quote(os.fsencode(file))
 
 
