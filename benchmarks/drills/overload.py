@@ -4,9 +4,10 @@ from __future__ import annotations
 
 import os
 import subprocess
-from contextlib import ExitStack, contextmanager, suppress
-from pathlib import Path
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING
+
+from benchmarks.drills.scheduling import schedule
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -20,20 +21,13 @@ _SPIN = 'while [ "$SECONDS" -lt "$0" ]; do :; done'
 @contextmanager
 def overloaded(processes: Sequence[int], seconds: float) -> Iterator[None]:
     """Confine processes to one core that they share with busy loops. The loops end by themselves after `seconds`."""
-    cores = os.sched_getaffinity(0)
+    last_core = {max(os.sched_getaffinity(0))}
     with ExitStack() as undo:
         for process in processes:
-            undo.callback(_schedule, process, cores, os.getpriority(os.PRIO_PROCESS, process))
-            _schedule(process, {max(cores)}, _NICE)
+            undo.callback(schedule, process)
+            schedule(process, cores=last_core, nice=_NICE)
         for _ in range(_SPINNERS):
             spinner = undo.enter_context(subprocess.Popen(["bash", "-c", _SPIN, str(int(seconds) + 1)]))
             undo.callback(spinner.kill)
-            _schedule(spinner.pid, {max(cores)}, _NICE)
+            schedule(spinner.pid, cores=last_core, nice=_NICE)
         yield
-
-
-def _schedule(process: int, cores: set[int], nice: int) -> None:
-    for thread in Path(f"/proc/{process}/task").glob("*"):
-        with suppress(ProcessLookupError):
-            os.sched_setaffinity(int(thread.name), cores)
-            os.setpriority(os.PRIO_PROCESS, int(thread.name), nice)

@@ -95,6 +95,7 @@ class _Drill:
         with ExitStack() as undo:
             for host in self._network.hosts:
                 undo.enter_context(self._network.capture(self._scratch / f"all{host}.pcap", EDGE, host))
+            undo.callback(self._network.heal)  # a capture ends with a marker frame, which needs a link
             begin = time.time()
             self._watch(watched, "whole", undo)
             clock.sleep(self._plan.lead_seconds)

@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks.drills import clock
+from benchmarks.drills.scheduling import schedule
 from tests.support.rig.network import EDGE
 
 if TYPE_CHECKING:
@@ -60,11 +61,12 @@ class Watcher:
 
     def _has_started(self) -> bool:
         has_exited = self._process.poll() is not None
-        if "capturing on" in self._errors.read_text():
-            return True
-        if has_exited:
+        has_started = "capturing on" in self._errors.read_text()
+        if has_exited and not has_started:
             raise OSError(f"live did not start: {self._errors.read_text()[-2000:]}")
-        return False
+        if not has_exited:
+            schedule(self._process.pid)  # `live` lowers its priority, and would fall behind on a busy machine
+        return has_started
 
 
 def _environment() -> dict[str, str]:
