@@ -4,10 +4,8 @@ from __future__ import annotations
 
 import json
 import tempfile
-import traceback
 from contextlib import redirect_stderr, redirect_stdout
 from io import StringIO
-from pathlib import Path
 from typing import TYPE_CHECKING
 
 from benchmarks.drills.scene import Output
@@ -15,6 +13,14 @@ from raft_dissect.cli import main
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
+    from pathlib import Path
+
+_FAILURES = (2, 70)
+"""The exit codes for wrong usage and for an internal error."""
+
+
+class _CommandError(Exception):
+    """A command that failed instead of diagnosing."""
 
 
 def diagnose(capture: Path, options: Sequence[str] = ()) -> Output:
@@ -23,9 +29,8 @@ def diagnose(capture: Path, options: Sequence[str] = ()) -> Output:
     for command in ("report", "health", "events"):
         try:
             printed[command] = _run([command, "--json", *options, str(capture)])
-        except Exception as error:
-            origin = traceback.extract_tb(error.__traceback__)[-1]
-            crashes.append(f"{command}: {error!r} at {Path(origin.filename).name}:{origin.lineno}")
+        except Exception as error:  # older releases let their exceptions through
+            crashes.append(f"{command}: {error!r}")
     return Output(
         findings=json.loads(printed.get("report") or "{}").get("findings", []),
         health=json.loads(printed.get("health") or "{}"),
@@ -39,8 +44,10 @@ def _run(arguments: list[str]) -> str:
     with tempfile.TemporaryFile("w+") as output:
         try:
             with redirect_stdout(output), redirect_stderr(errors):
-                main(arguments)
-        except SystemExit as error:
-            raise ValueError(f"usage error: {errors.getvalue().strip()[-200:]}") from error
+                code = main(arguments)
+        except SystemExit as exit_:
+            code = exit_.code
+        if code in _FAILURES:
+            raise _CommandError(errors.getvalue().strip().rpartition("\n")[2][:140])
         output.seek(0)
         return output.read()

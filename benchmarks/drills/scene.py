@@ -25,7 +25,9 @@ class Output(NamedTuple):
 
     @property
     def alarms(self) -> list[Json]:
-        return [finding for finding in self.findings if finding["severity"] != "note"]
+        """The root causes that are not notes. Effects are listed too, but the text report does not lead with them."""
+        roots = [finding for finding in self.findings if finding.get("caused_by") is None]
+        return [finding for finding in roots if finding["severity"] != "note"]
 
 
 class Scene:
