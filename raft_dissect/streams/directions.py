@@ -8,7 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams.segments import NO_STAMP
-from raft_dissect.values import Place
+from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
     from raft_dissect.streams.connections import Connection
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
     from raft_dissect.streams.speakers import Speaker
     from raft_dissect.streams.transport import Shut, Unacknowledged
-    from raft_dissect.values import Message, Stream
+    from raft_dissect.values.messages import Message, Stream
 
 UNKNOWN = -1
 """A position that is not known (yet); positions of bytes are never negative."""

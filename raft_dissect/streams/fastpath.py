@@ -15,8 +15,8 @@ from raft_dissect.streams.link import LINK_TYPES
 from raft_dissect.streams.reassembly import Chunk
 from raft_dissect.streams.turns import Turns
 from raft_dissect.util import octets
-from raft_dissect.values import Message
 from raft_dissect.values.batches import WORDS
+from raft_dissect.values.messages import Message
 from raft_dissect.wire import Preamble, table
 
 if TYPE_CHECKING:

@@ -10,13 +10,13 @@ from typing import TYPE_CHECKING, TypeVar, cast
 from zlib import crc32
 
 from raft_dissect import wire
-from raft_dissect.values import Message, Packet, Place
+from raft_dissect.values.messages import Message, Packet, Place
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.values import Event, Stream
+    from raft_dissect.values.messages import Event, Stream
 
 T = TypeVar("T")
 COMPILED = not __file__.endswith(".py")

@@ -8,7 +8,7 @@ from raft_dissect.wire import client_codec
 from raft_dissect.wire.client_table import FAILURE, REQUESTS, RESPONSES
 
 if TYPE_CHECKING:
-    from raft_dissect.values import Place, Stream, StreamEnd
+    from raft_dissect.values.messages import Place, Stream, StreamEnd
 
 _NAMES: dict[bool, dict[int, str]] = {
     True: {message.number: message.name for message in REQUESTS},
