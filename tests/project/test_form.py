@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import random
+import re
 import struct
 import sys
 from pathlib import Path
@@ -60,6 +61,22 @@ def test_every_module_with_c_types_is_installed_with_its_source() -> None:
         f"raft_dissect/{path}" for path in types
     ]
     assert [path for path in types if not (package / path).with_suffix(".py").exists()] == []
+
+
+@pytest.mark.parametrize("name", module_names())
+def test_a_c_type_is_imported_from_the_module_that_it_is_cimported_from(name: str) -> None:
+    """Cython rejects it through a re-export, and `pip install` then falls back to the uncompiled form."""
+    source = Path(raft_dissect.__file__).parents[1] / f"{name.replace('.', '/')}.py"
+
+    def origins(text: str, keyword: str) -> dict[str, str]:
+        statements = re.findall(rf"from (\S+) {keyword} (\([^)]*\)|.*)", text)
+        return {each: module for module, names in statements for each in re.findall(r"\w+", names)}
+
+    imported, cimported = (
+        origins(source.read_text(), "import"),
+        origins(source.with_suffix(".pxd").read_text(), "cimport"),
+    )
+    assert {each: imported.get(each, module) for each, module in cimported.items()} == cimported
 
 
 def test_no_module_needs_cython_to_run() -> None:

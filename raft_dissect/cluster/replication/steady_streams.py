@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.servers.registry import shape_of
-from raft_dissect.values import Place
+from raft_dissect.values.messages import Place
 from raft_dissect.wire import MESSAGE_NAMES
 from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD, ENTRY_STRUCT, entry_words
 from raft_dissect.wire.table import PREAMBLE_LENGTH as _PREAMBLE_LENGTH
@@ -20,8 +20,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.logs import Logs
     from raft_dissect.cluster.replication.tracker import Exchange
     from raft_dissect.cluster.servers.registry import Server
-    from raft_dissect.values import Stream
     from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.messages import Stream
     from raft_dissect.values.steady import Template
     from raft_dissect.wire import Preamble
 
