@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect.clients.normal import understand, without_values
+from tests.support.build.growth import steps
 
 
 @pytest.mark.parametrize(
@@ -60,5 +61,7 @@ def test_messages_do_not_quote_values() -> None:
     "piece", ["'", '"', "/*", "?,", "(?),", "1", "[", "a b ", " ", "--", "x'", '"a",', "-?", "`", ".5", "1e"]
 )
 def test_hostile_texts_take_linear_time(piece: str) -> None:
-    """Quadratic time would be minutes here."""
-    understand(piece * (100_000 // len(piece)))
+    text = piece * (4_000 // len(piece))
+    assert steps(lambda: understand(text)) < 100 * len(text)
+    # `steps` cannot see inside a regular expression. One that backtracks would take minutes for this text.
+    understand(25 * text)
