@@ -25,6 +25,10 @@ _INPUT_SIZE = 16 * 1024
 
 _XZ_MEMORY = 256 * 1024 * 1024
 """Bytes that an xz file may ask for its dictionary; `xz -9` needs 65 MiB."""
+_ZSTD_WINDOW = 128 * 1024 * 1024
+"""Bytes of a zstd window: enough for `zstd --ultra -22` and for the default of `--long`."""
+_MEMORY_ERRORS = ("Memory usage limit", "too much memory")
+"""How xz and zstd report that these limits are exceeded; neither has an exception type for it."""
 
 
 class CompressionError(Exception):
@@ -33,6 +37,16 @@ class CompressionError(Exception):
     def __init__(self, kind: Literal["file_damaged", "file_truncated"], detail: str) -> None:
         super().__init__(detail)
         self.kind = kind
+
+
+class MemoryLimitError(CompressionError):
+    """Compressed data that may be intact, but needs more memory than the limit allows."""
+
+    def __init__(self, name: str) -> None:
+        super().__init__(
+            "file_damaged",
+            f"decompressing this {name} data exceeds the memory limit; decompress the file with `{name} -d` first",
+        )
 
 
 class MissingPackageError(Exception):
@@ -125,6 +139,8 @@ class DecompressedStream:
         try:
             return self._decompressor.decompress(data, size)
         except self._error as error:
+            if any(text in str(error) for text in _MEMORY_ERRORS):
+                raise MemoryLimitError(self._name) from error
             raise CompressionError(
                 "file_damaged",
                 f"the {self._name} data cannot be decompressed up to compressed byte {self._bytes_in}: {error}; "
@@ -231,7 +247,10 @@ def _lz4() -> _Loaded:
 def _zstd() -> _Loaded:
     import zstandard
 
-    return lambda: _ZstdDecompressor(zstandard.ZstdDecompressor().decompressobj()), zstandard.ZstdError
+    def decompressor() -> _Decompressor:
+        return _ZstdDecompressor(zstandard.ZstdDecompressor(max_window_size=_ZSTD_WINDOW).decompressobj())
+
+    return decompressor, zstandard.ZstdError
 
 
 _COMPRESSIONS = (

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.compression import (
     CompressionError,
     DecompressedStream,
+    MemoryLimitError,
     MissingPackageError,
     detect_compression,
 )
@@ -192,6 +193,8 @@ class _OpenFile:
         """The first bytes of the content, as many as there are without waiting or so many if there are."""
         try:
             return self.content.peek(max(size, self._head_size))
+        except MemoryLimitError as error:
+            raise CaptureError(self._path, str(error)) from error
         except CompressionError as error:
             raise CaptureError(self._path, f"{error}; copy it again") from error
         except OSError as error:

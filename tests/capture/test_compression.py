@@ -11,6 +11,7 @@ import zlib
 from typing import TYPE_CHECKING
 
 import pytest
+import zstandard
 
 from raft_dissect.capture import CaptureError, open_capture
 from raft_dissect.values import CaptureProblem, Packet
@@ -155,8 +156,18 @@ def test_an_xz_file_that_wants_4_gib_of_memory_is_refused(tmp_path: Path) -> Non
     whole[20:24] = struct.pack("<I", zlib.crc32(whole[12:20]))
     path = tmp_path / "hungry.xz"
     path.write_bytes(whole)
-    with pytest.raises(CaptureError, match="emory"):
+    with pytest.raises(CaptureError, match=r"memory limit; decompress the file with `xz -d` first$"):
         read(path)
+
+
+def test_zstd_windows_are_read_up_to_128_mib_and_refused_with_advice_beyond(tmp_path: Path) -> None:
+    for bits in (27, 28):
+        parameters = zstandard.ZstdCompressionParameters(window_log=bits, hash_log=6, chain_log=6)
+        stream = zstandard.ZstdCompressor(compression_params=parameters).compressobj()
+        (tmp_path / str(bits)).write_bytes(stream.compress(pcap(packet(1))) + stream.flush())
+    assert read(tmp_path / "27") == [packet(1)]
+    with pytest.raises(CaptureError, match=r"memory limit; decompress the file with `zstd -d` first$"):
+        read(tmp_path / "28")
 
 
 @pytest.mark.parametrize(("package", "extra"), [("zstandard", "zstd"), ("lz4", "lz4")])
