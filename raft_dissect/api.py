@@ -25,12 +25,17 @@ def analyze(
     layout: str | None = None,
     tls_keys: Path | None = None,
     via_tshark: bool = False,
+    members: Path | None = None,
 ) -> Report:
-    """Say what happened in the clusters whose traffic was captured; the arguments are those of `messages`.
+    """Say what happened in the clusters whose traffic was captured.
 
-    Raises CaptureError when a file cannot be read; what is damaged inside a file is in the report's diagnostics.
+    `members` is the path of go-dqlite's cluster.yaml, or of the saved output of `lxc cluster list` or
+    `incus cluster list`, which shows who votes. The other arguments are those of `messages`.
+    Raises CaptureError when a file cannot be read, or `members` is no member list; what is damaged inside a capture is
+    in the report's diagnostics.
     """
-    from raft_dissect.content.writes import SAMPLES  # start-up counts: each function imports its own
+    from raft_dissect.capture.member_files import read_members  # start-up counts: each function imports its own
+    from raft_dissect.content.writes import SAMPLES
     from raft_dissect.results.builder import ReportBuilder
 
     dissection = Dissection(
@@ -42,6 +47,7 @@ def analyze(
         watch_sealed=True,
         samples=SAMPLES,
         waits=True,
+        members=None if members is None else read_members(members),
         time=RunningTime(),
     )
     builder = ReportBuilder()

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, add_period, add_server, period_of
+from raft_dissect.commands.members import add_members, load_members
 from raft_dissect.commands.run import Run
 from raft_dissect.util.units import counted
 from raft_dissect.values.period import Period
@@ -28,6 +29,7 @@ _CERTAIN_NS = 10_000_000_000
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "events", "what happened, one line for each thing", run)
+    add_members(command)
     add_json(command)
     looking = command.add_argument_group("which events")
     add_period(looking)
@@ -41,7 +43,8 @@ def run(options: argparse.Namespace) -> int:
     from raft_dissect.events.watch import BEAT_NS
 
     begin, end = period_of(options)
-    run = Run(options, prints_lines=True, analyzes=True, period=Period(None, end, _CERTAIN_NS))
+    members = load_members(options)
+    run = Run(options, prints_lines=True, analyzes=True, period=Period(None, end, _CERTAIN_NS), members=members)
     clusters = Clusters(Analysis)
     asked = _Asked(options, begin, end, run, clusters)
     watch = Watch(clusters)

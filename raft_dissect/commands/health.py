@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.commands.arguments import add_command, add_json
 from raft_dissect.commands.capturing import add_sources, import_all, open_key_log, open_source, seconds
 from raft_dissect.commands.exits import HEALTH, usage
+from raft_dissect.commands.members import add_members, load_members
 
 if TYPE_CHECKING:
     import argparse
@@ -63,6 +64,7 @@ def add(commands: Commands) -> None:
     """Add the command and its options."""
     command = add_command(commands, "health", "whether a cluster is well, in one line", run, needs_files=False)
     command.epilog = _EPILOG
+    add_members(command)
     add_json(command)
     command.add_argument(
         "--servers",
@@ -103,7 +105,8 @@ def _read(options: argparse.Namespace) -> int:
     from raft_dissect.commands.run import Run  # start-up counts: each way imports what it needs
     from raft_dissect.results.builder import ReportBuilder
 
-    run = Run(options, watch_sealed=True, analyzes=True)
+    members = load_members(options)
+    run = Run(options, watch_sealed=True, analyzes=True, members=members)
     builder = ReportBuilder()
     for batch in run.batches():
         builder.feed(batch)
@@ -118,13 +121,20 @@ def _capture(options: argparse.Namespace) -> int:
     from raft_dissect.report.times import Clock
     from raft_dissect.values.capture_time import RunningTime
 
+    members = load_members(options)
     running = RunningTime()
     with open_source(options) as capture:
         key_log = open_key_log(options)
         import_all(_IMPORTED_LATER)
         drop_privileges(options.user, is_loaded=True)
         dissection = Dissection(
-            capture, ports=options.port, layout=options.layout, tls_keys=key_log, watch_sealed=True, time=running
+            capture,
+            ports=options.port,
+            layout=options.layout,
+            tls_keys=key_log,
+            watch_sealed=True,
+            time=running,
+            members=members,
         )
         report = _watched(dissection, _patience(options), options)
     return _print(report, options, Clock(options.tz, running.clock_ns))

@@ -13,13 +13,14 @@ from typing import TYPE_CHECKING
 from raft_dissect.commands.arguments import add_reading
 from raft_dissect.commands.capturing import add_sources, import_all, open_key_log, open_source, seconds
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavailable, usage
+from raft_dissect.commands.members import add_members, load_members
 from raft_dissect.commands.run import screen
 from raft_dissect.report.text.terminal import wrapped
 from raft_dissect.report.times import Clock
 from raft_dissect.values.capture_time import RunningTime
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Sequence
+    from collections.abc import Callable, Iterator, Mapping, Sequence
 
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.writer import CaptureWriter
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.metrics.address import Address
     from raft_dissect.live.view import LiveState, View
     from raft_dissect.tls.keylog import KeyLog
+    from raft_dissect.values import MemberList
 
 _EPILOG = """\
 IFACE is the name of an interface, a shell pattern such as 'veth*', or any. With --process the traffic of LXD and other
@@ -62,6 +64,7 @@ def add(commands: Commands) -> None:
     command.set_defaults(run=run)
     add_sources(command)
     add_reading(command)
+    add_members(command)
     showing = command.add_mutually_exclusive_group()
     showing.add_argument("--json", action="store_true", help="print JSON instead of text")
     showing.add_argument("--screen", action="store_true", help="show it on a full screen; ? lists its keys")
@@ -99,6 +102,7 @@ def run(options: argparse.Namespace) -> int:
             return complain(lacking, MISSING)
     if options.rotate_files is not None and not (options.rotate_size or options.rotate_seconds):
         usage("--rotate-files needs --rotate-size or --rotate-seconds")
+    members = load_members(options)  # before privileges are dropped: cluster.yaml belongs to root
     try:
         with ExitStack() as stack:
             capture = stack.enter_context(open_source(options, options.ring_size, clients=options.clients))
@@ -110,7 +114,7 @@ def run(options: argparse.Namespace) -> int:
             import_all((*_IMPORTED_LATER, *(_SCREEN if options.screen else ())))
             drop_privileges(options.user, is_loaded=not (options.screen or options.metrics))
             writer = _writer(options, capture)
-            code = _watch(options, capture, running, writer, metrics, key_log)
+            code = _watch(options, capture, running, writer, metrics, key_log, members)
     except UnavailableError as error:
         return unavailable(error)
     except CaptureError as error:
@@ -151,6 +155,7 @@ def _watch(
     writer: CaptureWriter | None,
     metrics: Sequence[View],
     key_log: KeyLog | None,
+    members: MemberList | None,
 ) -> int:
     """Go on until somebody ends it, or there is nothing to capture on any more."""
     from raft_dissect.dissection import Dissection
@@ -170,13 +175,14 @@ def _watch(
             clients=any(one.wants_statements for one in views),
             tls_keys=key_log,
             time=running,
+            members=members,
         )
         return Loop(dissection, views, sources=capture.statistics, now_ns=running.present_ns).run()
 
     # Where nobody takes the lines any more, which is an error of the output, the file still gets all that was captured.
     with closing(recording), _ended_after(options.seconds, capture):
         if options.screen:
-            _show(clock, capture, run)
+            _show(clock, capture, run, dict(options.name))
         else:
             lines = _lines(options, clock, capture)
             with _ended_by_signals(capture, lines):
@@ -188,12 +194,12 @@ def _watch(
     return DAMAGED if recording.problems else FINE
 
 
-def _show(clock: Clock, capture: Capturing, run: Callable[[View], LiveState]) -> None:
+def _show(clock: Clock, capture: Capturing, run: Callable[[View], LiveState], given: Mapping[str, str]) -> None:
     """Show a full screen until somebody leaves it, and then the summary."""
     from raft_dissect.live.lines import summary
     from raft_dissect.live.screen import ScreenView, run_screen
 
-    view = ScreenView(clock)
+    view = ScreenView(clock, given=given)
     ended = run_screen(view, lambda: run(view), capture.stop)
     if ended.last is not None:
         print("\n".join(wrapped(summary(ended.last), screen()[1], "", "")))
@@ -204,7 +210,7 @@ def _lines(options: argparse.Namespace, clock: Clock, capture: Capturing) -> Liv
 
     if options.json:
         return JsonLines(clock, capture.files)
-    return TextLines(clock, *screen())
+    return TextLines(clock, *screen(), dict(options.name))
 
 
 def _say_where(options: argparse.Namespace, capture: Capturing) -> None:

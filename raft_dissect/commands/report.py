@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, add_period, add_server, moment_of, period_of
 from raft_dissect.commands.exits import for_whoever_reads, usage
+from raft_dissect.commands.members import add_members, load_members
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of
 from raft_dissect.commands.run import Run
 from raft_dissect.report.tables import TABLES
@@ -31,6 +32,7 @@ _PIECES = 10_000
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "report", "what happened in the cluster", run)
+    add_members(command)
     add_json(command)
     looking = command.add_argument_group("what of the capture")
     add_period(looking)
@@ -59,11 +61,12 @@ def add(commands: Commands) -> None:
 def run(options: argparse.Namespace) -> int:
     from raft_dissect.content.writes import SAMPLES  # start-up counts: each command imports what it needs
 
+    members = load_members(options)
     watcher = _watcher(options)
     outputs = _outputs(options, watcher)
     at = moment_of(options.at, options) if options.at else None
     period = Period(*period_of(options))
-    run = Run(options, watch_sealed=True, analyzes=True, period=period, samples=SAMPLES, waits=True)
+    run = Run(options, watch_sealed=True, analyzes=True, period=period, samples=SAMPLES, waits=True, members=members)
     report = _report(run, watcher, with_rows=options.values)
     if outputs or options.json:
         gc.collect()  # what the analysis knew may be more than what is written now

@@ -15,11 +15,11 @@ from raft_dissect.report.audit.words import level
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.events.text import EventText
 from raft_dissect.report.text.terminal import wrapped
-from raft_dissect.report.words import about_tls
+from raft_dissect.report.words import ServerNames, about_tls
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Sequence
+    from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.audit import AuditFinding
     from raft_dissect.events import ClusterEvent
@@ -79,9 +79,10 @@ class LiveLines(View):
 class TextLines(LiveLines):
     """Lines for a person."""
 
-    def __init__(self, clock: Clock, style: Style, width: int | None) -> None:
+    def __init__(self, clock: Clock, style: Style, width: int | None, given: Mapping[str, str] | None = None) -> None:
+        """`given` are the user's names for servers, by id, host or address."""
         super().__init__()
-        self._events = EventText(clock, style, width)
+        self._events = EventText(clock, style, width, names=ServerNames(given))
         self._findings = FindingText(clock, style, width, several=False)
         self._width = width
         self._told_tls = False

@@ -7,7 +7,7 @@ boundary, and is recognised by its content alone, also on a connection that bega
 from __future__ import annotations
 
 import struct
-from typing import TYPE_CHECKING, NamedTuple, cast
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.values.members import Member, MemberList
 from raft_dissect.wire.errors import MalformedError
@@ -15,7 +15,6 @@ from raft_dissect.wire.errors import MalformedError
 if TYPE_CHECKING:
     from raft_dissect.streams.directions import Direction
     from raft_dissect.values import Endpoint
-    from raft_dissect.values.members import MemberRole
 
 SERVERS, TYPE_AT = 3, 4
 """The type of the response, and its offset in the message header."""
@@ -112,5 +111,5 @@ def _decode(body: bytes) -> tuple[Member, ...] | None:
         address, role = server["address"], server.get("role")
         if not (server["id"] and address and address.isprintable() and (role is None or role in ROLES)):
             return None
-        members.append(Member(address, cast("MemberRole | None", ROLES.get(role)), server["id"]))
+        members.append(Member(address, ROLES.get(role), server["id"]))
     return tuple(members) if len({member.id for member in members}) == len(members) else None

@@ -16,7 +16,7 @@ bytes:
 
 from __future__ import annotations
 
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from raft_dissect.wire.table import DQLITE_REQUESTS, Field
 
@@ -67,7 +67,7 @@ VALUE_TYPES: dict[int, str] = {
 ROWS_DONE, ROWS_GO_ON = 0xFFFFFFFFFFFFFFFF, 0xEEEEEEEEEEEEEEEE
 ROWS_ENDS: dict[int, str] = {ROWS_DONE: "done", ROWS_GO_ON: "more rows follow in another response"}
 
-ROLES: dict[int, str] = {0: "voter", 1: "standby", 2: "spare"}
+ROLES: dict[int, Literal["voter", "standby", "spare"]] = {0: "voter", 1: "standby", 2: "spare"}
 """Roles of servers, which have other numbers in Raft."""
 
 FAILURES: dict[int, str] = {

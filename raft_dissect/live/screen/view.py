@@ -53,13 +53,18 @@ class ScreenView(View):
     wants_messages = True
     wants_statements = True
 
-    def __init__(self, clock: Clock | None = None, several: bool = False) -> None:
-        """`clock` has the time zone; with `several` files the number of a frame has that of its file before it."""
+    def __init__(
+        self, clock: Clock | None = None, several: bool = False, given: Mapping[str, str] | None = None
+    ) -> None:
+        """`clock` has the time zone; with `several` files the number of a frame has that of its file before it.
+
+        `given` are the user's names for servers, by id, host or address.
+        """
         self.clock = Clock() if clock is None else clock
         self.several = several
         self.picture = Picture()
         """The latest; it is a value, which is replaced and never changed."""
-        names = ServerNames()
+        names = ServerNames(given)
         self._text = EventText(self.clock, Style(), None, several, names)
         self._sampler = Sampler()
         self._histories = Histories(lambda key: History(key, names))

@@ -1,0 +1,50 @@
+"""The option `--members`, which supplies the roles and names of a cluster's servers."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from raft_dissect.util import addresses
+
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Collection, Iterator, Sequence
+
+    from raft_dissect.values import Member, MemberList
+
+
+def add_members(command: argparse.ArgumentParser) -> None:
+    """Add the option to a command."""
+    command.add_argument(
+        "--members",
+        metavar="FILE",
+        help="read the roles and names of the servers from go-dqlite's cluster.yaml, or from the saved output of "
+        "`lxc cluster list` or `incus cluster list`",
+    )
+
+
+def load_members(options: argparse.Namespace) -> MemberList | None:
+    """Read the file of `--members`, if given, and add its names to those of `--name` in `options`.
+
+    Raises CaptureError for a file that cannot be read or is no member list.
+    """
+    if options.members is None:
+        return None
+    from raft_dissect.capture.member_files import read_members  # start-up counts: few runs need it
+
+    found = read_members(options.members)
+    options.name = [*_names(found.members, dict(options.name)), *options.name]
+    return found
+
+
+def _names(members: Sequence[Member], named: Collection[str]) -> Iterator[tuple[str, str]]:
+    """Addresses and hosts with their member's name, except those that are `named` already."""
+    hosts = [addresses.split(member.address)[0] for member in members]
+    members_on = Counter(hosts)
+    for member, host in zip(members, hosts, strict=True):
+        if member.name is None or member.address in named or host in named:
+            continue
+        yield member.address, member.name
+        if members_on[host] == 1:  # a server whose handshake was not captured is known by its host alone
+            yield host, member.name
