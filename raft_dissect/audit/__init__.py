@@ -1,14 +1,21 @@
-"""Raft's safety and C-Raft's protocol, checked from the wire: rules, what they need to know, and their verdicts."""
+"""Raft's safety and C-Raft's protocol, checked from the wire: rules, what they need to know, and their verdicts.
+
+`quiet.py` and `talks.py` are the fast path for steady-state messages. They update the audit's own state, and so are
+separate from `cluster/replication/steady.py`. `defects.py` is a table of data, and is kept apart from the rules.
+"""
 
 from raft_dissect.audit.catalogue import RULES
 from raft_dissect.audit.rule import SEVERITIES, Rule, Severity
 from raft_dissect.audit.verdicts import REASONS, AuditFinding, Reason, Tally, Verdict, Verdicts
+
+Finding = AuditFinding  # the name under which it was first released
 
 __all__ = [
     "REASONS",
     "RULES",
     "SEVERITIES",
     "AuditFinding",
+    "Finding",
     "Reason",
     "Rule",
     "Severity",

@@ -10,6 +10,8 @@ import re
 from enum import Enum
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.clients.normal import Sql  # noqa: F401 - this result class was released in this module
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 

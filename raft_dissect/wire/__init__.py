@@ -16,7 +16,13 @@ from raft_dissect.wire.codec import (
     payload_length,
     writers,
 )
-from raft_dissect.wire.configuration import ConfigurationServer, decode_configuration, encode_configuration, text_of
+from raft_dissect.wire.configuration import (
+    ConfigurationServer,
+    decode_configuration,
+    encode_configuration,
+    printable,
+    text_of,
+)
 from raft_dissect.wire.errors import MalformedError
 from raft_dissect.wire.handshake import (
     BrokenHandshake,
@@ -31,6 +37,10 @@ from raft_dissect.wire.handshake import (
 from raft_dissect.wire.table import LAYOUTS, MESSAGE_NAMES, MESSAGE_NUMBERS, MESSAGES
 from raft_dissect.wire.unused import Unused, configuration_padding, unused_bytes, unused_mask
 
+# The names under which these classes were first released.
+Entry = EntryHeader
+Server = ConfigurationServer
+
 __all__ = [
     "LAYOUTS",
     "MESSAGES",
@@ -39,12 +49,14 @@ __all__ = [
     "BrokenHandshake",
     "ConfigurationServer",
     "DecodedMessage",
+    "Entry",
     "EntryHeader",
     "Handshake",
     "Header",
     "MalformedError",
     "Opening",
     "Preamble",
+    "Server",
     "Unused",
     "broken_handshake",
     "configuration_padding",
@@ -62,6 +74,7 @@ __all__ = [
     "is_sealed",
     "may_be_statement",
     "payload_length",
+    "printable",
     "recognise",
     "text_of",
     "unused_bytes",

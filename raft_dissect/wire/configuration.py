@@ -36,6 +36,11 @@ def text_of(raw: bytes) -> str:
     return raw.decode("utf-8", "backslashreplace")
 
 
+def printable(raw: bytes) -> str:
+    """Return text from the wire with backslash escapes for everything that is not printable UTF-8."""
+    return "".join(c if c.isprintable() else c.encode("unicode_escape").decode("ascii") for c in text_of(raw))
+
+
 def decode_configuration(data: bytes) -> tuple[ConfigurationServer, ...]:
     """Decode a configuration, format 1 (protocol document, section 4.4).
 

@@ -2,14 +2,17 @@
 
 from __future__ import annotations
 
+from importlib import import_module
 from typing import TYPE_CHECKING
 
 import pytest
 
+from raft_dissect import wire
 from raft_dissect.capture import open_capture
 from raft_dissect.form import describe, module_names
 from tests.support.effort import thorough
 from tests.support.released import (
+    FINDINGS,
     FOLDER,
     SHOWN_BY_ALL_CAPTURES,
     SHOWN_QUICKLY,
@@ -17,6 +20,7 @@ from tests.support.released import (
     gone,
     quick_surface,
     surface_of_all_captures,
+    surface_of_findings,
 )
 
 if TYPE_CHECKING:
@@ -27,6 +31,24 @@ if TYPE_CHECKING:
 def test_what_was_released_is_still_there(tmp_path: Path) -> None:
     missing = gone(SHOWN_QUICKLY, quick_surface(tmp_path))
     assert not missing, "released, and gone now:\n" + "\n".join(missing)
+
+
+def test_every_released_kind_of_finding_is_still_listed(tmp_path: Path) -> None:
+    missing = gone(FINDINGS, surface_of_findings(tmp_path))
+    assert not missing, "released, and gone now:\n" + "\n".join(missing)
+
+
+@pytest.mark.parametrize("file", ["imports.txt", "classes.txt"])
+def test_every_released_name_imports(file: str) -> None:
+    """`imports.txt` has what packages exported. `classes.txt` has the names by which pickles refer to results."""
+    names = [line.rsplit(".", 1) for line in (FOLDER / file).read_text().splitlines()]
+    assert [f"{module}.{name}" for module, name in names if not hasattr(import_module(module), name)] == []
+
+
+def test_the_first_names_in_wire_do_what_they_did() -> None:
+    assert wire.Server(id=1, address="a:1", role=1).role_name == "voter"
+    assert wire.Entry(term=2, type=2, size=8).type_name == "barrier"
+    assert wire.printable(b"caf\xc3\xa9\x1b\xff") == "café\\x1b\\xff"
 
 
 @thorough

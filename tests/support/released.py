@@ -2,16 +2,17 @@
 
 from __future__ import annotations
 
+import re
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.kinds import KINDS
 from tests.support.build.capture_files import pcap
+from tests.support.build.packets import ACK, RST, Address, Connection, capture
 from tests.support.build.scenarios import scenario
 from tests.support.captures import FILES
-from tests.support.paths import TEST_DATA
-from tests.support.surface import OUTPUTS, of_output, of_the_package
+from tests.support.paths import PCAPS, SITUATIONS, TEST_DATA
+from tests.support.surface import OUTPUTS, of_findings, of_output, of_the_package
 
 if TYPE_CHECKING:
     from raft_dissect.values import Packet
@@ -20,8 +21,31 @@ FOLDER = TEST_DATA / "released"
 SHOWN_QUICKLY = FOLDER / "surface.txt"
 SHOWN_BY_ALL_CAPTURES = FOLDER / "surface_of_all_captures.txt"
 """What no quick test shows: mostly words for what happens rarely."""
-KNOWN_COMMITS = FOLDER.parent / "situations" / "all-disks-slow.pcap"
+KNOWN_COMMITS = SITUATIONS / "all-disks-slow.pcap"
 """A capture that shows closely how long commits take."""
+FINDINGS = FOLDER / "findings.txt"
+"""The kinds of findings that a release has reported for a capture, once for each output."""
+WITH_FINDINGS = (
+    PCAPS / "dq7-dqlite-1.18.6.pcap",
+    PCAPS / "s1-hostnames-cowsql-0.22.1.any1.pcap",
+    PCAPS / "s7-stall-canon-0.18.1.pcap",
+    PCAPS / "s8-reorder10-canon-0.18.1.pcap",
+    SITUATIONS / "all-disks-slow.pcap",
+    SITUATIONS / "crash-loop.pcap",
+    SITUATIONS / "cut-one-way.pcap",
+    SITUATIONS / "far-apart.pcap",
+    SITUATIONS / "firewall-reject.pcap",
+    SITUATIONS / "leader-disk-slow.pcap",
+    SITUATIONS / "member-moved.leader.pcap",
+    SITUATIONS / "mtu.pcap",
+    SITUATIONS / "old-backup.pcap",
+    SITUATIONS / "one-follower-disk-slow.pcap",
+    SITUATIONS / "one-of-three-alone.pcap",
+    SITUATIONS / "same-id.pcap",
+    SITUATIONS / "snapshot-loop.pcap",
+)
+"""Together they show the kinds in `FINDINGS`. If a corrected diagnosis drops a kind, add a capture that shows it."""
+_KIND_OF_FINDING = re.compile(r"json report \.findings\[\](\.effects\[\])?\.kind = ")
 
 
 def cluster() -> list[Packet]:
@@ -38,16 +62,37 @@ def quick_surface(folder: Path) -> set[str]:
     path.write_bytes(pcap(*packets[:missing], *packets[missing + 1 :]))
     shown = [of_output(name, str(path)) for name in OUTPUTS]
     others = ("tls13-cowsql-0.22.1.pcap", str(KNOWN_COMMITS))
-    return of_the_package().union(*shown, *(of_output("report", other) for other in others))
+    return _without_kinds(of_the_package().union(*shown, *(of_output("report", other) for other in others)))
 
 
 def surface_of_all_captures() -> set[str]:
-    """What the outputs have for the example captures; this takes minutes.
+    """What the outputs have for the example captures; this takes minutes."""
+    return _without_kinds({fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)})
 
-    Which finding a capture has, and under which other one, changes as the diagnosis is corrected: their words stay.
-    """
-    words = {f"json report .findings[]{under}.kind = {kind}" for kind in KINDS for under in ("", ".effects[]")}
-    return words | {fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)}
+
+def surface_of_findings(folder: Path) -> set[str]:
+    """The kinds of findings in real output; a capture that is made for it goes into the folder."""
+    refused = folder / "refused.pcap"
+    refused.write_bytes(pcap(*_refused_by_a_running_server()))
+    return {fact for path in (*WITH_FINDINGS, refused) for fact in of_findings(str(path))}
+
+
+def _refused_by_a_running_server() -> list[Packet]:
+    """Server 2 follows its leader, and refuses three connections from server 3."""
+    packets = scenario(
+        "cluster 1 2 3 release cowsql-0.22.1\n"
+        "at 0ms..2s every 100ms      1 -> 2,3  AppendEntries term=2 prev=5/2 commit=5\n"
+        "at 1ms..2001ms every 100ms  2,3 -> 1  AppendEntriesResult term=2 last=5\n"
+    ).packets
+    attempts = (Connection(Address("10.0.0.3", 50000 + number), Address("10.0.0.2", 9001)) for number in range(3))
+    frames = [frame for attempt in attempts for frame in (attempt.syn(), attempt.reply(0, b"", RST | ACK))]
+    refusals = capture(frames, start_ns=packets[len(packets) // 2].time_ns)
+    return sorted([*packets, *refusals], key=lambda packet: packet.time_ns)
+
+
+def _without_kinds(facts: set[str]) -> set[str]:
+    """Leave kinds to `FINDINGS`: which capture has one, and under which cause, changes with each correction."""
+    return {fact for fact in facts if not _KIND_OF_FINDING.match(fact)}
 
 
 def gone(file: Path, now: set[str]) -> list[str]:
@@ -64,5 +109,6 @@ def _add(file: Path, facts: set[str]) -> None:
 if __name__ == "__main__":
     with TemporaryDirectory() as folder:
         quick = quick_surface(Path(folder))
+        _add(FINDINGS, surface_of_findings(Path(folder)))
     _add(SHOWN_QUICKLY, quick)
     _add(SHOWN_BY_ALL_CAPTURES, surface_of_all_captures() - quick)

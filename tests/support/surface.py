@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import csv
 import inspect
 import json
 import re
@@ -13,7 +14,7 @@ from io import StringIO
 from typing import TYPE_CHECKING, Any
 from xml.etree import ElementTree
 
-from raft_dissect import audit, cli, report, values, wire
+from raft_dissect import api, audit, cli, report, values, wire
 from raft_dissect.audit import defects, rule, verdicts
 from raft_dissect.cluster import facts
 from raft_dissect.diagnosis import findings, kinds
@@ -66,8 +67,9 @@ def of_the_package() -> set[str]:
     return {
         *_options(cli._parser()),
         *_library(),
+        *_calls("raft_dissect.api.audit", api.audit),
         *_results("analyze()", report.Report, _names(_OF_ANALYSIS)),
-        *(f"result analyze().findings.kind = {kind}" for kind in kinds.KINDS),
+        *(f"documented finding {kind}" for kind in kinds.KINDS),
         *_results("audit()", verdicts.Verdicts, _names(_OF_AUDIT)),
         *_columns(),
         *(f"filter {field.name}" for field in filters()),
@@ -85,6 +87,17 @@ def of_output(name: str, capture: str) -> set[str]:
         return {f"xml {name} {each.tag} {key}" for each in ElementTree.fromstring(text).iter() for key in each.attrib}
     records = [json.loads(text)] if text.startswith("{\n") else map(json.loads, text.splitlines())
     return {fact for record in records for fact in _keys(f"json {name} ", record)}
+
+
+def of_findings(capture: str) -> set[str]:
+    """The kinds that a script finds in the list of findings of this capture, in Python, JSON and CSV."""
+    in_json = json.loads(run("report", "--json", capture).out)["findings"]
+    in_csv = csv.DictReader(run("report", "--csv", "findings", capture).lines)
+    return {
+        *(f"python {finding.kind}" for finding in api.analyze(capture).findings),
+        *(f"json {finding['kind']}" for finding in in_json),
+        *(f"csv {row['kind']}" for row in in_csv),
+    }
 
 
 def _options(parser: argparse.ArgumentParser, command: str = "raft-dissect") -> Iterator[str]:

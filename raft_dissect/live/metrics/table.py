@@ -428,8 +428,8 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
     ),
     HistogramMetric(
         "raft_dissect_commit_seconds",
-        "Time from when the leader first sent an entry to anybody until it was committed: as much as packets prove, so "
-        "it may have taken longer, until the leader's next message at most.",
+        "Lower bound of the commit latency, from when the leader first sent an entry; like commit_at_least_seconds in "
+        "the report. The commit may have happened later, up to the leader's next message.",
         (*_CLUSTER, "leader"),
         _committed,
     ),
