@@ -1,4 +1,8 @@
-"""What messages say about servers: who they are, who leads, in which term, what is rejected, which snapshots arrive."""
+"""What messages say about servers: who they are, who leads, in which term, what is rejected, which snapshots arrive.
+
+This package estimates, and merges identities, to give the most likely account. `audit/knowledge/` tracks similar state
+but keeps only what is proven, so the two are separate on purpose.
+"""
 
 from raft_dissect.cluster.analysis import Analysis
 from raft_dissect.cluster.clusters import Clusters

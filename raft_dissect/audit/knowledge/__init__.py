@@ -1,4 +1,8 @@
-"""What the audit knows of a cluster: built once per message, and asked by all rules."""
+"""What the audit knows of a cluster: built once per message, and asked by all rules.
+
+It keeps only what is proven, because a violation must not rest on a guess. That is why it does not reuse `cluster/`,
+which estimates and merges identities. `audit/hosts.py` is a second instance of `Knowledge`, not a third model.
+"""
 
 from __future__ import annotations
 
