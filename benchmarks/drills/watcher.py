@@ -40,6 +40,7 @@ class Watcher:
                 stdout=subprocess.DEVNULL,
                 stderr=errors,
                 env=_environment(),
+                start_new_session=True,
             )
 
     def await_start(self) -> float:

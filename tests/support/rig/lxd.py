@@ -128,6 +128,7 @@ class LxdCluster:
             stdin=subprocess.DEVNULL,
             stdout=subprocess.DEVNULL,
             stderr=subprocess.DEVNULL,
+            start_new_session=True,
         )
 
     def stop(self, host: int) -> None:
