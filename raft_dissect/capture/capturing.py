@@ -5,13 +5,16 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.values import CaptureProblem, ProcessEvent, TimePassed
+from raft_dissect.values.batches import PacketBlock
+
 if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
     from typing import Self
 
     from raft_dissect.capture.interfaces.names import InterfaceNames
-    from raft_dissect.values import CaptureProblem, TimePassed
-    from raft_dissect.values.batches import PacketBlock
+
+LiveItem = PacketBlock | CaptureProblem | TimePassed | ProcessEvent
 
 
 class SourceStatistics(NamedTuple):
@@ -54,7 +57,12 @@ class Capturing(ABC):
     def link_types(self) -> set[int]:
         """The LINKTYPE_ numbers of the packets that may come now."""
 
-    def blocks(self) -> Iterator[PacketBlock | CaptureProblem | TimePassed]:
+    @property
+    def process_link_type(self) -> int | None:
+        """The link type of the packets of processes; None if no process is followed."""
+        return None
+
+    def blocks(self) -> Iterator[LiveItem]:
         """Yield packets as they come, in blocks each of which is valid until the next item is asked for.
 
         When there were none for a quarter of a second a `TimePassed` comes instead. A `CaptureProblem` says what the
@@ -93,7 +101,7 @@ class Capturing(ABC):
         self.close()
 
     @abstractmethod
-    def _all_items(self) -> Generator[PacketBlock | CaptureProblem | TimePassed, None, None]: ...
+    def _all_items(self) -> Generator[LiveItem, None, None]: ...
 
     @abstractmethod
     def _counted(self) -> list[SourceStatistics]: ...

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
 from raft_dissect.streams.segments import NO_STAMP, Segment, decode_segment, endpoints_of, reverse_key
 from raft_dissect.util.units import duration
-from raft_dissect.values import CaptureProblem, ClockDifference, Place
+from raft_dissect.values import CaptureProblem, ClockDifference, Place, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -138,7 +138,10 @@ def corrected(items: Iterator[Item], file: int, clock: ClockDifference) -> Gener
             times = item.columns.times
             for row in range(item.begin, item.end):
                 times[row] -= clock.ahead_ns
-        yield item
+        if isinstance(item, ProcessEvent):
+            yield item.shifted(-clock.ahead_ns)
+        else:
+            yield TimePassed(item.time_ns - clock.ahead_ns) if isinstance(item, TimePassed) else item
 
 
 def _by_clock(files: Iterable[_File]) -> list[list[_File]]:

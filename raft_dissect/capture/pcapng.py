@@ -12,6 +12,7 @@ from raft_dissect.capture.pcapng_blocks import (
     BODY,
     COUNTED_AS_FRAMES,
     ENHANCED_PACKET,
+    EVENTS_INTERFACE,
     INTERFACE,
     KNOWN_BLOCKS,
     LAYOUTS,
@@ -21,6 +22,7 @@ from raft_dissect.capture.pcapng_blocks import (
     SECTION,
     SIMPLE_PACKET,
     SMALLEST_BLOCK,
+    STATISTICS,
     TLS_KEY_LOG,
     TRAILER_SIZE,
     BlockLayout,
@@ -31,13 +33,16 @@ from raft_dissect.capture.pcapng_blocks import (
     section_layout,
 )
 from raft_dissect.capture.pcapng_scan import scan_blocks
-from raft_dissect.capture.records import LARGEST_RECORD, LINK_RAW, LINK_TOLD, RecordReader
-from raft_dissect.values import TlsSecrets
+from raft_dissect.capture.records import LARGEST_RECORD, OF_PROCESS, RecordReader
+from raft_dissect.values import Place, TlsSecrets
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
+    from raft_dissect.capture.inferred_events import InferredEvents
     from raft_dissect.capture.records import Item
 
 _OPTION_END = 0
+_OPTION_COMMENT = 1
 _OPTION_NAME = 2
 _OPTION_TSRESOL = 9
 _OPTION_TSOFFSET = 14
@@ -69,6 +74,18 @@ class PcapngReader(RecordReader):
         self._in_section = False
         self._interfaces: list[Interface | None] = []
         """Those of the section; None is one whose description is damaged."""
+        self._event_interfaces: set[int] = set()
+        self._processes = 0
+        self._inferred: InferredEvents | None = None
+        """Set while the file has shown exactly one process, and no process events."""
+
+    def _end_block(self, buffer: bytes, items: list[Item]) -> None:
+        count = len(items)
+        super()._end_block(buffer, items)
+        if self._inferred is not None and len(items) > count:
+            block = items[-1]
+            if isinstance(block, PacketBlock) and block.is_told:
+                items[-1:] = self._inferred.annotate(block)
 
     def _read_records(self, buffer: bytes, position: int, items: list[Item]) -> int:
         end = len(buffer)
@@ -128,6 +145,7 @@ class PcapngReader(RecordReader):
         block_type, length = self._layout.block.unpack_from(buffer, position)
         if block_type == SECTION:
             # What follows is no more of the section before.
+            self._event_interfaces.clear()
             self._interfaces = []
         known_end = isinstance(damage, _DamagedBodyError)
         if block_type == INTERFACE and known_end and len(self._interfaces) < MOST_INTERFACES:
@@ -151,7 +169,10 @@ class PcapngReader(RecordReader):
         elif block_type == SECTION:
             self._open_section(buffer, start, stop)
         elif block_type == INTERFACE:
+            self._end_block(buffer, items)  # a second process ends the inference of events
             self._add_interface(buffer, start, stop)
+        elif block_type == STATISTICS and self._event_interfaces:
+            self._take_process_record(buffer, start, stop, items)
         elif block_type == SECRETS:
             self._take_secrets(buffer, start, stop, items)
         elif block_type in COUNTED_AS_FRAMES:
@@ -219,6 +240,21 @@ class PcapngReader(RecordReader):
             self._end_block(buffer, items)
             items.append(TlsSecrets(buffer[start : min(start + length, stop)]))
 
+    def _take_process_record(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
+        from raft_dissect.capture.process_records import decode_record  # start-up counts: few files have any
+
+        _check_body("an Interface Statistics Block", stop - start, self._layout.statistics.size)
+        number, high, low = self._layout.statistics.unpack_from(buffer, start)
+        if number not in self._event_interfaces:
+            return
+        interface = self._interface(number)
+        time_ns = (high << 32 | low) * interface.multiplier // interface.divisor + interface.offset_ns
+        if not -_LARGEST_TIME <= time_ns < _LARGEST_TIME:
+            raise _DamagedBodyError("the time of a process event is more than 146 years from 1970")
+        options = _options(self._layout, buffer, start + self._layout.statistics.size, stop)
+        self._end_block(buffer, items)
+        items.append(decode_record(options.get(_OPTION_COMMENT, b""), Place(time_ns, self.frame, self.file)))
+
     def _interface(self, number: int) -> Interface:
         if number >= len(self._interfaces):
             raise _DamagedBodyError(
@@ -238,6 +274,7 @@ class PcapngReader(RecordReader):
         if major != 1:
             raise _UnknownVersionError(f"pcapng version {major}.{minor} is unknown; 1.0 is the usual one")
         self._in_section = True
+        self._event_interfaces.clear()
         self._interfaces = []
 
     def _add_interface(self, buffer: bytes, start: int, stop: int) -> None:
@@ -248,9 +285,19 @@ class PcapngReader(RecordReader):
         options = _options(self._layout, buffer, start + 8, stop)
         multiplier, divisor = _resolution(options.get(_OPTION_TSRESOL, b"\x06"))
         offset_ns = _offset(self._layout, options.get(_OPTION_TSOFFSET, bytes(8)))
-        if link_type == LINK_RAW and _PROCESS.fullmatch(options.get(_OPTION_NAME, b"")):
-            link_type = LINK_TOLD
+        name = options.get(_OPTION_NAME, b"")
+        if name == EVENTS_INTERFACE.encode():
+            self._event_interfaces.add(len(self._interfaces))
+        elif _PROCESS.fullmatch(name):
+            link_type |= OF_PROCESS
+            self._add_process()
         self._interfaces.append(Interface(link_type, snaplen, multiplier, divisor, offset_ns))
+
+    def _add_process(self) -> None:
+        from raft_dissect.capture.inferred_events import InferredEvents  # start-up counts: few files are of processes
+
+        self._processes += 1
+        self._inferred = InferredEvents() if self._processes == 1 and not self._event_interfaces else None
 
 
 def _section_layout(buffer: bytes, position: int) -> BlockLayout:

@@ -19,12 +19,15 @@ SECTION = 0x0A0D0D0A
 INTERFACE = 1
 PACKET = 2
 SIMPLE_PACKET = 3
+STATISTICS = 5
 ENHANCED_PACKET = 6
 SECRETS = 10
 TLS_KEY_LOG = 0x544C534B
 """What a Decryption Secrets Block holds: lines of a TLS key log."""
 COUNTED_AS_FRAMES = frozenset({9, 0x00000BAD, 0x40000BAD})
 """Blocks without a packet that Wireshark numbers like packets: systemd journal entries and custom blocks."""
+EVENTS_INTERFACE = "raft_dissect process events"
+"""The name of the interface, without packets, whose statistics blocks hold process events."""
 
 SMALLEST_BLOCK = 12
 BODY = 8
@@ -63,6 +66,7 @@ class BlockLayout:
         self.enhanced_block = struct.Struct(order + "IIIIIII")
         """An Enhanced Packet Block from its type on."""
         self.packet = struct.Struct(order + "HHIIII")
+        self.statistics = struct.Struct(order + "III")
         self.option = struct.Struct(order + "HH")
         self.seconds = struct.Struct(order + "q")
 

@@ -10,7 +10,7 @@ from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
 from raft_dissect.capture.tellers import Tellers
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values import TlsSecrets
+from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from typing import Self
 
     from raft_dissect.capture.records import Item
-    from raft_dissect.values import CaptureProblem, ClockDifference, Packet
+    from raft_dissect.values import ClockDifference
 
 
 def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
@@ -48,13 +48,17 @@ def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
 
 
 def last_time(paths: Sequence[str]) -> int | None:
-    """The time of the newest packet, in nanoseconds since the epoch; None of what cannot be read twice."""
+    """The time at which a capture ends, in nanoseconds since the epoch; None of what cannot be read twice."""
     try:
         with open_capture(paths) as capture:
             if capture.size is None or STANDARD_INPUT in paths:
                 return None
-            blocks = (item for item in capture.blocks() if isinstance(item, PacketBlock))
-            return max((block.columns.newest(block.begin, block.end) for block in blocks), default=None)
+            times = (
+                item.columns.newest(item.begin, item.end) if isinstance(item, PacketBlock) else item.time_ns
+                for item in capture.blocks()
+                if isinstance(item, (PacketBlock, ProcessEvent, TimePassed))
+            )
+            return max(times, default=None)
     except CaptureError:
         return None  # whoever reads it next will say so
 
@@ -97,7 +101,7 @@ class Capture:
         return self._packets
 
     def blocks(self) -> Iterator[Item]:
-        """Yield the same in blocks, each valid until the next item is asked for, and secrets of TLS among them."""
+        """Yield the same in blocks, each valid until the next item, with TLS secrets and process events."""
         return self._items
 
     def _merged(self) -> Generator[Item, None, None]:
@@ -133,7 +137,7 @@ def _one_by_one(items: Iterator[Item]) -> Generator[Packet | CaptureProblem, Non
     for item in items:
         if isinstance(item, PacketBlock):
             yield from item
-        elif not isinstance(item, TlsSecrets):
+        elif isinstance(item, (Packet, CaptureProblem)):
             yield item
 
 
@@ -151,6 +155,9 @@ def _merge(
         time_ns, index, items, item = heapq.heappop(turns)
         end_of_turn = turns[0][:2] if turns else (NEVER_NS, 0)
         for each in items if item is None else chain((item,), items):
+            if isinstance(each, (ProcessEvent, TimePassed)) and (each.time_ns, index) > end_of_turn:
+                heapq.heappush(turns, (each.time_ns, index, items, each))
+                break
             if not isinstance(each, PacketBlock):
                 yield each
                 continue

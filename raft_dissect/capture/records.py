@@ -6,18 +6,19 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.capture.recovery import ENOUGH_RECORDS, MOST_STEPS, STEPS_PER_SEARCH, Search
-from raft_dissect.values import CaptureProblem, Packet, TlsSecrets
+from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed, TlsSecrets
 from raft_dissect.values.batches import PacketBlock, PacketColumns
 
 if TYPE_CHECKING:
     from raft_dissect.capture.recovery import Rules
 
-Item = PacketBlock | Packet | CaptureProblem | TlsSecrets
+Item = PacketBlock | Packet | CaptureProblem | TlsSecrets | ProcessEvent | TimePassed
 
 LINK_RAW = 101
-"""The number of the link type of packets that begin with their IP header..."""
-LINK_TOLD = 1 << 16 | LINK_RAW
-"""... and what stands for it where processes have told them."""
+"""The number of the link type of packets that begin with their IP header."""
+OF_PROCESS = 1 << 16
+"""Added to the link type of an interface that stands for a process."""
+LINK_TOLD = OF_PROCESS | LINK_RAW
 
 MIN_LARGEST_RECORD = 256 * 1024
 """Bytes that one packet may always have: the snaplen that capture tools set when nobody asks for another."""
@@ -108,10 +109,8 @@ class RecordReader(ABC):
         begin, end = self._begun, self._rows
         if end > begin:
             first = self.frame - (end - begin) + 1
-            is_told = self._link_type == LINK_TOLD
-            link_type = LINK_RAW if is_told else self._link_type
-            block = PacketBlock(self._columns, begin, end, buffer, link_type, first, self.file)
-            block.is_told = is_told
+            block = PacketBlock(self._columns, begin, end, buffer, self._link_type & ~OF_PROCESS, first, self.file)
+            block.is_told = bool(self._link_type & OF_PROCESS)
             items.append(block)
             self._begun = end
 

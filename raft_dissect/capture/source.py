@@ -22,7 +22,7 @@ from raft_dissect.capture.formats import HEAD_SIZE, MAGIC_SIZE, reader_class
 from raft_dissect.capture.order import in_order
 from raft_dissect.capture.stream import PeekableStream
 from raft_dissect.capture.terminal import FromTerminal, is_only_said, went_through_terminal
-from raft_dissect.values import CaptureProblem
+from raft_dissect.values import CaptureProblem, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -223,6 +223,8 @@ def _first_time(opened: _OpenFile) -> int:
         while looked_at < _FIRST_LOOK_LIMIT and (data := opened.content.read(_FIRST_LOOK_SIZE)):
             looked_at += len(data)
             for item in reader.feed(data):
+                if isinstance(item, (ProcessEvent, TimePassed)):
+                    return item.time_ns
                 return item.columns.times[item.begin] if isinstance(item, PacketBlock) else BEFORE_ALL_TIMES
     except (CompressionError, OSError):
         # Reported at its place when the file is read.

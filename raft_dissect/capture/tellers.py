@@ -9,16 +9,15 @@ import struct
 from collections import Counter
 from typing import TYPE_CHECKING
 
+from raft_dissect.streams.segments import ACK, RST, SYN, Segment, decode_segment, reverse_key
+
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.values import Packet
     from raft_dissect.values.batches import PacketBlock
 
-_HEADER = struct.Struct(">IIBB")
 _NUMBERS = struct.Struct(">II")
-_SYN, _RST, _ACK = 2, 4, 16
-_IPV4_SIZE, _IPV6, _IPV6_SIZE = 20, 6, 40
 _MASK = 0xFFFFFFFF
 _PAUSE_NS = 20_000_000
 """What one side writes the other has nearly always read after this time."""
@@ -78,18 +77,19 @@ class Tellers:
     def _packet(self, packet: Packet) -> tuple[Packet, ...] | None:
         """What takes the place of a packet: nothing, or one with other numbers; None where it stays as it is."""
         data, file = packet.data, packet.file
-        tcp, hosts = (_IPV6_SIZE, data[8:40]) if data[0] >> 4 == _IPV6 else (_IPV4_SIZE, data[12:20])
-        half = len(hosts) // 2
-        there, back = hosts[:half] + data[tcp : tcp + 2], hosts[half:] + data[tcp + 2 : tcp + 4]
-        number, answer, words, flags = _HEADER.unpack_from(data, tcp + 4)
-        connection = self._known(frozenset((there, back)), file, begins=flags & (_SYN | _ACK) == _SYN)
+        segment = decode_segment(packet)
+        if not isinstance(segment, Segment):
+            return None  # the engine counts it as skipped
+        there, back, tcp = segment.key, reverse_key(segment.key), segment.tcp
+        number, answer, flags = segment.sequence, segment.acknowledgement, segment.flags
+        connection = self._known(frozenset((there, back)), file, begins=flags & (SYN | ACK) == SYN)
         connection.look(packet.time_ns)
         if connection.file != file and connection.file in self._ended:
             connection.go_on(file, (there, back))
-        connection.next[file, there] = number + len(data) - tcp - (words >> 4) * 4
+        connection.next[file, there] = number + segment.length
         if connection.file != file:
             return ()
-        connection.is_over |= bool(flags & _RST)
+        connection.is_over |= bool(flags & RST)
         if not connection.shifts:
             return None
         numbers = number + connection.shifts[there] & _MASK, answer and answer + connection.shifts[back] & _MASK

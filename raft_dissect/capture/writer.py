@@ -14,6 +14,7 @@ from raft_dissect.capture.errors import CaptureError, UnavailableError
 from raft_dissect.capture.record_writing import rows_before
 from raft_dissect.capture.written_formats import Format, Pcap, Pcapng
 from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Place, ProcessEvent, TimePassed
 
 if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing
@@ -26,6 +27,8 @@ _NO_LIMIT = 2**62
 _MODE = 0o600
 """As Wireshark does it: packets hold what others must not read."""
 _RETRY_SECONDS = 2.0
+_MARK_NS = 5_000_000_000
+"""Time between marks of a silent recording of processes, so that its length is known even if it is killed."""
 _ROOM = 1 << 20
 """Bytes that a disk that was full must have for the next file: a few would make many small files."""
 
@@ -72,6 +75,10 @@ class CaptureWriter:
         self._since_ns: int | None = None
         """Time of the first packet of the file; None before it."""
         self._last_ns = time.time_ns()
+        self._marked_ns = self._last_ns
+        """Time of the last packet, process event or mark in the file."""
+        self._running: list[tuple[str, ...]] = []
+        """The addresses of each followed process that has not exited."""
         self._file = -1
         self._has_left_out = False
         self._missing = 0
@@ -99,7 +106,7 @@ class CaptureWriter:
         After an error of the file, which then ends behind the last packet that is there as a whole, the capture can go
         on. A rotation goes on with a new file as soon as there is room; without one nothing is written any more.
         """
-        if not self.is_writing and not self._begin_again(block):
+        if not self.is_writing and not self._begin_again(block.columns.times[block.begin]):
             self._missing += len(block)
             return None
         if not self._format.takes(block.link_type):
@@ -113,6 +120,40 @@ class CaptureWriter:
             return self._give_up(error)
         missing, self._missing = self._missing, 0
         return f"{self.path}: packets are written again; {missing:,} are missing" if missing else None
+
+    def write_event(self, event: ProcessEvent) -> str | None:
+        """Write a process event, which only pcapng can hold; errors are handled as in `write`."""
+        time_ns, record = event.time_ns, self._format.process_record(event)
+        try:
+            if record and (self.is_writing or self._begin_again(time_ns)):
+                self._last_ns = self._marked_ns = time_ns
+                if not self._fits(record, time_ns):
+                    self._end()
+                    self._begin()
+                self._since_ns = self._since_ns or time_ns
+                self._put(record)
+        except OSError as error:
+            return self._give_up(error)
+        finally:
+            self._remember(event)
+        return None
+
+    def pass_time(self, time_ns: int) -> str | None:
+        """Note that a recording of processes is still running; errors are handled as in `write`.
+
+        Silence never begins a new file, so a rotation keeps the last packets before it.
+        """
+        record = self._format.process_record(TimePassed(time_ns))
+        if not record or not self.is_writing:
+            return None
+        self._last_ns = max(self._last_ns, time_ns)
+        if abs(time_ns - self._marked_ns) >= _MARK_NS and self._fits(record, time_ns):
+            self._marked_ns = time_ns
+            try:
+                self._put(record)
+            except OSError as error:
+                return self._give_up(error)
+        return None
 
     def close(self) -> str | None:
         """End the file; say in one line what is wrong when that is not possible."""
@@ -142,8 +183,25 @@ class CaptureWriter:
             return row
         records, behind = self._format.records(block, row, max(end, row + 1))
         self._put(records)
-        self._last_ns = columns.times[behind - 1]
+        self._last_ns = self._marked_ns = columns.times[behind - 1]
         return behind
+
+    def _fits(self, record: bytes, time_ns: int) -> bool:
+        if self._since_ns is None:
+            return True
+        room, until_ns = self._room(time_ns, self._since_ns)
+        return len(record) <= room and time_ns < until_ns
+
+    def _remember(self, event: ProcessEvent) -> None:
+        """Track the running processes; one that has gained addresses replaces its earlier entry."""
+        self._running = [hosts for hosts in self._running if not {*hosts} <= {*event.hosts}]
+        if event.kind != "exited" and event.hosts:
+            self._running.append(event.hosts)
+
+    def _attachments(self) -> bytes:
+        """The `attached` events with which a later file of a rotation begins, so that it can be read alone."""
+        place = Place(self._last_ns, 0)
+        return b"".join(self._format.process_record(ProcessEvent("attached", place, hosts)) for hosts in self._running)
 
     def _room(self, time_ns: int, since_ns: int) -> tuple[int, int]:
         """Bytes that the file has room for, and the time before which it ends; packets at `time_ns` come next."""
@@ -167,15 +225,15 @@ class CaptureWriter:
         if room:
             os.posix_fallocate(self._file, 0, room)
             os.ftruncate(self._file, 0)
-        self._put(self._format.begin())
+        self._put(self._format.begin() + self._attachments())
         self._kept.append(self.path)
         self._begun += 1
 
-    def _begin_again(self, block: PacketBlock) -> bool:
+    def _begin_again(self, time_ns: int) -> bool:
         """Begin the next file after one that could not be written, if it is time to try and there is room."""
         if time.monotonic() < self._retry:
             return False
-        self._last_ns = block.columns.times[block.begin]
+        self._last_ns = time_ns
         try:
             self._begin(_ROOM)
         except OSError as error:

@@ -12,7 +12,9 @@ from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, cast
 
 from raft_dissect.capture.interfaces.kernel_filter import LONGEST_PACKET
-from raft_dissect.capture.pcapng_blocks import INTERFACE, SECTION, written_block
+from raft_dissect.capture.interfaces.names import CapturedInterface
+from raft_dissect.capture.pcapng_blocks import EVENTS_INTERFACE, INTERFACE, SECTION, STATISTICS, written_block
+from raft_dissect.capture.process_records import encode_record
 from raft_dissect.capture.record_writing import (
     BLOCK_AROUND,
     MOST_OPTIONS,
@@ -20,22 +22,22 @@ from raft_dissect.capture.record_writing import (
     enhanced_packets,
     pcap_records,
 )
+from raft_dissect.values import ProcessEvent, TimePassed
 
 if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing
-    from raft_dissect.capture.interfaces.names import CapturedInterface
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
     from raft_dissect.values.batches import PacketBlock
 
 _PCAP_HEADER = struct.Struct("<IHHiIII")
 _NANOSECONDS_MAGIC = 0xA1B23C4D
-_STATISTICS = 5
 _BYTE_ORDER_MAGIC = 0x1A2B3C4D
 _UNKNOWN_LENGTH = -1
 _END, _COMMENT = 0, 1
 _OS, _APPLICATION = 3, 4
 _NAME, _DESCRIPTION, _RESOLUTION = 2, 3, 9
-_RECEIVED, _DROPPED = 4, 5
+_RECEIVED, _DROPPED = 4, 7
+"""isb_ifrecv and isb_osdrop: it is the kernel that drops packets for lack of room, not the interface."""
 _PROCESS_AND_THREAD = 8
 _NANOSECONDS = b"\x09"
 _PROCESS, _PROCESS_NAME, _PROCESS_BLOCK = 0x80000001, 2, 0x8001
@@ -61,6 +63,10 @@ class Format(ABC):
     @abstractmethod
     def end(self, time_ns: int) -> bytes:
         """What a file ends with."""
+
+    def process_record(self, item: ProcessEvent | TimePassed) -> bytes:  # noqa: ARG002 - it depends on the format
+        """A process event, or a mark that the recording is still running; empty if the file cannot hold it."""
+        return b""
 
     def takes(self, link_type: int) -> bool:  # noqa: ARG002 - it depends on the format
         return True
@@ -104,7 +110,17 @@ class Pcapng(Format):
         self._interfaces = self._processes = 0
         self._ids.clear()
         options = _option(_OS, sys.platform.encode()) + _option(_APPLICATION, b"raft_dissect")
-        return _block(SECTION, struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, _UNKNOWN_LENGTH), options)
+        section = _block(SECTION, struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, _UNKNOWN_LENGTH), options)
+        link_type = self._capture.process_link_type
+        if link_type is None:
+            return section
+        self._interfaces = 1
+        return section + self._description(CapturedInterface(EVENTS_INTERFACE, 0), link_type)
+
+    def process_record(self, item: ProcessEvent | TimePassed) -> bytes:
+        if self._capture.process_link_type is None:
+            return b""
+        return _statistics_block(0, item.time_ns, _option(_COMMENT, encode_record(item)))
 
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
         """Enhanced packet blocks, and before the first one of an interface its description."""
@@ -126,7 +142,7 @@ class Pcapng(Format):
 
     def end(self, time_ns: int) -> bytes:
         """The statistics of each interface that is in the file, since the capture was begun."""
-        return b"".join(
+        return self.process_record(TimePassed(time_ns)) + b"".join(
             self._statistics(ids[each.number][0], time_ns, each.received, each.dropped)
             for ids in self._ids.values()
             for each in self._capture.interface_statistics()
@@ -148,7 +164,11 @@ class Pcapng(Format):
             options = _option(_RECEIVED, struct.pack("<Q", read + dropped)) + _option(
                 _DROPPED, struct.pack("<Q", dropped)
             )
-        return _block(_STATISTICS, struct.pack("<III", number, time_ns >> 32, time_ns & 0xFFFFFFFF), options)
+        return _statistics_block(number, time_ns, options)
+
+
+def _statistics_block(interface: int, time_ns: int, options: bytes) -> bytes:
+    return _block(STATISTICS, struct.pack("<III", interface, time_ns >> 32, time_ns & 0xFFFFFFFF), options)
 
 
 def _block(kind: int, body: bytes, options: bytes) -> bytes:

@@ -20,6 +20,7 @@ from raft_dissect.values import (
     Message,
     Packet,
     Place,
+    ProcessEvent,
     StreamOpened,
     TimePassed,
     TlsSecrets,
@@ -49,7 +50,7 @@ Path = str | os.PathLike[str]
 class PacketSource(Protocol):
     """Gives packets in blocks, such as a live capture; a block is valid until the next item is asked for."""
 
-    def blocks(self) -> Iterator[PacketBlock | CaptureProblem | TimePassed]:
+    def blocks(self) -> Iterator[PacketBlock | CaptureProblem | TimePassed | ProcessEvent]:
         """Yield packets, what is wrong with their source, and when nothing came, that time has passed."""
 
     def close(self) -> None:
@@ -217,6 +218,8 @@ class Dissection:
                     self.statistics.begin_anew()
                 for batch, beat_ns in self._take(item, beats, every_ns if together else 0):
                     yield self._inside(batch), beat_ns
+                if isinstance(item, TimePassed):
+                    engine.recorded_until(item.time_ns)
             yield self._inside(MessageBatch.of(engine.close())), None
             if self._waits:
                 self.statistics.begin_anew()  # there was nothing in the period
@@ -234,7 +237,7 @@ class Dissection:
         elif isinstance(item, PacketBlock):
             yield from self._in_beats(item, beats, every_ns)
         else:
-            if isinstance(item, (Packet, TimePassed)):
+            if isinstance(item, (Packet, TimePassed, ProcessEvent)):
                 yield from self._pass(beats, item.time_ns)
             if not isinstance(item, TimePassed):
                 yield self._feed(item), None
@@ -258,7 +261,7 @@ class Dissection:
         """What a batch has for the period that is looked at: all, or before that only who is who."""
         if not self._waits:
             return batch
-        return MessageBatch.of([event for _, event in batch.others if isinstance(event, (StreamOpened, MemberList))])
+        return MessageBatch.of([event for _, event in batch.others if _identifies(event)])
 
     def sealed(self) -> tuple[SealedFacts, ...]:
         """What is estimated so far of servers inside TLS that was not decrypted.
@@ -337,7 +340,7 @@ class Dissection:
         if isinstance(item, CaptureProblem):
             return MessageBatch.of([self._problem(item)])
         self._time_ns = item.time_ns
-        return MessageBatch.of(engine.feed(item))
+        return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
 
     def _count_removed(self) -> None:
         """Count the bytes that other stages have taken off the packets."""
@@ -350,6 +353,13 @@ class Dissection:
         place = Place(time_ns, problem.frame, problem.file)
         offset = problem.offset if problem.kind.startswith("file") else None
         return Diagnostic(problem.kind, place, None, offset, problem.size, problem.detail)
+
+
+def _identifies(event: Event) -> bool:
+    """Whether an event says who is who, or which followed processes run."""
+    if isinstance(event, ProcessEvent):
+        return event.kind != "connect_failed"
+    return isinstance(event, (StreamOpened, MemberList))
 
 
 def _begin_sealed(ports: Collection[int] | None) -> SealedTraffic:

@@ -5,15 +5,14 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.values import CaptureProblem
+from raft_dissect.values import CaptureProblem, Place, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.capture.capturing import Capturing
+    from raft_dissect.capture.capturing import Capturing, LiveItem
     from raft_dissect.capture.writer import CaptureWriter
-    from raft_dissect.values import TimePassed
 
 _MOST_PROBLEMS = 10
 
@@ -25,16 +24,27 @@ class Recording:
         self.problems: deque[str] = deque(maxlen=_MOST_PROBLEMS)
         """What was wrong with the writing of late, in a line each; the capture goes on all the same."""
 
-    def blocks(self) -> Iterator[PacketBlock | CaptureProblem | TimePassed]:
+    def blocks(self) -> Iterator[LiveItem]:
         """Yield what the capture does, and at once what is wrong with the writing."""
         for item in self._capture.blocks():
-            if self._writer is not None and isinstance(item, PacketBlock):
-                problem = self._writer.write(item)
-                if problem is not None:
-                    self.problems.append(problem)
-                    time_ns = item.columns.times[item.begin]
-                    yield CaptureProblem("not_written", item.file, item.frame - 1, 0, problem, time_ns=time_ns)
+            problem = None if self._writer is None else self._write(self._writer, item)
+            if problem is not None:
+                self.problems.append(problem.detail)
+                yield problem
             yield item
+
+    def _write(self, writer: CaptureWriter, item: LiveItem) -> CaptureProblem | None:
+        if isinstance(item, PacketBlock):
+            problem, place = writer.write(item), Place(item.columns.times[item.begin], item.frame - 1, item.file)
+        elif isinstance(item, ProcessEvent):
+            problem, place = writer.write_event(item), item.place
+        elif isinstance(item, TimePassed):
+            problem, place = writer.pass_time(item.time_ns), Place(item.time_ns, self._capture.frame)
+        else:
+            return None
+        if problem is None:
+            return None
+        return CaptureProblem("not_written", place.file, place.frame, 0, problem, time_ns=place.time_ns)
 
     def close(self) -> None:
         """End the capture, and the file with all that was captured by now."""

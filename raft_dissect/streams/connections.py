@@ -44,6 +44,7 @@ class Connection:
         "first",
         "given_up",
         "ignored",
+        "is_on_wire",
         "lingers",
         "reset",
         "there",
@@ -78,6 +79,20 @@ class Connection:
         """Whether that was told, which is done of Raft alone."""
         self.lingers = False
         """Whether the engine will come back to it, to forget it."""
+        self.is_on_wire = False
+        """Whether real packets have carried its data."""
+
+    def note_origin(self, segment: Segment) -> None:
+        """Mark both streams as synthesized from the first synthesized packet until the next real one."""
+        if self.is_on_wire or segment.flags & SYN:
+            return
+        if segment.is_synthesized:
+            for direction in self.directions:
+                direction.set_synthesized(True)
+        elif segment.length > 1 or (self.there.stream.synthesized and not segment.has_synthesized_header):
+            self.is_on_wire = True
+            for direction in self.directions:
+                direction.set_synthesized(False)
 
     @property
     def directions(self) -> tuple[Direction, Direction]:

@@ -39,6 +39,7 @@ cdef class Direction:
     cdef public Direction peer
     cdef public object connection
     cdef public int ease
+    cdef public int usual_flags
     cdef public long long fin
     cdef public object fin_place
     cdef public long long last_ns

@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.streams.segments import NO_STAMP
+from raft_dissect.streams.segments import ACK, NO_STAMP
 from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
@@ -140,6 +140,7 @@ class Direction:
         "timed_from",
         "timed_ns",
         "unacknowledged",
+        "usual_flags",
         "waiting",
     )
 
@@ -202,6 +203,8 @@ class Direction:
         """From when on a segment may be timed: NEVER while one is, and never where the capture has no times."""
         self.unacknowledged: Unacknowledged | None = None
         """The segment that is being sent again and again."""
+        self.usual_flags = ACK
+        """FIN, SYN, RST and ACK of the segments that the fast path may take: synthesized data lack the ACK."""
 
     @property
     def last(self) -> Place:
@@ -210,6 +213,13 @@ class Direction:
     def seen(self, place: Place) -> None:
         """Take note of a packet with payload."""
         self.last_ns, self.last_frame, self.last_file = place
+
+    def set_synthesized(self, is_synthesized: bool) -> None:
+        """Switch between synthesized and real packets; only real ones are timed."""
+        if is_synthesized != self.stream.synthesized:
+            self.stream.synthesized = is_synthesized
+            self.usual_flags = 0 if is_synthesized else ACK
+            self.timed_from = _NEVER if is_synthesized else 1
 
     def catch_up(self) -> None:
         """Tell the message that is passing of the packets that went by on the fast path."""

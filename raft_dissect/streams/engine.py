@@ -39,7 +39,7 @@ from raft_dissect.wire import LAYOUTS
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.values import Event, Packet, StreamEnd, Undecrypted
+    from raft_dissect.values import Event, Packet, ProcessEvent, StreamEnd, Undecrypted
     from raft_dissect.values.batches import PacketBlock
     from raft_dissect.values.clients import ClientEvent
 
@@ -124,6 +124,7 @@ class Engine:
         self._lingering: deque[tuple[int, bytes, Connection]] = deque()  # with the key of one direction
         self._held = 0
         self._forgot = False
+        self._has_process = False
 
     def sample(self, room: int) -> None:
         """Keep the payloads of the next messages with new entries, up to so many bytes together."""
@@ -173,6 +174,19 @@ class Engine:
         if self._fast.now >= self._fast.due:
             self._settle()
         return self._take_events()
+
+    def feed_process(self, event: ProcessEvent) -> Sequence[Event]:
+        """Take a process event; give it, after what has become certain by its time."""
+        self._has_process = True
+        earlier = self.pass_time(event.time_ns)
+        self.recorded_until(event.time_ns)
+        return [*earlier, event]
+
+    def recorded_until(self, time_ns: int) -> None:
+        """Extend a recording of processes to a time: unlike a capture of packets, it lasts while they are silent."""
+        if self._has_process:
+            self._count_packets(0, 0, time_ns)
+            self._fast.now = self.statistics.last_ns = max(self._fast.now, time_ns)
 
     def end_clear_text(self, sealed: Undecrypted) -> Sequence[Event]:
         """Know that one direction of a connection is not decrypted any more; give what follows from that."""
@@ -334,6 +348,7 @@ class Engine:
     def _take(self, direction: Direction, segment: Segment, place: Place) -> None:
         flags = segment.flags
         connection = direction.connection
+        connection.note_origin(segment)
         if flags & SYN or connection.is_asking:
             self._transport.answers(direction, segment, place)
             if connection.is_asking:
@@ -341,6 +356,7 @@ class Engine:
                 self._await_answer(connection)
         if flags & ACK:
             direction.peer.reassembly.acknowledge(segment.acknowledgement)
+        if flags & ACK and not direction.stream.synthesized:
             self._transport.acknowledges(direction.peer, segment.acknowledgement, place)
         self._transport.window(direction, segment, place)
         if segment.length:

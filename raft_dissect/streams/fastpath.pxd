@@ -9,7 +9,7 @@ from raft_dissect.streams.turns cimport Turns
 from raft_dissect.values.messages cimport Message
 
 cdef bint COMPILED
-cdef int _NOTHING, _NO_DATA, _IN_ORDER, _IGNORED, _MESSAGES, _PAYLOAD, _OTHER, _CLIENT, _PLAIN_IPV4, _TCP, _ENDS, _SYN, _ACK
+cdef int _NOTHING, _NO_DATA, _IN_ORDER, _IGNORED, _MESSAGES, _PAYLOAD, _OTHER, _CLIENT, _PLAIN_IPV4, _TCP, _CONTROL, _SYN, _ACK
 cdef int _STAMPED_WORDS, _SERVERS
 cdef Py_ssize_t _TYPE_AT
 cdef long long _STAMP_OPTION, _NO_STAMP

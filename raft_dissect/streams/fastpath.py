@@ -43,8 +43,8 @@ _PLAIN_IPV4 = 0x45
 _TCP = 6
 _IPV4_HEADER, _IPV6_HEADER, _TCP_HEADER = 20, 40, 20
 """Bytes of headers without options."""
-_ENDS = 7
-"""FIN, SYN and RST."""
+_CONTROL = 23
+"""FIN, SYN, RST and ACK."""
 _SYN = 2
 _ACK = 16
 _MASK = 0xFFFFFFFF
@@ -249,7 +249,7 @@ class FastPath:
             ease = direction.ease
             if ease == _IGNORED and not flags & _SYN:
                 continue
-            if ease == _NOTHING or flags & _ENDS or not window:
+            if ease == _NOTHING or flags & _CONTROL != direction.usual_flags or not window:
                 closer(index)
                 continue
             expected = direction.reassembly.next

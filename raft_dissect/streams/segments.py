@@ -61,6 +61,19 @@ class Segment(NamedTuple):
         return int.from_bytes(field, "big") if len(field) == 2 else None
 
     @property
+    def has_synthesized_header(self) -> bool:
+        """Whether it has no identification, no options and the largest window, as `live --process` writes it."""
+        if self.identification:
+            return False
+        header = self.packet[self.tcp + 12 : self.tcp + 16]
+        return header[:1] == b"\x50" and header[2:] == b"\xff\xff"
+
+    @property
+    def is_synthesized(self) -> bool:
+        """Whether it is certainly made from a system call: such data, FIN and RST lack the ACK flag."""
+        return not self.flags & (SYN | ACK) and self.has_synthesized_header
+
+    @property
     def stamp(self) -> int:
         """The sender's clock in the timestamps option where it stands alone, as Linux writes it; NO_STAMP otherwise."""
         option = self.packet[self.tcp + 20 : self.tcp + 28]

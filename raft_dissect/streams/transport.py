@@ -142,7 +142,9 @@ class Transport:
         """Take a segment with data, before its bytes are, and before it is the last one of its direction."""
         reassembly = direction.reassembly
         end = position + segment.length
-        if position == reassembly.next and not reassembly.is_waiting:
+        if segment.is_synthesized:
+            direction.stream.segments += not reassembly.has(position, end)
+        elif position == reassembly.next and not reassembly.is_waiting:
             direction.stream.segments += 1
             direction.sent = position
             _remember(direction, segment)

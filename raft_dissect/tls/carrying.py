@@ -11,11 +11,11 @@ import struct
 from heapq import heappop, heappush
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.capture.interfaces.ring_scan import LINK_RAW
 from raft_dissect.capture.processes.packets import AROUND_RECORD, Packets
 from raft_dissect.streams.segments import ACK, FIN, RST, SYN, Segment, decode_segment, reverse_key
 from raft_dissect.tls.rewriting import Positions, rewritten
 from raft_dissect.util.units import NEVER_NS
+from raft_dissect.values import ProcessEvent
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -35,6 +35,7 @@ _MOST_PLACES = 16
 """At which the process may have begun to count; one is enough where no packet was delayed."""
 _MOST_CONNECTIONS = 4096
 _MASK = 0xFFFFFFFF
+_FAR_AWAY = 1 << 31
 
 
 class _Captured(NamedTuple):
@@ -43,6 +44,14 @@ class _Captured(NamedTuple):
     packet: Packet
     segment: Segment | None
     interface: int
+
+
+class _Passed(NamedTuple):
+    """The last packet of a direction that was passed on encrypted, before its process was known to carry it."""
+
+    sequence: int
+    acknowledgement: int
+    had_data: bool
 
 
 class _Told:
@@ -92,7 +101,7 @@ class _Way:
         """Place in clear behind what was said, once something was."""
         self.waiting: list[_Told] = []
         """What has been said neither in a packet that carried it nor in one of its own."""
-        self._since = 0
+        self._since = self._marked = 0
         self._positions = Positions(0)
         self._unplaced: list[tuple[int, Segment]] = []
         """Packets with their times that may show where it began to count."""
@@ -172,7 +181,10 @@ class _Way:
         if self.next is None:
             self.next = self._since = told.place
         end = told.place + len(told.data)
-        self._positions.add(self.seen, end - self.next)
+        # What no packet has carried yet lies after all that were seen: their ACKs and retransmissions do not cover it.
+        on_wire = 0 if told.on_wire is None else told.on_wire.offset + (not told.on_wire.is_end)
+        self._marked = max(self._marked, self.seen, on_wire)
+        self._positions.add(self._marked, end - self.next)
         self.next = end
 
 
@@ -181,19 +193,20 @@ class Carrying(Packets):
 
     asks_where = True
 
-    def __init__(self, received: dict[int, int], processes: int) -> None:
+    def __init__(self, received: dict[int, int], processes: int, link_type: int) -> None:
         """`received` counts the packets of each interface; `processes` is the file of those that processes make."""
-        super().__init__(received)
+        super().__init__(received, link_type)
         self._processes = processes
         self._ways: dict[bytes, _Way] = {}
         self._opened: dict[bytes, int] = {}
         """Number of the first byte of each direction whose SYN was captured."""
+        self._passed: dict[bytes, _Passed] = {}
         self._unaligned: dict[_Way, None] = {}
         """Those of which it is not known where the process began to count."""
-        self._queue: list[tuple[int, int, _Captured | _Told]] = []
+        self._queue: list[tuple[int, int, _Captured | _Told | ProcessEvent]] = []
         """What waits, by the time until which it does."""
         self._order = self._now_ns = 0
-        self._link_type, self._file = LINK_RAW, 0
+        self._link_type, self._file = link_type, 0
 
     def put(
         self,
@@ -220,6 +233,9 @@ class Carrying(Packets):
             way.ended_ns = way.back.ended_ns = min(way.ended_ns, time_ns)
         self._wait(time_ns + HOLD_NS, told)
 
+    def put_event(self, event: ProcessEvent) -> None:
+        self._wait(event.time_ns + HOLD_NS, event)
+
     def hold(self, packet: Packet, interface: int) -> None:
         """Take a packet of an interface."""
         found = decode_segment(packet)
@@ -228,6 +244,7 @@ class Carrying(Packets):
             way = self._ways.get(segment.key)
             if segment.flags & SYN:
                 self._opened[segment.key] = segment.sequence + 1 & _MASK
+                self._passed.pop(segment.key, None)
                 _bound(self._opened)
                 if way is not None and way.is_new:
                     way.open(self._opened[segment.key])
@@ -236,7 +253,7 @@ class Carrying(Packets):
                 self._unaligned[way] = None
         self._wait(packet.time_ns + HOLD_NS, _Captured(packet, segment, interface))
 
-    def released(self, now_ns: int) -> Iterator[PacketBlock]:
+    def released(self, now_ns: int) -> Iterator[PacketBlock | ProcessEvent]:
         """Give all packets that have waited for so long that nothing new can be learned of them.
 
         `now_ns` is the time up to which the packets of the interfaces are here.
@@ -250,6 +267,8 @@ class Carrying(Packets):
             until_ns, _, item = heappop(self._queue)
             if isinstance(item, _Captured):
                 yield from self._pass(item)
+            elif isinstance(item, ProcessEvent):
+                super().put_event(item)
             elif item.on_wire is not None and item.way.is_carried and not item.is_late:
                 item.is_late = True
                 self._wait(until_ns + HOLD_NS, item)
@@ -257,61 +276,70 @@ class Carrying(Packets):
                 yield from self._say(item)
         yield from self._rest()
 
-    def _wait(self, until_ns: int, item: _Captured | _Told) -> None:
+    def _wait(self, until_ns: int, item: _Captured | _Told | ProcessEvent) -> None:
         self._order += 1
         heappush(self._queue, (until_ns, self._order, item))
 
     def _begin(self, key: bytes, source: Address, destination: Address, interface: int, *, is_new: bool) -> _Way:
         way, back = _Way(source, destination, interface), _Way(destination, source, interface)
         way.back, back.back = back, way
-        for each, its_key in ((way, key), (back, reverse_key(key))):
+        passed = self._passed.pop(key, None), self._passed.pop(reverse_key(key), None)
+        had_data = any(each is not None and each.had_data for each in passed)
+        for each, its_key, (own, other) in ((way, key, passed), (back, reverse_key(key), passed[::-1])):
             self._ways[its_key] = each
             each.is_new = is_new
-            if is_new and its_key in self._opened:
+            if is_new and not had_data and its_key in self._opened:
                 each.open(self._opened[its_key])
+            elif other is not None or own is not None:
+                # Clear text continues the numbers of keep-alives. After ciphertext it must look like a new connection.
+                each.first = _next_sequence(own, other) + had_data * _FAR_AWAY & _MASK
         _bound(self._ways)
         return way
 
-    def _pass(self, captured: _Captured) -> Iterator[PacketBlock]:
+    def _pass(self, captured: _Captured) -> Iterator[PacketBlock | ProcessEvent]:
         """Give a packet of an interface, with what it has brought if a process has told that."""
         packet, segment, interface = captured
         way = None if segment is None else self._ways.get(segment.key)
         if segment is None or way is None or segment.flags & SYN:
             yield from self._block(packet.link_type, packet.file)
             self.add(interface, packet.time_ns, packet.data, packet.original_length)
+            if segment is not None and not segment.flags & SYN:
+                self._note_passed(segment)
         elif way.is_carried and packet.time_ns < way.ended_ns and not (segment.flags & RST and way.ended_ns < NEVER_NS):
-            yield from self._block(LINK_RAW, packet.file)
+            yield from self._block(self.link_type, packet.file)
             clear = _in_clear(way, packet, segment)
-            self.count_for(way.interface)
-            self.add(way.interface, clear.time_ns, clear.data, clear.original_length)
+            self.add_ip(way.interface, clear.time_ns, clear.data, clear.original_length - len(clear.data))
 
-    def _say(self, told: _Told) -> Iterator[PacketBlock]:
+    def _note_passed(self, segment: Segment) -> None:
+        before = self._passed.pop(segment.key, None)
+        had_data = segment.length > 1 or (before is not None and before.had_data)
+        self._passed[segment.key] = _Passed(segment.sequence + segment.length, segment.acknowledgement, had_data)
+        _bound(self._passed)
+
+    def _say(self, told: _Told) -> Iterator[PacketBlock | ProcessEvent]:
         """Say in a packet of its own what a process has told."""
         way = told.way
-        if told.flags & SYN and way.is_opened:
-            return
+        if (told.flags & SYN and way.is_opened) or (told.flags == ACK and way.is_carried):
+            return  # real packets do that
         if told.flags & (FIN | RST):
             for each in (*way.waiting, *way.back.waiting):
                 yield from self._say(each)
         if told.data:
             way.say(told)
-        yield from self._block(LINK_RAW, self._processes)
+        yield from self._block(self.link_type, self._processes)
         ends = way.source, way.destination
         answer = way.back.first + told.acknowledgement - 1 if told.flags & ACK else 0
         sequence = way.first + told.place
         super().put(way.interface, told.time_ns, *ends, told.flags, sequence, acknowledgement=answer, data=told.data)
 
-    def _block(self, link_type: int, file: int) -> Iterator[PacketBlock]:
+    def _block(self, link_type: int, file: int) -> Iterator[PacketBlock | ProcessEvent]:
         """Give what there is, if the next packet cannot be in the same block."""
         if (link_type, file) != (self._link_type, self._file):
             yield from self._rest()
             self._link_type, self._file = link_type, file
 
-    def _rest(self) -> Iterator[PacketBlock]:
-        if self.count:
-            block = self.take(0, self._link_type)
-            block.file = self._file
-            yield block
+    def _rest(self) -> Iterator[PacketBlock | ProcessEvent]:
+        return self.take(0, self._link_type, self._file)
 
 
 def _in_clear(way: _Way, packet: Packet, segment: Segment) -> Packet:
@@ -331,6 +359,13 @@ def _in_clear(way: _Way, packet: Packet, segment: Segment) -> Packet:
     return rewritten(packet, segment, way.first + begin, back.first + acknowledged, data, fin=fin)
 
 
+def _next_sequence(own: _Passed | None, other: _Passed | None) -> int:
+    """The next sequence number of a direction; a keep-alive has an earlier one, so the peer's ACK is preferred."""
+    if other is not None:
+        return other.acknowledgement
+    return 1 if own is None else own.sequence
+
+
 def _key(source: Address, destination: Address) -> bytes:
     """What packets of a direction have in common, as segments say it."""
     hosts = source[0], destination[0]
@@ -338,6 +373,6 @@ def _key(source: Address, destination: Address) -> bytes:
     return b"".join(socket.inet_pton(family, host) for host in hosts) + struct.pack(">HH", source[1], destination[1])
 
 
-def _bound(known: dict[bytes, int] | dict[bytes, _Way]) -> None:
+def _bound(known: dict[bytes, int] | dict[bytes, _Way] | dict[bytes, _Passed]) -> None:
     if len(known) > 2 * _MOST_CONNECTIONS:
         del known[next(iter(known))]

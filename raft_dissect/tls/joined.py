@@ -2,22 +2,23 @@
 
 from __future__ import annotations
 
+import time
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
-from raft_dissect.capture.interfaces.ring_scan import LINK_RAW, RingColumns
+from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET, RingColumns
 from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.tls.carrying import HOLD_NS, Carrying
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values import TimePassed
+from raft_dissect.values import ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Generator, Iterator, Sequence
 
+    from raft_dissect.capture.capturing import LiveItem
     from raft_dissect.capture.interfaces.live import LiveCapture
-    from raft_dissect.values import CaptureProblem
 
 
 def open_both(
@@ -49,7 +50,9 @@ class JoinedCapture(Capturing):
     def __init__(self, interfaces: LiveCapture, processes: Sequence[str], ring_size: int, clients: bool) -> None:
         names, file = interfaces.names, len(interfaces.files)
         self._interfaces = interfaces
-        self._carrying = Carrying(names.received, file)
+        # libpcap reads only files with one link type, so the packets of processes take that of the interfaces.
+        link_type = min(interfaces.link_types, default=LINK_ETHERNET)
+        self._carrying = Carrying(names.received, file, link_type)
         self._hearing = Hearing(processes, names, file, self._carrying, ring_size, clients=clients)
         self._given = 0
         super().__init__([*interfaces.files, self._hearing.name], names)
@@ -61,7 +64,11 @@ class JoinedCapture(Capturing):
 
     @property
     def link_types(self) -> set[int]:
-        return self._interfaces.link_types | {LINK_RAW}
+        return self._interfaces.link_types | {self._carrying.link_type}
+
+    @property
+    def process_link_type(self) -> int:
+        return self._carrying.link_type
 
     def stop(self) -> None:
         self._interfaces.stop()
@@ -73,7 +80,7 @@ class JoinedCapture(Capturing):
         self._hearing.close()
         self._interfaces.close()
 
-    def _all_items(self) -> Generator[PacketBlock | CaptureProblem | TimePassed, None, None]:
+    def _all_items(self) -> Generator[LiveItem, None, None]:
         for item in self._interfaces.blocks():
             while self._hearing.hear():
                 pass
@@ -85,11 +92,13 @@ class JoinedCapture(Capturing):
             else:
                 yield item
             yield from self._hearing.problems(self.frame)
+        end_ns = time.time_ns()
         self._hearing.stop()
         while self._hearing.hear():
             pass
         yield from self._numbered(NEVER_NS)
         yield from self._hearing.problems(self.frame)
+        yield TimePassed(end_ns)
 
     def _hold(self, block: PacketBlock) -> int:
         """Let packets wait; give the time of the last one."""
@@ -99,10 +108,13 @@ class JoinedCapture(Capturing):
             self._carrying.hold(block.packet(row), columns.interfaces[row])
         return columns.times[block.end - 1]
 
-    def _numbered(self, now_ns: int) -> Iterator[PacketBlock]:
-        for block in self._carrying.released(now_ns):
-            block.frame = self.frame + 1
-            block.losing = self._hearing.is_losing
-            self.frame += len(block)
-            self._given += len(block) * (block.file == len(self.files) - 1)
-            yield block
+    def _numbered(self, now_ns: int) -> Iterator[PacketBlock | ProcessEvent]:
+        for item in self._carrying.released(now_ns):
+            if isinstance(item, PacketBlock):
+                item.frame = self.frame + 1
+                item.losing = self._hearing.is_losing
+                self.frame += len(item)
+                self._given += len(item) * (item.file == len(self.files) - 1)
+                yield item
+            else:
+                yield item._replace(place=item.place._replace(frame=self.frame))

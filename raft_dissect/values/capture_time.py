@@ -7,13 +7,13 @@ from time import time_ns
 from typing import TYPE_CHECKING
 
 from raft_dissect.util.units import duration
-from raft_dissect.values import CaptureProblem, Packet, TimePassed, TlsSecrets, Undecrypted
+from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed, TlsSecrets, Undecrypted
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-Item = PacketBlock | Packet | CaptureProblem | TimePassed | TlsSecrets | Undecrypted
+Item = PacketBlock | Packet | CaptureProblem | TimePassed | TlsSecrets | Undecrypted | ProcessEvent
 SET_BACK_NS = 10_000_000_000
 """Nanoseconds by which a packet is older than one before it when the clock was set back: none comes so late."""
 _MOST_CHANGES = 1000
@@ -50,6 +50,10 @@ class RunningTime:
                 yield item._replace(time_ns=item.time_ns + self._ahead) if self._ahead else item
                 if isinstance(item, Packet):
                     self._last = item.frame, item.file
+            elif isinstance(item, ProcessEvent):
+                if changed := self._pass_to(item.time_ns):
+                    yield self._problem(changed)
+                yield item.shifted(self._ahead)
             elif isinstance(item, CaptureProblem) and item.time_ns is not None:
                 # Packets from before it may still come, so it does not say what the clock does.
                 yield item._replace(time_ns=max(item.time_ns + self._ahead, self._now))

@@ -328,6 +328,15 @@ class ProcessEvent(NamedTuple):
     error: ConnectError | None = None
     """Why `connect_failed`; `timeout` also covers an attempt that the process abandoned at its own deadline."""
 
+    @property
+    def time_ns(self) -> int:
+        """Nanoseconds since the Unix epoch, UTC."""
+        return self.place.time_ns
+
+    def shifted(self, by_ns: int) -> ProcessEvent:
+        """The same event, so many nanoseconds later."""
+        return self._replace(place=self.place._replace(time_ns=self.place.time_ns + by_ns))
+
 
 class Message:
     """One RPC message, found in a stream.

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.values import Packet
+from raft_dissect.values import Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -37,11 +37,13 @@ class Period:
             if isinstance(item, PacketBlock):
                 self._learn(item.columns.times[item.begin], item.columns.newest(item.begin, item.end))
                 yield from self._parts(item)
-            elif isinstance(item, Packet):
+            elif isinstance(item, (Packet, ProcessEvent, TimePassed)):
                 self._learn(item.time_ns, item.time_ns)
                 self.has_begun = self.has_begun or item.time_ns >= self._begin_ns
                 if item.time_ns < self._end_ns:
                     yield item
+                elif not isinstance(item, Packet):
+                    yield TimePassed(self._end_ns - 1)  # the recording lasted to the end of the period
             else:
                 yield item
             if self.newest_ns >= self._end_ns:

@@ -20,7 +20,7 @@ from raft_dissect.capture.processes import bpf, build, open_processes
 from raft_dissect.capture.processes.program import Program
 from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
-from raft_dissect.values import Diagnostic, Message, StreamClosed, TimePassed, TransportEvent
+from raft_dissect.values import Diagnostic, Message, ProcessEvent, StreamClosed, TimePassed, TransportEvent
 from raft_dissect.values.batches import PacketBlock
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request
@@ -86,7 +86,7 @@ def test_what_the_ring_had_no_room_for_is_a_gap() -> None:
         both.say(HEARTBEAT)
         time.sleep(LONG_ENOUGH)
         both.close()
-        gap, message, closed, _ = events
+        gap, message, closed, _ = (event for event in events if not isinstance(event, ProcessEvent))
     assert len(told) < 1000
     assert isinstance(gap, Diagnostic)
     assert (gap.kind, gap.size) == ("gap", (1001 - len(told)) * len(HEARTBEAT))
@@ -119,7 +119,7 @@ def test_what_clients_of_the_database_say_is_left_out_and_soon_not_even_copied()
         next(item for item in capture.blocks() if isinstance(item, TimePassed))
         both.say(*[HEARTBEAT] * 500)  # which the ring has no room for
         both.close()
-        assert not list(Dissection(capture))
+        assert all(isinstance(event, ProcessEvent) for event in Dissection(capture))
         assert capture.statistics()[0].dropped == 0
 
 
@@ -133,7 +133,7 @@ def test_clients_that_were_connected_before_are_soon_left_out_as_well() -> None:
             next(item for item in capture.blocks() if isinstance(item, TimePassed))
             both.say(*[LEADER] * 1000)  # which the ring has no room for
             both.close()
-            assert not list(Dissection(capture))
+            assert all(isinstance(event, ProcessEvent) for event in Dissection(capture))
             assert capture.statistics()[0].dropped == 0
 
 

@@ -7,13 +7,13 @@ that shows which belong together. What the UNIX socket carries is the conversati
 
 from __future__ import annotations
 
-import socket
+import errno
 import struct
 from collections import Counter
 from typing import TYPE_CHECKING, Literal, Protocol
 
 from raft_dissect import wire
-from raft_dissect.capture.processes.finding import Ends, address
+from raft_dissect.capture.processes.finding import Ends, socket_address
 from raft_dissect.capture.processes.packets import ACK, AROUND_RECORD, FIN, PUSH, RST, SYN, OnWire
 from raft_dissect.capture.processes.program import Kind
 
@@ -39,7 +39,6 @@ _MOST_HELD = 4 << 20
 _MOST_PIECES = 1000
 """Pieces of TCP after which it is clear that it does not carry Raft."""
 _MOST_CONVERSATIONS = _MOST_FORGOTTEN = 4096
-_ADDRESS_SIZE = 28
 _REQUEST = struct.Struct("<I2xH")
 _OPENING_SIZE = 512
 """Bytes that tell what a stream is."""
@@ -141,28 +140,26 @@ class Conversations:
         interface_of: Callable[[int], int],
         leave_out: LeaveOut,
         clock_ns: Callable[[int], int],
+        serves: Callable[[int, int], None],
         *,
         clients: bool = False,
     ) -> None:
         """`interface_of` gives the number under which a process tells what it says.
 
-        `leave_out` says of which sockets no more need be told; `clock_ns` gives the time of day for an event's. With
-        `clients` the conversations of dqlite's clients are told, too.
+        `leave_out` says of which sockets no more need be told; `clock_ns` gives the time of day for an event's.
+        `serves` is called with the process and the time when a conversation begins. With `clients` the conversations of
+        dqlite's clients are told, too.
         """
         self._packets = packets
         self._interface_of = interface_of
         self._leave_out = leave_out
         self._clock_ns = clock_ns
+        self._serves = serves
         self._clients = clients
         self._processes: dict[int, _Process] = {}
         self._conversations: dict[frozenset[Address], _Conversation] = {}
         self._forgotten: dict[int, None] = {}
         """Sockets of which something may still be in the ring."""
-
-    @property
-    def processes(self) -> list[int]:
-        """Those that have sockets, and have not ended."""
-        return list(self._processes)
 
     def know(self, found: Found) -> None:
         """Know a socket that was there before its process was followed."""
@@ -201,15 +198,15 @@ class Conversations:
     def _outer(self, process: _Process, outer: _Outer, event: SocketEvent) -> None:
         kind = event.kind
         if kind == Kind.HERE:
-            outer.here = _address(event.data)
+            outer.here = socket_address(event.data)
             if outer.asked_ns and not outer.was_accepted:
                 outer.answered_ns = event.time_ns  # Go asks for it as soon as it is connected
         elif kind == Kind.THERE:
-            outer.there = _address(event.data)
+            outer.there = socket_address(event.data)
         elif kind == Kind.CLOSED:
             self._end(outer, event.time_ns, _THERE if event.whole - _ALERT in AROUND_RECORD else _HERE)
-        elif kind == Kind.BROKEN:
-            self._end(outer, event.time_ns, _THERE, flags=RST)
+        elif kind == Kind.BROKEN:  # after a timeout it is the local kernel that gave up; the peer sent nothing
+            self._end(outer, event.time_ns, _HERE if event.offset == errno.ETIMEDOUT else _THERE, flags=RST)
         elif kind == Kind.READ and not event.whole:
             self._end(outer, event.time_ns, _THERE)
         elif kind in (Kind.READ, Kind.WRITTEN):
@@ -285,6 +282,7 @@ class Conversations:
             if outer.here is None or outer.there is None:
                 self._forget(process, inner)  # the event that said it was lost
                 return
+            self._serves(inner.held[0].process, inner.held[0].time_ns)
             self._begin(process, inner, outer, Ends(outer.here, outer.there))
         held, inner.held, inner.held_bytes = inner.held, [], 0
         if outer.conversation is not None and outer.conversation.teller is inner:
@@ -377,16 +375,6 @@ def _new_socket(event: SocketEvent) -> _Outer | _Inner:
     if event.is_unix:
         return _Inner(event.socket, is_new=is_new)
     return _Outer(event.socket, asked_ns=event.time_ns * is_new, was_accepted=bool(event.whole))
-
-
-def _address(data: bytes) -> Address | None:
-    """Read a `struct sockaddr_in` or `sockaddr_in6`."""
-    if len(data) < _ADDRESS_SIZE:
-        return None
-    (family,), (port,) = struct.unpack_from("=H", data), struct.unpack_from(">H", data, 2)
-    if family not in (socket.AF_INET, socket.AF_INET6):
-        return None
-    return address(family, data[4:8] if family == socket.AF_INET else data[8:24], port)
 
 
 def _kind_of(inner: _Inner, event: SocketEvent) -> _Kind | None:

@@ -14,6 +14,7 @@ if TYPE_CHECKING:
 
 NAME_SIZE = 15
 """Bytes of a name that the kernel keeps."""
+_ADDRESS_SIZE = 28
 _SOCKET = "socket:["
 _MAPPED = "::ffff:"
 """How an IPv4 address begins that a socket for IPv6 has."""
@@ -26,6 +27,10 @@ class Ends(NamedTuple):
 
     here: Address
     there: Address
+
+    @property
+    def is_listening(self) -> bool:
+        return not self.there[1]
 
 
 class OpenSocket(NamedTuple):
@@ -95,6 +100,16 @@ def socket_inode(process: int, descriptor: int) -> int | None:
 def address(family: int, raw: bytes, port: int) -> Address:
     host = socket.inet_ntop(family, raw)
     return host.removeprefix(_MAPPED) if "." in host else host, port
+
+
+def socket_address(data: bytes) -> Address | None:
+    """Read a `struct sockaddr_in` or `sockaddr_in6`."""
+    if len(data) < _ADDRESS_SIZE:
+        return None
+    (family,), (port,) = struct.unpack_from("=H", data), struct.unpack_from(">H", data, 2)
+    if family not in (socket.AF_INET, socket.AF_INET6):
+        return None
+    return address(family, data[4:8] if family == socket.AF_INET else data[8:24], port)
 
 
 def _connections(process: int) -> dict[int, Ends]:

@@ -9,6 +9,7 @@ from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.processes.conversations import Conversations
 from raft_dissect.capture.processes.finding import is_there, name_of, processes_of, service_of
+from raft_dissect.capture.processes.lifecycle import Lifecycle
 from raft_dissect.capture.processes.permission import check_system, refused
 from raft_dissect.capture.processes.program import Kind, Program
 from raft_dissect.values import CaptureProblem
@@ -61,17 +62,24 @@ class Hearing:
         self._told_lost = 0
         self._losing_until_ns = 0
         self._set_clock()
+        since_ns = time.monotonic_ns()
+        self._lifecycle = Lifecycle(packets.put_event, self._clock_ns, file)
         try:
             self._program = Program(wanted, 1 << max(ring_size, 1 << 16).bit_length() - 1)
         except OSError as error:
             raise refused(self.name, error) from error
         try:
             self._conversations = Conversations(
-                packets, self._interface_of, self._program.leave_out, self._clock_ns, clients=clients
+                packets,
+                self._interface_of,
+                self._program.leave_out,
+                self._clock_ns,
+                self._lifecycle.serves,
+                clients=clients,
             )
             self._followed = {*numbers, *(process for name in wanted for process in processes_of(name))}
             for process in self._followed:
-                self._follow(process, must_be=process in numbers)
+                self._follow(process, since_ns, must_be=process in numbers)
         except BaseException:
             self._program.close()
             raise
@@ -105,11 +113,15 @@ class Hearing:
         """Take some of what was said; False when there was nothing."""
         self._set_clock()
         events = self._program.events()
+        if self._program.lost > self._told_lost:
+            self._lifecycle.forget_attempts()
         for event in events:
             if event.kind == Kind.EXITED:
                 self._exited(event.process, event.time_ns)
-            else:
-                self._conversations.feed(event)
+                continue
+            if not event.is_unix:
+                self._lifecycle.feed(event)
+            self._conversations.feed(event)
         return bool(events)
 
     def problems(self, frame: int, lost: int | None = None) -> Iterator[CaptureProblem]:
@@ -120,7 +132,7 @@ class Hearing:
             now_ns = time.time_ns()
             self._losing_until_ns = now_ns + _LOSING_NS
             detail = f"the kernel dropped {new} pieces of what {self.name} said, for which its ring had no room"
-            for process in self._conversations.processes:
+            for process in {*self._followed, *self._lifecycle.processes, *self._interfaces}:
                 if not is_there(process):  # what says so may be lost as well
                     self._exited(process, time.monotonic_ns())
             yield CaptureProblem("dropped", self._file, frame, 0, detail, new, now_ns)
@@ -132,10 +144,13 @@ class Hearing:
     def close(self) -> None:
         self._program.close()
 
-    def _follow(self, process: int, *, must_be: bool) -> None:
+    def _follow(self, process: int, since_ns: int, *, must_be: bool) -> None:
         try:
-            for found in self._program.follow(process):
+            sockets = self._program.follow(process)
+            for found in sockets:
                 self._conversations.know(found)
+            ends = [found.ends for found in sockets if found.ends is not None]
+            self._lifecycle.attach(process, since_ns, ends, is_server=must_be)
         except PermissionError as error:
             raise refused(self.name, error) from error
         except OSError as error:  # it has ended
@@ -144,6 +159,7 @@ class Hearing:
 
     def _exited(self, process: int, time_ns: int) -> None:
         self._followed.discard(process)
+        self._lifecycle.exited(process, time_ns)
         self._conversations.exited(process, time_ns)
         if (interface := self._interfaces.pop(process, None)) is not None:
             self._names.leave(interface)

@@ -8,16 +8,17 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.interfaces.names import InterfaceNames
-from raft_dissect.capture.interfaces.ring_scan import LINK_RAW
+from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET
 from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.capture.processes.packets import Packets
 from raft_dissect.values import TimePassed
+from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
-    from collections.abc import Generator, Sequence
+    from collections.abc import Generator, Iterator, Sequence
 
-    from raft_dissect.values import CaptureProblem
-    from raft_dissect.values.batches import PacketBlock
+    from raft_dissect.capture.capturing import LiveItem
+    from raft_dissect.values import ProcessEvent
 
 _PAUSE_SECONDS = 0.25
 """Between two looks into the ring: what waits there together takes less time to read and to analyse."""
@@ -43,7 +44,8 @@ class ProcessCapture(Capturing):
 
     def __init__(self, given: Sequence[str], ring_size: int, clients: bool) -> None:
         names = InterfaceNames()
-        self._packets = Packets(names.received)
+        # Not raw IP: libpcap 1.10 cannot read a file with two interfaces of that link type.
+        self._packets = Packets(names.received, LINK_ETHERNET)
         self._hearing = Hearing(given, names, 0, self._packets, ring_size, clients=clients)
         self._stopping = False
         super().__init__([self._hearing.name], names)
@@ -55,7 +57,11 @@ class ProcessCapture(Capturing):
 
     @property
     def link_types(self) -> set[int]:
-        return {LINK_RAW}
+        return {LINK_ETHERNET}
+
+    @property
+    def process_link_type(self) -> int:
+        return LINK_ETHERNET
 
     def stop(self) -> None:
         self._stopping = True
@@ -66,25 +72,32 @@ class ProcessCapture(Capturing):
     def _release(self) -> None:
         self._hearing.close()
 
-    def _all_items(self) -> Generator[PacketBlock | CaptureProblem | TimePassed, None, None]:
+    def _all_items(self) -> Generator[LiveItem, None, None]:
         while not self._stopping and not self._hearing.is_over:
             now_ns, lost = time.time_ns(), self._hearing.lost
-            block = self._next_block()
-            yield TimePassed(now_ns - _LATE_NS) if block is None else block
+            if self._hear():
+                yield from self._take()
+            else:
+                yield TimePassed(now_ns - _LATE_NS)
             yield from self._hearing.problems(self.frame, lost)  # what was lost came later than what the ring had
             if not self._hearing.is_pressing:
                 time.sleep(_PAUSE_SECONDS)
+        end_ns = time.time_ns()
         self._hearing.stop()
-        while (block := self._next_block()) is not None:
-            yield block
+        while self._hear():
+            yield from self._take()
         yield from self._hearing.problems(self.frame)
+        yield TimePassed(end_ns)
 
-    def _next_block(self) -> PacketBlock | None:
-        while not self._packets.count and self._hearing.hear():
+    def _hear(self) -> bool:
+        """Read the ring until it yields a packet or an event; False if it does not."""
+        while self._packets.is_empty and self._hearing.hear():
             pass
-        if not self._packets.count:
-            return None
-        block = self._packets.take(self.frame + 1)
-        block.losing = self._hearing.is_losing
-        self.frame += len(block)
-        return block
+        return not self._packets.is_empty
+
+    def _take(self) -> Iterator[PacketBlock | ProcessEvent]:
+        for item in self._packets.take(self.frame, LINK_ETHERNET):
+            if isinstance(item, PacketBlock):
+                item.losing = self._hearing.is_losing
+                self.frame += len(item)
+            yield item

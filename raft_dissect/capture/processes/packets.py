@@ -1,4 +1,4 @@
-"""Puts what a process read and wrote into packets between the addresses of its TCP connection, as raw IP.
+"""Puts what a process read and wrote into packets between the addresses of its TCP connection.
 
 They have no checksums, as packets that are captured at their sender, and acknowledge nothing: nobody saw that.
 """
@@ -10,11 +10,14 @@ import struct
 from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.capture.interfaces.ring_scan import LINK_RAW, RingColumns
+from raft_dissect.capture.interfaces.ring_scan import LINK_COOKED, LINK_ETHERNET, LINK_RAW, RingColumns
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
+    from collections.abc import Iterator
+
     from raft_dissect.capture.processes.finding import Address
+    from raft_dissect.values import ProcessEvent
 
 FIN, SYN, RST, PUSH, ACK = 1, 2, 4, 8, 16
 _TCP = struct.Struct(">HHIIBBHHH")
@@ -22,6 +25,9 @@ _IPV4 = struct.Struct(">BBHHHBBH4s4s")
 _IPV6 = struct.Struct(">IHBB16s16s")
 _NUMBER, _TTL = 6, 64
 _WINDOW = 65535
+_ETHERTYPES = {4: b"\x08\x00", 6: b"\x86\xdd"}
+_AROUND_ETHERTYPE = {LINK_ETHERNET: (bytes(12), b""), LINK_COOKED: (b"", bytes(6) + b"\xff\xfe" + bytes(10))}
+"""The rest of each link-layer header, without addresses; the hardware type of SLL2 is ARPHRD_NONE."""
 _MOST_HOSTS = 1024
 _OLDEST_NS = 5_000_000_000
 """How much older than others a packet may be, which has waited until it was known whose it is.
@@ -51,8 +57,11 @@ class Packets:
     asks_where = False
     """Whether it is of use to know where on the wire something was sent."""
 
-    def __init__(self, received: dict[int, int]) -> None:
-        """`received` counts the packets of each interface."""
+    def __init__(self, received: dict[int, int], link_type: int) -> None:
+        """`received` counts the packets of each interface; `link_type` is raw IP, Ethernet or Linux SLL2."""
+        self.link_type = link_type
+        self._events: list[tuple[int, ProcessEvent]] = []
+        """Each with the number of packets before it."""
         self._received = received
         self._columns = RingColumns()
         self._pieces: list[bytes] = []
@@ -79,11 +88,23 @@ class Packets:
         numbers = sequence & 0xFFFFFFFF, acknowledgement & 0xFFFFFFFF
         tcp = _TCP.pack(*ports, *numbers, _TCP.size // 4 << 4, flags, _WINDOW, 0, 0)
         packet = _ip_header(source[0], destination[0], len(tcp) + len(data)) + tcp + data
-        self.count_for(interface)
-        self.add(interface, time_ns, packet)
+        self.add_ip(interface, time_ns, packet)
 
-    def count_for(self, interface: int) -> None:
+    def put_event(self, event: ProcessEvent) -> None:
+        """Add a process event after the packets so far."""
+        self._events.append((self.count, event))
+
+    @property
+    def is_empty(self) -> bool:
+        return not self.count and not self._events
+
+    def add_ip(self, interface: int, time_ns: int, packet: bytes, missing: int = 0) -> None:
+        """Add and count an IP packet of a process; `missing` bytes of it were not captured."""
+        if self.link_type != LINK_RAW:
+            before, after = _AROUND_ETHERTYPE[self.link_type]
+            packet = before + _ETHERTYPES[packet[0] >> 4] + after + packet
         self._received[interface] = self._received.get(interface, 0) + 1
+        self.add(interface, time_ns, packet, len(packet) + missing)
 
     def add(self, interface: int, time_ns: int, packet: bytes, original_length: int = 0) -> None:
         """Add a packet as it is, of which the capture may have lacked the end."""
@@ -100,12 +121,19 @@ class Packets:
         self._size += len(packet)
         self.count += 1
 
-    def take(self, frame: int, link_type: int = LINK_RAW) -> PacketBlock:
-        """All packets since this was asked last, which are valid until the next one is put."""
-        block = PacketBlock(self._columns, 0, self.count, b"".join(self._pieces), link_type, frame, 0)
+    def take(self, frame: int, link_type: int, file: int = 0) -> Iterator[PacketBlock | ProcessEvent]:
+        """Yield everything since the last call, after frame number `frame`; valid until the next packet is put."""
+        block = PacketBlock(self._columns, 0, self.count, b"".join(self._pieces), link_type, frame + 1, file)
+        events, self._events = self._events, []
         self._pieces.clear()
-        self._size = self.count = 0
-        return block
+        self._size = self.count = begin = 0
+        for row, event in events:
+            if row > begin:
+                yield block.part(begin, row)
+            begin = row
+            yield event._replace(place=event.place._replace(frame=frame + row))
+        if begin < block.end:
+            yield block.part(begin, block.end)
 
 
 def _ip_header(source: str, destination: str, length: int) -> bytes:

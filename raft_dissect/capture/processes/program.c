@@ -38,14 +38,15 @@ struct map lost SECTION("maps");      /* how many events the ring had no room fo
 
 enum { WISHES = 65536, ENDS_ONLY = 1 };
 enum { UNIX = 1, INET = 2, INET6 = 10 };
-enum { READ, WRITTEN, OPENED, HERE, THERE, CLOSED, BROKEN, EXITED, FINISHED };
+enum { READ, WRITTEN, OPENED, HERE, THERE, CLOSED, BROKEN, EXITED, FINISHED, LISTENING, CHECKED };
+enum { STREAM = 1, TYPE_MASK = 15, SOL_SOCKET = 1, SO_ERROR = 4 };
 enum { ECONNRESET = 104, ETIMEDOUT = 110, EINPROGRESS = 115 };
 enum { NO_WAKEUP = 1 };
 
 struct event {
   u64 time;
   u64 socket;  /* its number, which no other one gets */
-  u64 offset;  /* bytes that went the same way before */
+  u64 offset;  /* bytes that went the same way before; of THERE, BROKEN and CHECKED: errno, or 0 */
   u32 kind;
   u32 process;
   u32 thread;
@@ -73,7 +74,7 @@ enum {
   SYS_DUP = 23, SYS_DUP3 = 24, SYS_FCNTL = 25, SYS_OPENAT = 56, SYS_CLOSE = 57, SYS_READ = 63, SYS_WRITE = 64,
   SYS_READV = 65, SYS_WRITEV = 66, SYS_SOCKET = 198, SYS_SOCKETPAIR = 199, SYS_ACCEPT = 202, SYS_CONNECT = 203,
   SYS_GETSOCKNAME = 204, SYS_SENDTO = 206, SYS_RECVFROM = 207, SYS_SHUTDOWN = 210, SYS_SENDMSG = 211, SYS_RECVMSG =
-  212, SYS_ACCEPT4 = 242, SYS_OPEN = 100000, SYS_DUP2
+  212, SYS_ACCEPT4 = 242, SYS_LISTEN = 201, SYS_GETSOCKOPT = 209, SYS_OPEN = 100000, SYS_DUP2
 };
 
 /* struct pt_regs, in which the first argument has been replaced by the result, and is kept behind the others. */
@@ -93,7 +94,7 @@ enum {
   SYS_READ = 0, SYS_WRITE = 1, SYS_OPEN = 2, SYS_CLOSE = 3, SYS_READV = 19, SYS_WRITEV = 20, SYS_DUP = 32, SYS_DUP2 =
   33, SYS_SOCKET = 41, SYS_CONNECT = 42, SYS_ACCEPT = 43, SYS_SENDTO = 44, SYS_RECVFROM = 45, SYS_SENDMSG = 46,
   SYS_RECVMSG = 47, SYS_SHUTDOWN = 48, SYS_GETSOCKNAME = 51, SYS_SOCKETPAIR = 53, SYS_FCNTL = 72, SYS_OPENAT = 257,
-  SYS_ACCEPT4 = 288, SYS_DUP3 = 292
+  SYS_ACCEPT4 = 288, SYS_DUP3 = 292, SYS_LISTEN = 50, SYS_GETSOCKOPT = 55
 };
 
 /* struct pt_regs, up to the number of the system call */
@@ -135,6 +136,8 @@ INLINE int is_of_sockets(u32 call) {
   case SYS_OPENAT:
   case SYS_ACCEPT4:
   case SYS_DUP3:
+  case SYS_LISTEN:
+  case SYS_GETSOCKOPT:
     return 1;
   }
   return 0;
@@ -219,8 +222,10 @@ SECTION("call") int call_returned(u64 *context) {
   u32 way = READ;
 
   switch (call) {
-  case SYS_SOCKET:
-    return result < 0 ? 0 : open(id, *since, result, arguments.first, 0);
+  case SYS_SOCKET: { /* UDP sockets are not followed: Go connects them for DNS and to choose a source address */
+    u32 is_wanted = arguments.first == UNIX || (arguments.second & TYPE_MASK) == STREAM;
+    return result < 0 ? 0 : open(id, *since, result, is_wanted ? arguments.first : 0, 0);
+  }
   case SYS_SOCKETPAIR: {
     int pair[2];
     if (result < 0 || read_user(pair, sizeof pair, (void *)arguments.fourth))
@@ -259,9 +264,16 @@ SECTION("call") int call_returned(u64 *context) {
       return 0;
     return tell_data(id, THERE, socket, 0, 28, arguments.second, 28);
   case SYS_CONNECT:
-    if (socket->family == UNIX || (result < 0 && result != -EINPROGRESS))
+    return socket->family == UNIX ? 0 : tell_data(id, THERE, socket, -result, 28, arguments.second, 28);
+  case SYS_GETSOCKOPT: { /* by which the result of a non-blocking connect() is read */
+    u32 error;
+    if (socket->family == UNIX || result < 0 || (u32)arguments.second != SOL_SOCKET ||
+        (u32)arguments.third != SO_ERROR || read_user(&error, sizeof error, (void *)arguments.fourth))
       return 0;
-    return tell_data(id, THERE, socket, 0, 28, arguments.second, 28);
+    return tell(id, CHECKED, socket, error, 0);
+  }
+  case SYS_LISTEN:
+    return socket->family == UNIX || result < 0 ? 0 : tell(id, LISTENING, socket, 0, 0);
   case SYS_GETSOCKNAME: /* which Go calls for each connection */
     if (socket->family == UNIX || result < 0)
       return 0;
@@ -288,7 +300,7 @@ SECTION("call") int call_returned(u64 *context) {
   }
 
   if (result == -ECONNRESET || result == -ETIMEDOUT)
-    return tell(id, BROKEN, socket, 0, 0);
+    return tell(id, BROKEN, socket, -result, 0);
   if (result < 0 || (result == 0 && way == WRITTEN))
     return 0;
   asm volatile("" : "+r"(way));

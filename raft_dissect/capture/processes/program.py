@@ -41,6 +41,8 @@ class Kind(IntEnum):
     BROKEN = 6
     EXITED = 7
     FINISHED = 8
+    LISTENING = 9
+    CHECKED = 10
 
 
 class SocketEvent(NamedTuple):
@@ -49,7 +51,10 @@ class SocketEvent(NamedTuple):
     socket: int
     """Its number, which no other one gets."""
     offset: int
-    """Bytes that the process had read, or written, before, since the socket was opened or found."""
+    """Bytes that the process had read, or written, before, since the socket was opened or found.
+
+    For THERE, BROKEN and CHECKED it is the error number, or 0.
+    """
     kind: int
     process: int
     thread: int

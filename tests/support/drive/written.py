@@ -36,6 +36,8 @@ def statistics(data: bytes) -> dict[int, tuple[int, int]]:
         kind, length = struct.unpack_from("<II", data, position)
         if kind == 5:
             (interface,) = struct.unpack_from("<I", data, position + 8)
+            codes = struct.unpack_from("<H10xH", data, position + 20)
+            assert codes == (4, 7), "isb_ifrecv and isb_osdrop"
             received, dropped = struct.unpack_from("<4xQ4xQ", data, position + 20)
             found[interface] = received, dropped
         position += length

@@ -1,0 +1,55 @@
+"""Process events as text, for the comments of Interface Statistics Blocks in a pcapng file.
+
+Such a block has a time, takes no frame number, and is skipped by programs that do not know the comment. The format is
+described in docs/compatibility.md.
+"""
+
+from __future__ import annotations
+
+from ipaddress import ip_address
+from typing import cast, get_args
+
+from raft_dissect.values import ConnectError, Endpoint, Place, ProcessEvent, ProcessEventKind, TimePassed
+
+_RECORDING = "recording"
+_LARGEST_PORT = 65535
+
+
+def encode_record(item: ProcessEvent | TimePassed) -> bytes:
+    """The comment for an event, or for the fact that the recording was still running."""
+    if isinstance(item, TimePassed):
+        return _RECORDING.encode()
+    fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error}
+    return " ".join([item.kind, *(f"{key}={value}" for key, value in fields.items() if value)]).encode()
+
+
+def decode_record(comment: bytes, place: Place) -> ProcessEvent | TimePassed:
+    """The event in a comment. Any other comment, such as one of a later release, only shows that time has passed."""
+    kind, *words = comment.decode(errors="replace").split(" ")
+    fields = {key: value for key, _, value in (word.partition("=") for word in words)}
+    if kind not in get_args(ProcessEventKind):
+        return TimePassed(place.time_ns)
+    try:
+        hosts = tuple(_host(host) for host in fields.get("hosts", "").split(",") if host)
+        peer, error = _failure(fields) if kind == "connect_failed" else (None, None)
+    except ValueError:
+        return TimePassed(place.time_ns)
+    return ProcessEvent(cast("ProcessEventKind", kind), place, hosts, peer, error)
+
+
+def is_loopback(host: str) -> bool:
+    return host.startswith("127.") or host == "::1"
+
+
+def _failure(fields: dict[str, str]) -> tuple[Endpoint, ConnectError]:
+    host, _, port = fields.get("peer", "").rpartition(":")
+    error = fields.get("error")
+    if error not in get_args(ConnectError) or not 0 <= int(port) <= _LARGEST_PORT:
+        raise ValueError("no connection failure")
+    return Endpoint(_host(host.strip("[]")), int(port)), cast("ConnectError", error)
+
+
+def _host(text: str) -> str:
+    """The text itself if it is an IP address, without a zone, which could be any text; raises ValueError."""
+    ip_address(text.replace("%", " "))
+    return text
