@@ -1,97 +1,160 @@
-"""What dqlite's clients say, without what is private: other names in their SQL, and no values."""
+"""Requests and responses of dqlite's client protocol, rebuilt from the fields that are listed here."""
 
 from __future__ import annotations
 
-import re
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
+from raft_dissect.anonymous import sql
 from raft_dissect.wire import MalformedError
-from raft_dissect.wire.client_codec import HEAD, Value, encode_request, encode_response
-from raft_dissect.wire.client_table import FAILURES
+from raft_dissect.wire.client_codec import HEAD, Value, decode_cut, encode_request, encode_response
+from raft_dissect.wire.client_table import FAILURES, REQUESTS, RESPONSES, ROWS_ENDS
+from raft_dissect.wire.configuration import pad
 
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raft_dissect.anonymous.pseudonyms import Names, Words
+    from raft_dissect.anonymous.identifiers import Identifiers
+    from raft_dissect.anonymous.messages import Part
+    from raft_dissect.anonymous.pseudonyms import Names
     from raft_dissect.values.clients import ClientMessage
 
+_WORD = 8
 _ERRORS = "surrogateescape"
-_TOKENS = re.compile(rb"'(?:[^']|'')*'?|[0-9][\w.]*|[\w\x80-\xff]+", re.ASCII)
-"""Values in quotes, numbers, and words."""
-_KEYWORDS = frozenset(
-    b"""ABORT ACTION ADD AFTER ALL ALTER ALWAYS ANALYZE AND AS ASC ATTACH AUTOINCREMENT BEFORE BEGIN BETWEEN BLOB BY
-    CASCADE CASE CAST CHECK COLLATE COLUMN COMMIT CONFLICT CONSTRAINT CREATE CROSS CURRENT CURRENT_DATE
-    CURRENT_TIME CURRENT_TIMESTAMP DATABASE DATETIME DEFAULT DEFERRABLE DEFERRED DELETE DESC DETACH DISTINCT DO
-    DROP EACH ELSE END ESCAPE EXCEPT EXCLUDE EXCLUSIVE EXISTS EXPLAIN FAIL FALSE FILTER FIRST FOLLOWING FOR
-    FOREIGN FROM FULL GENERATED GLOB GROUP GROUPS HAVING IF IGNORE IMMEDIATE IN INDEX INDEXED INITIALLY INNER
-    INSERT INSTEAD INTEGER INTERSECT INTO IS ISNULL JOIN KEY LAST LEFT LIKE LIMIT MATCH MATERIALIZED NATURAL NO
-    NOT NOTHING NOTNULL NULL NULLS OF OFFSET ON OR ORDER OTHERS OUTER OVER PARTITION PLAN PRAGMA PRECEDING
-    PRIMARY QUERY RAISE RANGE REAL RECURSIVE REFERENCES REGEXP REINDEX RELEASE RENAME REPLACE RESTRICT RETURNING
-    RIGHT ROLLBACK ROW ROWS SAVEPOINT SELECT SET TABLE TEMP TEMPORARY TEXT THEN TIES TO TRANSACTION TRIGGER TRUE
-    UNBOUNDED UNION UNIQUE UPDATE USING VACUUM VALUES VIEW VIRTUAL WHEN WHERE WINDOW WITH WITHOUT""".split()
-)
-"""Words of SQLite (sqlite.org/lang_keywords.html) and its types, which are nobody's names."""
-_FUNCTIONS = frozenset(
-    b"""ABS AVG CHANGES COALESCE COUNT DATE DATETIME GROUP_CONCAT HEX IFNULL INSTR JULIANDAY LAST_INSERT_ROWID LENGTH
-    LOWER MAX MIN NULLIF PRINTF QUOTE RANDOM RANDOMBLOB ROUND STRFTIME SUBSTR SUM TIME TOTAL TRIM TYPEOF UNIXEPOCH UPPER
-    ZEROBLOB""".split()
-)
-"""Its functions, which are words like others where no parenthesis follows."""
-_NAMES = ("filename", "column", "columns")
-_COUNTED = 8
+_SMALL, _LARGE = range(1 << 16), range(1 << 32)
+_NUMBERS = {
+    "code": _SMALL,
+    "database": _SMALL,
+    "end": ROWS_ENDS,
+    "failure_domain": _LARGE,
+    "format": _SMALL,
+    "heartbeat_timeout": _LARGE,
+    "n_parameters": _SMALL,
+    "rest": _LARGE,
+    "role": _SMALL,
+    "rows_affected": _LARGE,
+    "statement": _LARGE,
+    "weight": _LARGE,
+}
+"""The integer fields that are kept, with their plausible values. `last_insert_id` is a row id, and so a value."""
+_WITH_ADDRESSES = ("ADD", "SERVER", "SERVERS")
+_WITH_SERVER_IDS = (*_WITH_ADDRESSES, "PROMOTE_OR_ASSIGN", "REMOVE", "TRANSFER")
+_IDENTIFIERS = ("filename", "columns")
+_ERROR_PREFIXES = sorted(
+    text.encode()
+    for text in (
+        *FAILURES.values(),
+        *(f"{kind} constraint failed" for kind in ("UNIQUE", "NOT NULL", "CHECK", "FOREIGN KEY")),
+        *(f"no such {kind}" for kind in ("table", "column", "index", "function")),
+        "cannot commit - no transaction is active",
+        "cannot rollback - no transaction is active",
+        "cannot start a transaction within a transaction",
+        "database disk image is malformed",
+        "database or disk is full",
+        "database table is locked",
+        "datatype mismatch",
+        "disk I/O error",
+        "incomplete input",
+        "no database opened",
+        "out of memory",
+        "a configuration change is already in progress",
+        "server is not the leader",
+        "server has lost leadership",
+        "server ID already in use",
+        "server address already in use",
+        "server ID is not valid",
+    )
+)[::-1]
+"""The fixed beginnings of error messages, each before its own prefixes."""
 
 
-def message(told: ClientMessage, words: Words, names: Names) -> bytes:
-    """A request or response, as long as before; of what cannot be read only the head is left."""
+def length(message: ClientMessage) -> int:
+    """Bytes of a message on the wire."""
+    return HEAD.size + len(message.body) + message.missing
+
+
+def whole(message: ClientMessage, identifiers: Identifiers) -> Part | None:
+    """Rebuild a message; None if it is truncated or does not decode to its last byte."""
     try:
-        fields = {name: _replaced(name, value, words, names) for name, value in told.fields.items()}
-        encode = encode_request if told.is_request else encode_response
-        written = encode(told.type, fields, schema=told.schema)
-    except (MalformedError, KeyError):
-        written = b""
-    if len(written) == HEAD.size + len(told.body) and not told.missing:
-        return written
-    return HEAD.pack((len(told.body) + told.missing) // _COUNTED, told.type, told.schema, 0)
+        if message.missing or _is_legacy_leader(message):
+            return None
+        fields = message.fields
+    except MalformedError:
+        return None
+    build = partial(_encoded, message, fields, identifiers)
+    return build if message.name in _WITH_ADDRESSES else build(None)
 
 
-def sql(text: bytes, words: Words) -> bytes:
-    """A statement with other names and values, which reads like the old one and is as long."""
-    return _TOKENS.sub(lambda found: _token(found[0], text[found.end() : found.end() + 1], words.other), text)
+def beginning(message: ClientMessage, identifiers: Identifiers) -> bytes:
+    """Rebuild the head of a message for which `whole` fails, and its leading numbers and texts."""
+    out = _head(message)
+    if message.name in _WITH_ADDRESSES:
+        return out
+    fields = decode_cut(message.is_request, message.type, message.schema, message.body)
+    types = REQUESTS if message.is_request else RESPONSES
+    forms = (form for type_ in types if type_.number == message.type for form in type_.forms)
+    for field in next((form.fields for form in forms if form.schema == message.schema), ()):
+        if field.name not in fields or not (field.size or field.kind == "text"):
+            break
+        value = _Fields(message, identifiers, None).rebuilt(field.name, fields[field.name])
+        out += value.to_bytes(field.size, "little") if field.size else pad(value.encode() + b"\0")
+    return out[: HEAD.size + len(message.body)]
 
 
-def _token(token: bytes, follows: bytes, other: Callable[[bytes], bytes]) -> bytes:
-    if token.startswith(b"'"):
-        end = b"'" if len(token) > 1 and token.endswith(b"'") else b""
-        return b"'" + b"x" * (len(token) - 1 - len(end)) + end
-    if token[:1].isdigit():
-        return b"1" * len(token)
-    known = token.upper() in (_KEYWORDS | _FUNCTIONS if follows == b"(" else _KEYWORDS)
-    return token if known else other(token)
+def _head(message: ClientMessage) -> bytes:
+    return HEAD.pack((length(message) - HEAD.size) // _WORD, message.type, message.schema, 0)
 
 
-def _replaced(name: str, value: Any, words: Words, names: Names) -> Any:
-    """A field with other content; numbers that are no values of somebody's rows stay."""
-    if isinstance(value, Value):
-        return value._replace(value=_blank(value.value))
-    if isinstance(value, tuple):
-        return tuple(_replaced(name, item, words, names) for item in value)
-    if isinstance(value, dict):
-        return {key: _replaced(key, item, words, names) for key, item in value.items()}
-    if isinstance(value, bytes):
-        return bytes(len(value))
-    if not isinstance(value, str) or value in FAILURES.values():
-        return value
-    if name == "address":
-        return names.advertised(value) if value else value
-    text = value.encode("utf-8", _ERRORS)
-    new = sql(text, words) if name == "sql" else words.other(text) if name in _NAMES else b"x" * len(text)
-    return new.decode("ascii")
+def _is_legacy_leader(message: ClientMessage) -> bool:
+    """Before dqlite 1.6 the response has an address and no id, so its first 8 characters would be taken for one."""
+    start = message.body[:_WORD]
+    return message.name == "SERVER" and start.isascii() and start.decode().isprintable()
+
+
+def _encoded(message: ClientMessage, fields: dict[str, Any], identifiers: Identifiers, names: Names | None) -> bytes:
+    encode: Callable[..., bytes] = encode_request if message.is_request else encode_response
+    out = encode(message.type, _Fields(message, identifiers, names).rebuilt("", fields), schema=message.schema)
+    return out if len(out) == length(message) else _head(message)
+
+
+class _Fields:
+    """Replaces the fields of one message by ones of the same encoded size."""
+
+    def __init__(self, message: ClientMessage, identifiers: Identifiers, names: Names | None) -> None:
+        self._has_server_ids = message.name in _WITH_SERVER_IDS
+        self._identifiers = identifiers
+        self._names = names
+
+    def rebuilt(self, name: str, value: Any) -> Any:
+        """Return the replacement of a decoded field; that of an unlisted one is zero or a filler."""
+        if isinstance(value, Value):
+            return Value(value.type, _blank(value.value))
+        if isinstance(value, tuple):
+            return tuple(self.rebuilt(name, item) for item in value)
+        if isinstance(value, dict):
+            return {key: self.rebuilt(key, item) for key, item in value.items()}
+        if isinstance(value, str):
+            return self._text(name, value.encode("utf-8", _ERRORS)).decode("ascii")
+        if isinstance(value, int) and (value in _NUMBERS.get(name, ()) or (name == "id" and self._has_server_ids)):
+            return value
+        return _blank(value)
+
+    def _text(self, name: str, text: bytes) -> bytes:
+        if name == "sql":
+            return sql.statement(text, self._identifiers)
+        if name in _IDENTIFIERS:
+            return self._identifiers.pseudonym(text)
+        if name == "address" and self._names is not None:
+            return self._names.advertised(text)
+        prefixes = _ERROR_PREFIXES if name == "message" else ()
+        prefix = next((prefix for prefix in prefixes if text.startswith(prefix)), b"")
+        return (prefix + b": " * bool(prefix))[: len(text)].ljust(len(text), b"x")
 
 
 def _blank(value: float | str | bytes | None) -> float | str | bytes | None:
-    """A value of the same type and length that says nothing."""
+    """A constant of the same type. Texts and blobs fill their padding, which hides their exact length."""
     if isinstance(value, str):
-        return "x" * len(value.encode("utf-8", _ERRORS))
+        return "x" * (len(value.encode("utf-8", _ERRORS)) | _WORD - 1)
     if isinstance(value, bytes):
-        return bytes(len(value))
-    return None if value is None else type(value)(0)
+        return pad(bytes(len(value)))
+    return None if value is None else 0

@@ -1,9 +1,8 @@
-"""Packets that came as IP fragments: put together to be written anew, and cut again as they were."""
+"""Fragmented IP packets: reassembled, anonymized as a whole, and split again at the same offsets."""
 
 from __future__ import annotations
 
 from collections import Counter
-from secrets import token_bytes
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams.fragments import Fragments
@@ -19,9 +18,9 @@ _IPV6_HEADER = 40
 
 
 class Datagrams:
-    """Takes all fragments of a capture once, and then gives for each what it is to carry.
+    """Takes all fragments of a capture once, and then has the new payload of each.
 
-    A packet that was put together has the frame of the fragment that completed it.
+    A reassembled packet has the frame number of the fragment that completed it.
     """
 
     def __init__(self) -> None:
@@ -29,13 +28,13 @@ class Datagrams:
         self._numbers: dict[tuple[int, bytes], int] = {}
         """The number of the datagram that a fragment belongs to, by frame and key: a frame may hold one in another."""
         self._wholes: dict[int, Packet] = {}
-        """Those that are complete, without the zeros at their ends."""
+        """The headers of the complete datagrams."""
         self._contradictory: set[int] = set()
         self._written: tuple[int, bytes] | None = None
-        """The one that was written last, as other fragments of it are close by."""
+        """The datagram that was rewritten last, cached for its other fragments."""
 
     def take(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> Packet | None:
-        """The packet that is complete with a fragment; of it only what `rewrite` leaves is remembered."""
+        """Return the packet that a fragment completes, if any; only what `rewrite` leaves of it is stored."""
         datagram = self._fragments.add(fragment, packet)
         if datagram is None:
             return None
@@ -48,12 +47,12 @@ class Datagrams:
         self._wholes[datagram.number] = whole._replace(data=rewrite(whole).rstrip(b"\0"))
         return whole
 
-    def carried(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> bytes:
-        """What is to stand in a fragment, as many bytes as were captured of it."""
+    def payload(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> bytes:
+        """Return the anonymized payload of a fragment; that of an incomplete datagram is zeros."""
         size = len(fragment.data)
         number = self._numbers.get((packet.frame, fragment.key))
         if number in self._contradictory:
-            return token_bytes(size)  # so that they contradict one another as before
+            return bytes([packet.frame % 256]) * size  # the copies still contradict each other
         if number is None or number not in self._wholes:
             return bytes(size)
         if self._written is None or self._written[0] != number:

@@ -1,4 +1,4 @@
-"""Messages without what is private: all numbers stay, while addresses, data and the memory of senders are replaced."""
+"""Raft handshakes, headers and configurations, rebuilt field by field from the wire table."""
 
 from __future__ import annotations
 
@@ -8,6 +8,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect import wire
 from raft_dissect.wire import table
+from raft_dissect.wire.codec import ENTRY_STRUCT, encode_preamble, form_of
+from raft_dissect.wire.unused import looks_like_pointer, looks_like_text
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator
@@ -15,100 +17,110 @@ if TYPE_CHECKING:
     from raft_dissect.anonymous.pseudonyms import Names
     from raft_dissect.values import Message
 
-    Digest = Callable[[bytes], bytes]
-    """Gives 16 bytes that are the same for the same data, and say nothing of it."""
     Part = bytes | Callable[[Names], bytes]
-    """Bytes, or what makes them when the names are known."""
-    Parts = Iterator[tuple[int, Part]]
-    """Each with its place; all between them is zeros."""
+    """Bytes, or a function that builds them once the pseudonyms are known."""
 
-_PREAMBLE = struct.Struct("<BxBxIQ")
-_FIXED = 40
-"""Bytes of the headers of AppendEntries and InstallSnapshot before entries and configuration."""
-_UNUSED_AT, _UNUSED = 9, 3
-"""Where in the header of an entry the unused bytes begin, and how many there are."""
-_WORD = 8
+_NUMBERS = frozenset(
+    (
+        *("term", "prev_log_index", "prev_log_term", "leader_commit", "n_entries"),
+        *("rejected", "last_log_index", "last_log_term", "candidate_id", "features", "capacity"),
+        *("last_index", "last_term", "conf_index", "conf_length"),
+    )
+)
+"""The integer fields of headers that are kept."""
+_ENTRY_PADDING = slice(9, 12)
 _ADDRESS_AT = 24
-"""Bytes of a handshake before its address."""
-_PRINTABLE = range(32, 127)
-_LETTERS, _NOT_PRINTABLE = b"jkqvwxz", 0x80
-_DIGEST = 16
-_TOP = 5
-"""The byte of an address of memory that says that it is one."""
+"""Offset of the address in either kind of handshake."""
+_CONFIGURATION_HEAD = struct.Struct("<BQ")
+_SERVER_ID = 8
+_TEXT, _BINARY = b"x", b"\xee"
+_POINTER_BYTES = 6
 
 
-def handshake(told: wire.Handshake, digest: Digest, names: Names) -> bytes:
-    """A handshake with another address, as long as before."""
-    if not told.address:  # it was not all captured
-        return wire.encode_handshake(told.kind, told.id, "x" * (told.length - _ADDRESS_AT - 1), told.protocol)
-    encoded = wire.encode_handshake(told.kind, told.id, names.advertised(told.address), told.protocol)
-    stale = _forgotten(told.stale, digest)
-    return encoded[: len(encoded) - len(stale)] + stale
+def handshake(original: wire.Handshake, names: Names) -> bytes:
+    """Rebuild a handshake with the pseudonym of its address; one that the snaplen cut gets a filler."""
+    address = names.advertised(original.address.encode()) or _TEXT * (original.length - _ADDRESS_AT - 1)
+    encoded = wire.encode_handshake(original.kind, original.id, address.decode(), original.protocol)
+    return encoded[: len(encoded) - len(original.stale)] + padding(original.stale)
 
 
-def header(message: Message, digest: Digest) -> Parts:
-    """The preamble and what was captured of the header."""
+def header(message: Message) -> Iterator[tuple[int, Part]]:
+    """Yield the preamble and the known fields of the header, with their offsets in the message."""
     preamble, data = message.preamble, message.header
-    start = _PREAMBLE.size
-    yield 0, _PREAMBLE.pack(preamble.type, preamble.version, 0, preamble.header_length)
-    if preamble.type == table.APPEND_ENTRIES:
-        yield start, _append_entries(data, len(message.entries), digest)
-    elif preamble.type == table.INSTALL_SNAPSHOT:
-        end = _FIXED + int.from_bytes(data[_FIXED - _WORD : _FIXED], "little")
-        yield start, data[:_FIXED]
-        yield start + _FIXED, partial(_configuration, data[_FIXED:end], digest)
-        yield start + end, data[end : end + _WORD] + _forgotten(data[end + _WORD :], digest)
-    elif preamble.type not in table.RESERVED:
-        yield start, data
+    if not preamble.reserved_zero:  # the framer is as lenient as real receivers, so this may be any data
+        return
+    out = bytearray(encode_preamble(preamble.type, preamble.version, preamble.header_length))
+    form = form_of(preamble.type, preamble.version, data, preamble.header_length)
+    for field in form.fields if form is not None else ():
+        at = len(out) - table.PREAMBLE_LENGTH
+        if field.kind == "entries":
+            out += _entries(data[at : at + len(message.entries) * table.ENTRY_LENGTH])
+            if len(message.entries) != message.fields.get("n_entries"):
+                break
+        elif field.kind == "configuration":
+            content = data[at : at + int.from_bytes(data[at - 8 : at], "little")]
+            yield 0, bytes(out)
+            yield len(out), partial(configuration, content)
+            yield len(out) + len(content), _snapshot_tail(data[at + len(content) :])
+            return
+        else:
+            out += _field(field, data[at : at + field.size])
+    yield 0, bytes(out)
 
 
-def payload(message: Message, digest: Digest, command: Digest) -> Parts:
-    """What stands in a payload; `command` gives what stands for a command of a client.
-
-    The same data has the same digest wherever it is sent, so that a server that sends other data is still found out.
-    """
-    data = message.payload or b""
-    if message.type == table.INSTALL_SNAPSHOT and data:
-        yield 0, digest(data)[: len(data)]
-    at = 0
-    for number, entry in enumerate(message.entries):
-        content = data[at : at + entry.size]
-        if number in message.changes:
-            yield at, partial(_configuration, message.changes[number], digest)
-        elif content:
-            yield at, command(content) if entry.type == table.COMMAND else _forgotten(content, digest)
-        at += entry.size
+def _snapshot_tail(data: bytes) -> bytes:
+    """The length of the snapshot, and the unused trailer that most releases send after it."""
+    return data[:8] + padding(data[8:16])
 
 
-def _append_entries(data: bytes, entries: int, digest: Digest) -> bytes:
-    out = bytearray(data)
-    end = _FIXED + entries * table.ENTRY_LENGTH
-    starts = range(_FIXED + _UNUSED_AT, end, table.ENTRY_LENGTH)
-    for part in (*(slice(at, at + _UNUSED) for at in starts), slice(end, None)):
-        out[part] = _forgotten(bytes(out[part]), digest)
+def _field(field: table.Field, data: bytes) -> bytes:
+    """Rebuild as many bytes of a fixed-size field as were captured."""
+    if field.kind == "unused":
+        return padding(data)
+    value = int.from_bytes(data, "little")
+    if field.kind == "boolean":
+        value = bool(value)
+    elif field.kind == "bits":
+        value %= 1 << len(field.bits)
+    elif field.name not in _NUMBERS:
+        value = 0
+    return value.to_bytes(len(data), "little")
+
+
+def _entries(data: bytes) -> bytes:
+    out = bytearray()
+    for at in range(0, len(data), table.ENTRY_LENGTH):
+        original = data[at : at + table.ENTRY_LENGTH]
+        entry = bytearray(ENTRY_STRUCT.pack(*ENTRY_STRUCT.unpack(original)))
+        entry[_ENTRY_PADDING] = padding(original[_ENTRY_PADDING])
+        out += entry
     return bytes(out)
 
 
-def _configuration(data: bytes, digest: Digest, names: Names) -> bytes:
-    """A configuration with other addresses, as long as before; zeros where it is none."""
+def configuration(data: bytes, names: Names) -> bytes:
+    """Rebuild a configuration with ids, roles and the pseudonyms of its addresses; empty if it does not decode."""
     try:
         servers = wire.decode_configuration(data)
     except wire.MalformedError:
-        return bytes(len(data))
-    padding = _forgotten(wire.configuration_padding(data), digest)
-    encoded = wire.encode_configuration(server._replace(address=names.advertised(server.address)) for server in servers)
-    if len(encoded) != len(data):
-        return bytes(len(data))  # an address is no text
-    return encoded[: len(data) - len(padding)] + padding
+        return b""
+    out = bytearray(_CONFIGURATION_HEAD.pack(table.CONFIGURATION_FORMAT, len(servers)))
+    for server in servers:
+        at = len(out) + _SERVER_ID
+        address = data[at : data.index(0, at)]  # the decoded text is longer where the bytes are not UTF-8
+        out += server.id.to_bytes(_SERVER_ID, "little") + names.advertised(address) + bytes([0, server.role])
+    return bytes(out) + padding(data[len(out) :])
 
 
-def _forgotten(memory: bytes, digest: Digest) -> bytes:
-    """What stands for bytes without a meaning: other ones that look alike, the same for the same."""
-    chance = digest(memory) * (len(memory) // _DIGEST + 1)
-    out = bytearray(
-        0 if byte == 0 else _LETTERS[random % len(_LETTERS)] if byte in _PRINTABLE else random | _NOT_PRINTABLE
-        for byte, random in zip(memory, chance, strict=False)
-    )
-    if len(memory) == _WORD and memory[_TOP] and not any(memory[_TOP + 1 :]):
-        out[_TOP] = memory[_TOP]
-    return bytes(out)
+def padding(memory: bytes) -> bytes:
+    """Replace uninitialized memory by a constant marker.
+
+    The marker has as many non-zero bytes, and looks like text or like a pointer if the memory did. The audit reports
+    exactly that, and releases are told apart by it. Neither the values nor the positions of the bytes survive.
+    """
+    used = len(memory) - memory.count(0)
+    if not used:
+        return bytes(len(memory))
+    filler = _TEXT if looks_like_text(memory) else _BINARY
+    if looks_like_pointer(memory):
+        return (filler * (used - 1) + _TEXT).rjust(_POINTER_BYTES, b"\0").ljust(len(memory), b"\0")
+    return (filler * used).rjust(len(memory), b"\0")

@@ -1,78 +1,121 @@
-"""By what other protocols are recognised: the first line of HTTP, the lengths of TLS records, a client of dqlite."""
+"""What identifies a stream that is not Raft: an HTTP head, dqlite's protocol word, the headers of TLS records."""
 
 from __future__ import annotations
 
+import re
+from array import array
 from typing import TYPE_CHECKING
 
 from raft_dissect import wire
-from raft_dissect.tls.records import HEADER, is_record
+from raft_dissect.tls import records
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    Kept = Iterator[tuple[int, bytes]]
-    """What may be kept of a stream, each with its position."""
+    from raft_dissect.streams.reassembly import Chunk
+    from raft_dissect.values import Place
 
-_CLIENT = 16
-"""Bytes by which a client of dqlite is known: the version of its protocol, and the head of its first request."""
+_PROTOCOL_WORD, _REQUEST_HEAD = 8, 8
 _HTTP_END = b"\r\n\r\n"
+_HTTP_START = re.compile(rb"HTTP/1\.[01] \d{3} |HTTP/1\.|[A-Z]+ /?")
+_HELLOS = (1, 2)
+_ALERT_LEVELS = (1, 2)
+_ALERT_LENGTH, _HELLO_HEAD = 2, 4
 
 
 class Openings:
-    """Takes the segments of one stream in the order in which they come."""
+    """The sink of one stream's reassembly; `pieces` gives the result at the end."""
 
-    __slots__ = ("_begun", "_next", "_start")
+    __slots__ = ("_first", "_found", "_headers", "_next", "_partial", "_records", "_start", "has_start", "is_tls")
 
     def __init__(self) -> None:
-        self._start: tuple[int, bytes] | None = None
-        """The first bytes and their position, as long as they do not say what the stream is."""
-        self._next: int | None = None
-        """Where the next record of TLS begins..."""
-        self._begun = b""
-        """... and the first bytes of it, if not all of its header is there."""
+        self.has_start = False
+        self._first: bytearray | None = bytearray()  # the first bytes, until they show the protocol
+        self._start = 0  # their position
+        self._found: list[tuple[int, bytes]] = []
+        self._next: int | None = None  # position of the next TLS record, if the chain of records is unbroken
+        self._partial = b""  # the bytes there, if they are less than a header
+        self._records, self._headers = array("q"), bytearray()
+        self.is_tls = False
+        """Whether a record ended with a segment or before another record. One header alone can be any data."""
 
-    def look(self, position: int, data: bytes) -> Kept:
-        """Give what may be kept of a segment; nothing in it is private."""
-        if self._next is None:
-            self._next = position
-            self._start = position, b""
-        if self._start is not None:
-            yield from self._open(position, data)
-        yield from self._records(position, data)
+    def start(self, position: int) -> None:  # noqa: ARG002 - a Sink
+        """The SYN was captured."""
+        self.has_start = True
 
-    def _open(self, position: int, data: bytes) -> Kept:
-        assert self._start is not None
-        first, begun = self._start
-        if position != first + len(begun):
-            return
-        begun += data
-        kind = wire.recognise(begun).kind
-        self._start = (first, begun) if kind == "more" else None
-        if kind == "dqlite_client":
-            yield first, begun[:_CLIENT]
-        elif kind in ("http", "upgrade"):
-            yield first, _http(begun[: begun.index(_HTTP_END)], is_answer=kind == "upgrade")
+    def midway(self) -> None:
+        """The SYN was not captured."""
 
-    def _records(self, position: int, data: bytes) -> Kept:
-        next_ = self._next or 0
-        there = next_ + len(self._begun)
-        if position > there and is_record(data[:HEADER]):
-            next_ = there = position  # something is missing before it
-            self._begun = b""
-        if not position <= there < position + len(data):
-            return
-        data = self._begun + data[there - position :]
+    def data(self, chunk: Chunk) -> None:
+        """Take the next bytes."""
+        if self._first is not None:
+            if not self._first:
+                self._start = chunk.position
+            self._first += chunk.data
+            self._recognise()
+        self._follow_records(chunk)
+
+    def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:  # noqa: ARG002 - a Sink
+        """Bytes are missing."""
+        self._first = None
+        if self._next is not None and self._next < position + size:
+            self._next, self._partial = None, b""
+
+    def pieces(self) -> Iterator[tuple[int, bytes]]:
+        """Yield what is kept of the stream, with its positions."""
+        if self.is_tls:
+            for number, position in enumerate(self._records):
+                yield position, bytes(self._headers[number * records.HEADER : (number + 1) * records.HEADER])
+        yield from self._found
+
+    def _recognise(self) -> None:
+        while self._first:
+            first = bytes(self._first)
+            opening = wire.recognise(first)
+            if opening.kind == "more":
+                return
+            if opening.kind not in ("http", "upgrade"):
+                self._first = None
+                if opening.kind == "dqlite_client":
+                    # Midway, a row that holds one integer looks the same, and the "head" would be its value.
+                    self._found.append((self._start, first[: _PROTOCOL_WORD + _REQUEST_HEAD * self.has_start]))
+                elif opening.kind == "tls" and self.has_start:
+                    self.is_tls = records.is_record(first)
+                return
+            self._found.append((self._start, _http(first[: opening.length - len(_HTTP_END)])))
+            self._start += opening.length
+            self._first = self._first[opening.length :] if opening.kind == "http" else None  # dqlite may follow
+
+    def _follow_records(self, chunk: Chunk) -> None:
+        is_chained = self._next is not None
+        start = chunk.position if self._next is None else self._next
+        data = self._partial + chunk.data[start + len(self._partial) - chunk.position :]
         at = 0
-        while is_record(data[at : at + HEADER]):
-            yield next_ + at, data[at : at + HEADER]
-            at += HEADER + int.from_bytes(data[at + 3 : at + HEADER])
-        self._next = next_ + at
-        self._begun = data[at:] if len(data) - at < HEADER else b""
+        while records.is_record(header := data[at : at + records.HEADER]):
+            length = int.from_bytes(header[3:])
+            self._records.append(start + at)
+            self._headers += header
+            at += records.HEADER
+            self.is_tls = self.is_tls or is_chained or start + at + length == chunk.end
+            if self.is_tls and (plain := _plain_start(header[0], length, data[at : at + _HELLO_HEAD])):
+                self._found.append((start + at, plain))
+            at += length
+            is_chained = True
+        is_unbroken = is_chained and len(header) < records.HEADER
+        self._next, self._partial = (start + at, header) if is_unbroken else (None, b"")
 
 
-def _http(head: bytes, *, is_answer: bool) -> bytes:
-    """The head of a request or of an answer, of which only the kind and the length are left."""
-    method, _, _ = head.partition(b" ")
-    begin = b"HTTP/1.1 101 " if is_answer else method + b" /"
-    end = b"" if is_answer else b" HTTP/1.1"
-    return begin + b"x" * (len(head) - len(begin) - len(end)) + end + _HTTP_END
+def _plain_start(kind: int, length: int, content: bytes) -> bytes:
+    """Keep an unencrypted alert, and the type and length of a hello: they show why a handshake failed."""
+    if kind == records.ALERT and length == _ALERT_LENGTH and content and content[0] in _ALERT_LEVELS:
+        return content[:_ALERT_LENGTH]
+    is_hello = kind == records.HANDSHAKE and len(content) == _HELLO_HEAD and content[0] in _HELLOS
+    return content if is_hello and int.from_bytes(content[1:]) == length - _HELLO_HEAD else b""
+
+
+def _http(head: bytes) -> bytes:
+    """Keep the method or the status code, and the length."""
+    start = _HTTP_START.match(head)
+    assert start is not None  # `wire.recognise` knows no other heads
+    version = b"" if head.startswith(b"HTTP/") else b" HTTP/1.1"
+    return (start[0].ljust(len(head) - len(version), b"x") + version)[: len(head)] + _HTTP_END

@@ -1,16 +1,12 @@
-"""Packets without what is private: headers with other addresses, and nothing of what they carry but what is said.
-
-Only what is understood is written, so whatever else stands in a packet becomes zeros.
-"""
+"""Link, IP and tunnel headers, rebuilt from an allow-list."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.streams.checksum import checksum, is_damaged, tcp_header
-from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, LINK_TYPES, below_network, network_layer
+from raft_dissect.anonymous import icmp, ip, tcp
+from raft_dissect.streams.link import ETHERTYPE_IPV4, ETHERTYPE_IPV6, LINK_TYPES
 from raft_dissect.streams.segments import Fragment, Segment, decode_segment
-from raft_dissect.streams.tunnels import inside
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -18,187 +14,198 @@ if TYPE_CHECKING:
     from raft_dissect.anonymous.pseudonyms import Names
     from raft_dissect.values import Packet
 
-_ETHERTYPE_ARP = 0x0806
-_ARP = 28
-_TCP, _UDP, _ICMP, _ICMPV6 = 6, 17, 1, 58
-_CHECKSUM = 16
-"""Where in a TCP header its checksum stands."""
-_UDP_HEADER = 8
-_ICMP_HEADER = 8
-_IPV4_HEADER, _IPV6_HEADER = 20, 40
+    Payloads = Callable[[Segment | Fragment, Packet], bytes]
+    """Returns the anonymized payload of a TCP segment or an IP fragment."""
+
+_ARP, _PPPOE, _BRIDGED = 0x0806, 0x8864, 0x6558
+_VLAN = (0x8100, 0x88A8, 0x9100)
+_MPLS = (0x8847, 0x8848)
+_BY_VERSION = {4: ETHERTYPE_IPV4, 6: ETHERTYPE_IPV6}
+_BY_PPP_PROTOCOL = {b"\x00\x21": ETHERTYPE_IPV4, b"\x00\x57": ETHERTYPE_IPV6}
+_BY_IP_PROTOCOL = {4: ETHERTYPE_IPV4, 41: ETHERTYPE_IPV6}
+_ARP_FOR_IPV4 = b"\x08\x00\x06\x04\x00"
+"""Protocol type, both address lengths, and the high byte of the operation."""
+_ARP_LENGTH = 28
+_FAMILIES = {number.to_bytes(4, order) for number in (2, 10, 24, 28, 30) for order in ("little", "big")}
+"""AF_INET and the values of AF_INET6, in a BSD loopback header."""
+_IPV6_GROUP_MAC = b"\x33\x33"
 _IPV6_EXTENSIONS = (0, 43, 60)
-_FRAGMENT, _FRAGMENT_HEADER = 44, 8
-_NEIGHBOURS = (135, 136)
-_PORTS = 8
-"""Bytes of a TCP header that an ICMP error always has: ports and sequence number."""
-_MAX_NESTING = 8
-_MACS = 12
-_LEAST_TUNNEL = 4
-"""Bytes of a header of GRE, behind which an Ethernet frame may begin."""
-_TAGS = (0x8100, 0x88A8, 0x9100)
-_HARDWARE = {"ethernet": (0, 6), "linux_sll": (6,), "linux_sll2": (12,)}
-"""Where hardware addresses of 6 bytes stand, by kind of link."""
+_IPV6_FRAGMENT, _GRE = 44, 47
+_GRE_OPTIONAL = 0xB0
+"""Flags of checksum, key and sequence number, each of which adds 4 bytes."""
+_VXLAN_PORTS, _GENEVE_PORT = (4789, 8472), 6081
+_VXLAN_VALID = 0x08
+_MAX_HEADERS = 32
+_MAX_LINK_PADDING = 26
+"""Bytes after an IP header without payload in the smallest Ethernet frame."""
 
 
-class Rewriter:
-    """Writes the packets of one capture anew."""
+def rewrite(packet: Packet, names: Names, payloads: Payloads) -> bytes:
+    """Return the anonymized bytes of a packet, as many as were captured."""
+    return ip.sized(_Layers(packet, names, payloads).link(), len(packet.data))
 
-    def __init__(self, names: Names, carried: Callable[[Segment | Fragment, Packet], bytes]) -> None:
-        """`carried` gives what is to stand in a TCP segment or IP fragment, as many bytes as were captured of it."""
+
+class _Layers:
+    """Walks the headers of one packet.
+
+    Each method takes the offset of a header and returns the anonymized bytes from there on. It returns fewer, or none,
+    where it stops understanding the packet. VLAN ids, MPLS labels, session ids and tunnel keys are zero.
+    """
+
+    def __init__(self, packet: Packet, names: Names, payloads: Payloads) -> None:
+        self._packet = packet
+        self._data = packet.data  # ends with the innermost IP packet so far: link padding is not part of it
         self._names = names
-        self._carried = carried
+        self._payloads = payloads
+        self._depth = 0
+        self._valid_headers = 0  # of ARP and IP
 
-    def packet(self, packet: Packet) -> bytes:
-        """The bytes of a packet, as many as before."""
-        data = packet.data
-        out = bytearray(len(data))
-        found = network_layer(packet.link_type, data)
-        link = found[0] if not isinstance(found, str) else 0
-        _put(out, 0, data[0:link])
-        for at in _HARDWARE.get(LINK_TYPES.get(packet.link_type, ""), ()):
-            if at + 6 <= link:
-                _put(out, at, self._names.mac(data[at : at + 6]))
-        for _ in range(_MAX_NESTING):
-            if isinstance(found, str):
-                break
-            offset, ethertype = found
-            if ethertype == _ETHERTYPE_ARP:
-                self._arp(out, data, offset)
-                break
-            if ethertype == ETHERTYPE_IPV4:
-                found = self._ipv4(out, data, offset, packet)
-            elif ethertype == ETHERTYPE_IPV6:
-                found = self._ipv6(out, data, offset, packet)
-            else:
-                found = below_network(data, offset, ethertype)
-                if not isinstance(found, str):
-                    _put(out, offset, data[offset : found[0]])
-        return bytes(out)
+    def link(self) -> bytes:
+        data, link = self._data, LINK_TYPES.get(self._packet.link_type)
+        if link is None:
+            return b""
+        if link == "ethernet":
+            return self._ethernet(0)
+        if link == "linux_sll":
+            address = self._cooked_address(self._number(4), 6)
+            return data[:6] + address + data[14:16] + self._network(self._number(14), 16)
+        if link == "linux_sll2":
+            address = self._cooked_address(self._number(11, 1), 12)
+            return data[:2] + bytes(2) + data[4:12] + address + self._network(self._number(0), 20)
+        if link in ("null", "loop"):
+            return (data[:4] if data[:4] in _FAMILIES else bytes(4)) + self._ip(4)
+        return self._ip(0)
 
-    def _arp(self, out: bytearray, data: bytes, at: int) -> None:
-        if len(data) < at + _ARP:
-            return
-        _put(out, at, data[at : at + 8])
-        for hardware, address in ((at + 8, at + 14), (at + 18, at + 24)):
-            _put(out, hardware, self._names.mac(data[hardware:address]))
-            _put(out, address, self._names.host(data[address : address + 4]))
+    def _number(self, at: int, size: int = 2) -> int:
+        return int.from_bytes(self._data[at : at + size])
 
-    def _ipv4(self, out: bytearray, data: bytes, at: int, packet: Packet) -> tuple[int, int] | str:
-        start = at + (data[at] & 15) * 4 if at < len(data) else 0
-        if len(data) < start or start < at + _IPV4_HEADER:
-            return "cut or broken"
-        self._ipv4_header(out, data, at, start)
-        if (data[at + 6] << 8 | data[at + 7]) & 0x3FFF:
-            return self._fragment(out, start, packet)
-        return self._transport(out, data, data[at + 9], start, packet)
+    def _mac(self, at: int) -> bytes:
+        return self._names.mac(ip.sized(self._data[at : at + 6], 6))
 
-    def _ipv4_header(self, out: bytearray, data: bytes, at: int, start: int) -> None:
-        _put(out, at, data[at : at + _IPV4_HEADER])
-        for host in (at + 12, at + 16):
-            _put(out, host, self._names.host(data[host : host + 4]))
-        if any(data[at + 10 : at + 12]):
-            _put(out, at + 10, bytes(2))
-            _put(out, at + 10, checksum(bytes(out[at:start])))
+    def _cooked_address(self, length: int, at: int) -> bytes:
+        """On a tunnel device this field holds an IP address, and its unused bytes are uninitialized."""
+        return ip.sized(self._mac(at) if length == 6 else b"", 8)
 
-    def _ipv6(self, out: bytearray, data: bytes, at: int, packet: Packet) -> tuple[int, int] | str:
-        start = at + _IPV6_HEADER
-        if len(data) < start:
-            return "cut"
-        self._ipv6_header(out, data, at)
-        protocol = data[at + 6]
+    def _ethernet(self, at: int) -> bytes:
+        data, ethertype = self._data, self._number(at + 12)
+        network = self._network(ethertype, at + 14)
+        destination = self._mac(at)
+        if ethertype == ETHERTYPE_IPV6 and network and data.startswith(_IPV6_GROUP_MAC, at):
+            destination = _IPV6_GROUP_MAC + network[36:40]  # RFC 2464, section 7
+        return destination + self._mac(at + 6) + data[at + 12 : at + 14] + network
+
+    def _network(self, ethertype: int, at: int) -> bytes:
+        data = self._data
+        self._depth += 1
+        if self._depth > _MAX_HEADERS:
+            return b""
+        if ethertype == ETHERTYPE_IPV4:
+            return self._ipv4(at)
+        if ethertype == ETHERTYPE_IPV6:
+            return self._ipv6(at)
+        if ethertype == _ARP:
+            return self._arp(at)
+        if ethertype in _VLAN:
+            return bytes(2) + data[at + 2 : at + 4] + self._network(self._number(at + 2), at + 4)
+        if ethertype in _MPLS:
+            return self._mpls(at)
+        if ethertype == _PPPOE and (inner := _BY_PPP_PROTOCOL.get(data[at + 6 : at + 8])):
+            return b"\x11\0\0\0" + data[at + 4 : at + 8] + self._network(inner, at + 8)
+        return b""
+
+    def _ip(self, at: int) -> bytes:
+        return self._network(_BY_VERSION.get(self._number(at, 1) >> 4, 0), at)
+
+    def _mpls(self, at: int) -> bytes:
+        if not self._number(at + 2, 1) & 1:
+            return bytes(4) + self._network(_MPLS[0], at + 4)
+        # Nothing says what follows the last label, and the MAC address in a pseudowire can begin like an IP header.
+        at += 4
+        length = self._number(at + 2) if self._number(at, 1) >> 4 == 4 else ip.IPV6_HEADER + self._number(at + 4)
+        is_ip = 0 <= self._packet.original_length - at - length <= _MAX_LINK_PADDING
+        return b"\0\0\1\0" + (self._ip(at) if is_ip else b"")
+
+    def _arp(self, at: int) -> bytes:
+        data = self._data
+        if len(data) < at + _ARP_LENGTH or not data.startswith(_ARP_FOR_IPV4, at + 2):
+            return b""
+        self._valid_headers += 1
+        ends = (self._mac(end) + self._names.host(data[end + 6 : end + 10]) for end in (at + 8, at + 18))
+        return data[at : at + 8] + b"".join(ends)
+
+    def _ipv4(self, at: int) -> bytes:
+        header = ip.ipv4_header(self._data[at : at + ip.IPV4_HEADER], self._names)
+        if not header:
+            return b""
+        self._enter(at, self._number(at + 2))
+        if int.from_bytes(header[6:8]) & 0x3FFF:
+            return header + self._fragment()
+        return header + self._transport(header[9], at + len(header), header[12:20])
+
+    def _ipv6(self, at: int) -> bytes:
+        original = self._data[at : at + ip.IPV6_HEADER]
+        header = ip.ipv6_header(original, self._names)
+        if not header:
+            return b""
+        length = self._number(at + 4)
+        self._enter(at, length and ip.IPV6_HEADER + length)
+        data, protocol, start = self._data, header[6], at + ip.IPV6_HEADER
+        extensions = bytearray()
         while protocol in _IPV6_EXTENSIONS and len(data) >= start + 2:
-            _put(out, start, data[start : start + 2])
-            protocol, start = data[start], start + (data[start + 1] + 1) * 8
-        if protocol == _FRAGMENT:
-            _put(out, start, data[start : start + _FRAGMENT_HEADER])
-            return self._fragment(out, start + _FRAGMENT_HEADER, packet)
-        return self._transport(out, data, protocol, start, packet)
+            size = (data[start + 1] + 1) * 8
+            extensions += ip.sized(data[start : start + 2], size)
+            protocol, start = data[start], start + size
+        if protocol == _IPV6_FRAGMENT:
+            fragment = data[start : start + 1] + b"\0" + data[start + 2 : start + 8]
+            return header + extensions + fragment + self._fragment()
+        if protocol == ip.ICMPV6 and (group := icmp.solicited_group(original[24:], data[start:], self._names)):
+            header = header[:24] + group
+        return header + extensions + self._transport(protocol, start, header[8:])
 
-    def _ipv6_header(self, out: bytearray, data: bytes, at: int) -> None:
-        _put(out, at, data[at : at + 8])
-        for host in (at + 8, at + 24):
-            _put(out, host, self._names.host(data[host : host + 16]))
+    def _enter(self, at: int, length: int) -> None:
+        """Restrict the view to an IP packet; its length is 0 under segmentation offload."""
+        self._valid_headers += 1
+        if length:
+            self._data = self._data[: at + length]
 
-    def _fragment(self, out: bytearray, at: int, packet: Packet) -> str:
-        fragment = decode_segment(packet)
-        if isinstance(fragment, Fragment):
-            _put(out, at, self._carried(fragment, packet))
-        return "a fragment"
+    def _fragment(self) -> bytes:
+        fragment = decode_segment(self._packet)
+        return self._payloads(fragment, self._packet) if isinstance(fragment, Fragment) else b""
 
-    def _transport(self, out: bytearray, data: bytes, protocol: int, at: int, packet: Packet) -> tuple[int, int] | str:
-        """Write what an IP packet carries, or give what is inside of that."""
-        if at > len(data):
-            return "cut"
-        if protocol == _TCP:
-            segment = decode_segment(packet)
-            if isinstance(segment, Segment):
-                self._tcp(out, segment, self._carried(segment, packet))
-            return "TCP"
-        if protocol == _ICMP:
-            self._icmp(out, data, at)
-        elif protocol == _ICMPV6:
-            self._icmpv6(out, data, at)
-        elif protocol == _UDP:
-            _put(out, at, data[at : at + _UDP_HEADER])
-            _put(out, at + _UDP_HEADER - 2, bytes(2))  # no checksum
-        found = inside(protocol, data, at)
-        if not isinstance(found, str):
-            self._tunnel(out, data, at, found[0])
-        return found
+    def _transport(self, protocol: int, at: int, hosts: bytes) -> bytes:
+        """`hosts` are the pseudonyms of source and destination, which checksums cover."""
+        if protocol == ip.TCP:
+            segment = decode_segment(self._packet)
+            if not isinstance(segment, Segment) or segment.tcp != at:
+                return b""
+            return tcp.segment(segment, hosts, self._payloads(segment, self._packet))
+        if protocol == ip.ICMP:
+            return icmp.icmpv4(self._data[at:], self._names)
+        if protocol == ip.ICMPV6:
+            return icmp.icmpv6(self._data[at:], hosts, self._names)
+        if protocol == ip.UDP:
+            return ip.sized(self._data[at : at + ip.UDP_WITHOUT_CHECKSUM], 8) + self._udp_payload(at)
+        if protocol == _GRE:
+            return self._gre(at)
+        return self._network(_BY_IP_PROTOCOL.get(protocol, 0), at)
 
-    def _tunnel(self, out: bytearray, data: bytes, start: int, end: int) -> None:
-        """Copy the headers of a tunnel without the hardware addresses in front of an inner ethertype."""
-        _put(out, start, data[start:end])
-        type_at = end - 2
-        while type_at >= start + _MACS + 4 and int.from_bytes(data[type_at - 4 : type_at - 2]) in _TAGS:
-            type_at -= 4
-        first = type_at - _MACS
-        if first >= start + _LEAST_TUNNEL:
-            for at in (first, first + 6):
-                _put(out, at, self._names.mac(data[at : at + 6]))
+    def _udp_payload(self, udp: int) -> bytes:
+        port, at = self._number(udp + 2), udp + 8
+        first = self._number(at, 1)
+        if port in _VXLAN_PORTS and first & _VXLAN_VALID:
+            return self._tunnel(ip.sized(bytes([_VXLAN_VALID]), 8), _BRIDGED, at)
+        if port == _GENEVE_PORT and first >> 6 == 0:
+            header = ip.sized(bytes([first, 0]) + self._data[at + 2 : at + 4], 8 + 4 * first)
+            return self._tunnel(header, self._number(at + 2), at)
+        return b""
 
-    def _tcp(self, out: bytearray, segment: Segment, carried: bytes) -> None:
-        data, at = segment.packet, segment.tcp
-        start = at + (data[at + 12] >> 4) * 4
-        _put(out, at, data[at:start])
-        _put(out, start, carried)
-        if any(data[at + _CHECKSUM : at + _CHECKSUM + 2]):  # the network card has put it in
-            _put(out, at + _CHECKSUM, bytes(2))
-            hosts = segment.key[:-4]
-            hosts = self._names.host(hosts[: len(hosts) // 2]) + self._names.host(hosts[len(hosts) // 2 :])
-            size = start - at + segment.length
-            pseudo = hosts + _TCP.to_bytes(2) + size.to_bytes(4)
-            right = checksum(pseudo + bytes(out[at : start + len(carried)]))
-            wrong = is_damaged(tcp_header(segment), segment.data, segment.length)
-            _put(out, at + _CHECKSUM, right[::-1] if wrong else right)
+    def _gre(self, at: int) -> bytes:
+        flags = self._number(at, 1) & _GRE_OPTIONAL
+        header = ip.sized(bytes([flags, 0]) + self._data[at + 2 : at + 4], 4 + 4 * flags.bit_count())
+        return self._tunnel(header, self._number(at + 2), at)
 
-    def _icmp(self, out: bytearray, data: bytes, at: int) -> None:
-        _put(out, at, data[at : at + _ICMP_HEADER])
-        inner = at + _ICMP_HEADER
-        if data[at : at + 1] == b"\x03" and len(data) >= inner + _IPV4_HEADER:
-            start = inner + (data[inner] & 15) * 4
-            self._ipv4_header(out, data, inner, min(start, len(data)))
-            _put(out, start, data[start : start + _PORTS])
-        self._sum_icmp(out, data, at, b"")
-
-    def _icmpv6(self, out: bytearray, data: bytes, at: int) -> None:
-        _put(out, at, data[at : at + _ICMP_HEADER])
-        inner = at + _ICMP_HEADER
-        if data[at : at + 1] and data[at] in _NEIGHBOURS and len(data) >= inner + 16:
-            _put(out, inner, self._names.host(data[inner : inner + 16]))
-        elif data[at : at + 1] in (b"\x01", b"\x02", b"\x03", b"\x04") and len(data) >= inner + _IPV6_HEADER:
-            self._ipv6_header(out, data, inner)
-            _put(out, inner + _IPV6_HEADER, data[inner + _IPV6_HEADER : inner + _IPV6_HEADER + _PORTS])
-        hosts = bytes(out[at - 32 : at])
-        self._sum_icmp(out, data, at, hosts + (len(data) - at).to_bytes(4) + _ICMPV6.to_bytes(4))
-
-    def _sum_icmp(self, out: bytearray, data: bytes, at: int, pseudo: bytes) -> None:
-        if len(data) >= at + 4:
-            _put(out, at + 2, bytes(2))
-            _put(out, at + 2, checksum(pseudo + bytes(out[at:])))
-
-
-def _put(out: bytearray, at: int, data: bytes) -> None:
-    """Write bytes at a place, as far as the packet goes."""
-    room = max(len(out) - at, 0)
-    out[at : at + len(data[:room])] = data[:room]
+    def _tunnel(self, header: bytes, ethertype: int, at: int) -> bytes:
+        """A port number does not prove a tunnel: without a valid ARP or IP header inside, this is user data."""
+        before, start = self._valid_headers, at + len(header)
+        inner = self._ethernet(start) if ethertype == _BRIDGED else self._network(ethertype, start)
+        return header + inner if self._valid_headers > before else b""

@@ -1,119 +1,193 @@
-"""Pages of databases without what is in them: which table they belong to and how much changes can still be told."""
+"""Skeletons of the SQLite pages in dqlite's commands, from which the report can still count writes by table.
+
+A skeleton is a new page of the same type. It has no rows, no row ids and no byte of the original. It has links to the
+other pages that the sampled commands write, whose numbers those commands show anyway. Only the pages that hang below
+page 1 are read as the schema, and of them only type, pseudonyms and root page of tables and indexes are written.
+"""
 
 from __future__ import annotations
 
-import re
-import sys
-from array import array
-from functools import lru_cache
-from hashlib import shake_256
-from secrets import SystemRandom, token_bytes
-from typing import TYPE_CHECKING
+import struct
+from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.wire import MalformedError, btree
-from raft_dissect.wire.dqlite import decode_command, encode_command
+from raft_dissect.content.trees import SCHEMA, Trees
+from raft_dissect.wire import MalformedError, btree, sqlite
+from raft_dissect.wire.dqlite import Command, decode_command, encode_command
 
 if TYPE_CHECKING:
-    from raft_dissect.anonymous.pseudonyms import Words
+    from collections.abc import Collection, Iterator
 
-_FILE_HEAD = 100
-_NEXT_PAGE = 4
-"""Bytes at the start of a page of no b-tree that say which one follows."""
-_KINDS = (b"table", b"index", b"view", b"trigger")
-_AUTOMATIC = re.compile(rb"(sqlite_autoindex_)(.*)(_\d+)", re.DOTALL)
-_PAGES = 1024
-"""Pages whose scrambling is remembered; each takes 4 KiB or so."""
+    from raft_dissect.anonymous.identifiers import Identifiers
 
-
-def is_readable(data: bytes) -> bool:
-    """Whether it is a command that changes pages."""
-    try:
-        return bool(decode_command(data).page_numbers)
-    except MalformedError:
-        return False
+_PAGE_SIZES = frozenset(1 << bits for bits in range(9, 17))
+_PAGE_NUMBERS = 1 << 32
+_COMMAND_PADDING = slice(2, 8)
+_NAME_AT = 8
+_FILE_HEADER = struct.Struct(">16s2s6s4xI68x")
+"""Magic, page size, constants of the format, and page count. Not the user version nor the application id."""
+_MAGIC, _FORMAT = b"SQLite format 3\0", bytes([2, 2, 0, 64, 32, 32])
+_PAGE_HEADER = struct.Struct(">B2xHHx")
+_LINK = 4
+_EMPTY_RECORD = b"\x01"
+_FILLER = ord(".")
 
 
-class Pages:
-    """Scrambles pages with a secret of its own.
+class Commands:
+    """Collects the sampled commands, and builds their skeletons once all page numbers are known."""
 
-    Each byte is replaced by another one, which depends on its place in the database. So bytes that stay the same still
-    do, bytes that change still change, and no two places can be compared. Lengths, numbers of pages and rows, and what
-    leads from one page to the next stay as they are.
-    """
+    def __init__(self, identifiers: Identifiers) -> None:
+        self._identifiers = identifiers
+        self._by_database: dict[bytes, dict[bytes, Command]] = {}  # by name, then by tag
 
-    def __init__(self, words: Words) -> None:
-        """`words` has the names of databases and tables."""
-        self._words = words
-        self._secret = token_bytes()
-        alphabets = []
-        for _ in range(256):
-            alphabet = list(range(1, 256))
-            SystemRandom().shuffle(alphabet)
-            alphabets.append(bytes([0, *alphabet]))  # free space stays free
-        self._alphabets = b"".join(alphabets)
-        self._chosen = lru_cache(_PAGES)(self._choose)
-
-    def command(self, data: bytes) -> bytes:
-        """A command with other names and other content, as long as before."""
-        command = decode_command(data)
-        pages = tuple(
-            self._page(command.filename, number, page)
-            for number, page in zip(command.page_numbers, command.pages, strict=True)
-        )
-        name = self._words.other(command.filename.encode()).decode("ascii", "replace")
-        return encode_command(command._replace(filename=name, pages=pages))
-
-    def _page(self, database: str, number: int, page: bytes) -> bytes:
-        out = bytearray(self._scrambled(database, number, page))
-        if number == 1:
-            out[:_FILE_HEAD] = page[:_FILE_HEAD]
+    def take(self, tag: bytes, data: bytes) -> None:
+        """Take the data of an entry; it is ignored unless it is, to the byte, a dqlite command with pages."""
         try:
-            tree = btree.Btree(page, number)
-            head = tree.head()
-            out[head] = page[head]
-            for span in tree.spans():
-                out[span.begin : span.record] = page[span.begin : span.record]
-                out[span.stop : span.end] = page[span.stop : span.end]
-                if span.stop > span.record:
-                    _record(out, page[span.record : span.stop], span.record, tree.kind, self._words)
+            command = decode_command(data)
         except MalformedError:
-            out[:_NEXT_PAGE] = page[:_NEXT_PAGE]
+            return
+        if command.page_size not in _PAGE_SIZES or not 0 < max(command.page_numbers, default=0) < _PAGE_NUMBERS:
+            return
+        name = data[_NAME_AT : data.index(0, _NAME_AT)]  # the decoded text is longer where the bytes are not UTF-8
+        if len(encode_command(command._replace(filename="x" * len(name)))) == len(data):
+            self._by_database.setdefault(name, {}).setdefault(tag, command)
+
+    def skeletons(self) -> dict[bytes, bytes]:
+        """Return the rebuilt commands by their tags. Each holds a part of its tag, so different ones still differ."""
+        skeletons = {}
+        for name, commands in self._by_database.items():
+            database = _Database({n for command in commands.values() for n in command.page_numbers}, self._identifiers)
+            filename = self._identifiers.pseudonym(name).decode()
+            transactions = {0: 0}
+            for tag, command in commands.items():
+                rebuilt = Command(
+                    type=command.type,
+                    filename=filename,
+                    tx_id=transactions.setdefault(command.tx_id, len(transactions)),
+                    truncate=command.truncate,
+                    is_commit=bool(command.is_commit),
+                    page_size=command.page_size,
+                    page_numbers=command.page_numbers,
+                    pages=database.skeletons(command),
+                )
+                data = bytearray(encode_command(rebuilt))
+                data[_COMMAND_PADDING] = tag[_COMMAND_PADDING]
+                skeletons[tag] = bytes(data)
+        return skeletons
+
+
+class _Cell(NamedTuple):
+    """A cell of a skeleton: `head`, then `free` bytes that nothing reads, then `tail`."""
+
+    head: bytes
+    free: int = 0
+    tail: bytes = b""
+
+
+class _Database:
+    def __init__(self, written: Collection[int], identifiers: Identifiers) -> None:
+        self._written = written
+        self._identifiers = identifiers
+        self._trees = Trees()
+        self._last: dict[int, tuple[bytes, bytes]] = {}  # the latest version of each page, and its skeleton
+
+    def skeletons(self, command: Command) -> tuple[bytes, ...]:
+        """Return the skeletons of a command's pages; commands must come in the order of the log."""
+        pages = list(zip(command.page_numbers, command.pages, strict=True))
+        self._trees.put(dict(pages))
+        return tuple(self._skeleton(number, page) for number, page in pages)
+
+    def _skeleton(self, number: int, page: bytes) -> bytes:
+        try:
+            out, free = self._btree(number, page)
+        except MalformedError:  # an overflow page begins with the number of the next one
+            out = bytearray(self._link(int.from_bytes(page[:_LINK])).ljust(len(page), b"\0"))
+            free = list(range(_FILE_HEADER.size + _PAGE_HEADER.size, len(page)))
+        before, skeleton_before = self._last.get(number, (b"", b""))
+        if len(before) == len(page):
+            _fill(out, free, skeleton_before, _distance(before, page))
+        self._last[number] = page, bytes(out)
         return bytes(out)
 
-    def _scrambled(self, database: str, number: int, page: bytes) -> bytes:
-        both = bytearray(2 * len(page))
-        low = sys.byteorder == "big"
-        both[low::2], both[1 - low :: 2] = page, self._chosen(database, number, len(page))
-        return bytes(map(self._alphabets.__getitem__, array("H", bytes(both))))
+    def _link(self, number: int) -> bytes:
+        return (number if number in self._written else 0).to_bytes(_LINK)
 
-    def _choose(self, database: str, number: int, size: int) -> bytes:
-        """Which alphabet each byte of a page is written in."""
-        return shake_256(self._secret + b"%d %s" % (number, database.encode())).digest(size)
+    def _btree(self, number: int, page: bytes) -> tuple[bytearray, list[int]]:
+        """Return the skeleton of a b-tree page and the offsets of its unused bytes."""
+        tree = btree.Btree(page, number)
+        right = b""
+        if tree.is_interior:
+            *children, right = [self._link(child) for child in tree.children() if child in self._written] or [bytes(4)]
+            key = b"\0" if tree.kind == btree.INTERIOR_TABLE else b"\x01" + _EMPTY_RECORD
+            cells = [_Cell(child + key) for child in children]
+        else:
+            overflows = [cell.overflow for cell in tree.cells() if cell.overflow and cell.overflow in self._written]
+            cells = [_overflowing(tree.kind, len(page), self._link(first)) for first in overflows]
+            if tree.kind == btree.LEAF_TABLE and self._trees.top(number) == SCHEMA:
+                cells = [*self._schema_rows(tree), *cells]
+        return _laid_out(_file_header(page) if number == SCHEMA else b"", tree.kind, right, cells, len(page))
 
-
-def _record(out: bytearray, record: bytes, at: int, kind: int, words: Words) -> None:
-    """Write what must be readable of a record: its head, and names and numbers by which a table is known."""
-    columns = [(type_, start, end) for type_, start, end in btree.columns(record) if end <= len(record)]
-    if not columns:
-        return
-    head = columns[0][1]
-    out[at : at + head] = record[:head]
-    values = [record[start:end] for _, start, end in columns]
-    kept: dict[int, bytes] = {}
-    if kind == btree.LEAF_TABLE and len(columns) >= 4 and values[0] in _KINDS:
-        kept = {0: values[0], 1: _renamed(values[1], words), 2: _renamed(values[2], words), 3: values[3]}
-    elif kind == btree.LEAF_TABLE and len(columns) == 2 and btree.is_text(columns[0][0]):
-        kept = {0: _renamed(values[0], words), 1: values[1]} if btree.is_integer(columns[1][0]) else {}
-    elif kind == btree.LEAF_INDEX:
-        kept = {len(columns) - 1: values[-1]} if btree.is_integer(columns[-1][0]) else {}
-    for number, value in kept.items():
-        start = at + columns[number][1]
-        out[start : start + len(value)] = value
+    def _schema_rows(self, tree: btree.Btree) -> Iterator[_Cell]:
+        for row, cell in enumerate(tree.cells(), 1):
+            raw = [cell.record[start:end] for _, start, end in btree.columns(cell.record)]
+            match list(btree.values(cell.record)):
+                case ["table" | "index" as kind, str(), str(), int(root), *_] if root in self._written:
+                    texts = [kind.encode(), *map(self._identifiers.pseudonym, raw[1:3])]
+                    record = _schema_record(texts, root)
+                    yield _Cell(_varint(len(record)) + _varint(row) + record)
 
 
-def _renamed(name: bytes, words: Words) -> bytes:
-    """Another name of a table or index; those of SQLite itself stay, but for the table in them."""
-    automatic = _AUTOMATIC.fullmatch(name)
-    if automatic is not None:
-        return automatic[1] + words.other(automatic[2]) + automatic[3]
-    return name if name.startswith(b"sqlite_") else words.other(name)
+def _file_header(page: bytes) -> bytes:
+    if not sqlite.begins_database(page):
+        return bytes(_FILE_HEADER.size)
+    size = (1 if len(page) == max(_PAGE_SIZES) else len(page)).to_bytes(2)
+    return _FILE_HEADER.pack(_MAGIC, size, _FORMAT, sqlite.page_count(page))
+
+
+def _schema_record(texts: list[bytes], root: int) -> bytes:
+    """A record of three texts, a 4-byte integer, and NULL in place of the SQL."""
+    types = b"".join(_varint(13 + 2 * len(text)) for text in texts) + bytes([4, 0])
+    return _varint(len(types) + 1) + types + b"".join(texts) + root.to_bytes(4)
+
+
+def _overflowing(kind: int, page_size: int, link: bytes) -> _Cell:
+    """The smallest cell that continues on an overflow page (sqlite.org/fileformat2.html, section 1.6)."""
+    local = (page_size - 12) * 32 // 255 - 23
+    row_id = b"\0" if kind == btree.LEAF_TABLE else b""
+    return _Cell(_varint(local + page_size - _LINK) + row_id + _EMPTY_RECORD, local - len(_EMPTY_RECORD), link)
+
+
+def _laid_out(prefix: bytes, kind: int, right: bytes, cells: list[_Cell], size: int) -> tuple[bytearray, list[int]]:
+    """Return a page with as many of the cells as fit, and the offsets of its unused bytes."""
+    out = bytearray(size)
+    pointers_at = len(prefix) + _PAGE_HEADER.size + len(right)
+    pointers, content, free = b"", size, list[int]()
+    for cell in cells:
+        data = cell.head + bytes(cell.free) + cell.tail
+        if content - len(data) >= pointers_at + len(pointers) + 2:
+            content -= len(data)
+            out[content : content + len(data)] = data
+            pointers += content.to_bytes(2)
+            free += range(content + len(cell.head), content + len(cell.head) + cell.free)
+    head = prefix + _PAGE_HEADER.pack(kind, len(pointers) // 2, content % 65536) + right + pointers
+    out[: len(head)] = head
+    return out, [*range(len(head), content), *free]
+
+
+def _fill(out: bytearray, free: list[int], before: bytes, changed: int) -> None:
+    """Set unused bytes so that the skeleton differs from its last version in as many bytes as the original did."""
+    for at in free:
+        out[at] = before[at] if before[at] == _FILLER else 0
+    unchanged = [at for at in free if out[at] == before[at]]
+    for at in unchanged[: max(changed - _distance(before, out), 0)]:
+        out[at] ^= _FILLER
+
+
+def _distance(one: bytes, other: bytes | bytearray) -> int:
+    """The number of bytes in which two pages differ."""
+    return len(one) - (int.from_bytes(one) ^ int.from_bytes(other)).to_bytes(len(one)).count(0)
+
+
+def _varint(number: int) -> bytes:
+    """SQLite's variable-length encoding of a number below 2**56."""
+    groups = [number >> shift & 0x7F for shift in range(0, max(number.bit_length(), 1), 7)]
+    return bytes([*(group | 0x80 for group in reversed(groups[1:])), groups[0]])

@@ -1,61 +1,83 @@
-"""What stands for addresses and names: of the same length and in the same order, and nobody can tell it back."""
+"""Pseudonyms for addresses and host names.
+
+They are random, and the mapping is never stored. Because servers advertise addresses as text, a pseudonym has the text
+length of its original. Pseudonyms keep their order and their common prefixes, so that reports list servers alike and
+hosts of one network stay in one.
+"""
 
 from __future__ import annotations
 
 import socket
 import string
 from hashlib import blake2b
+from itertools import cycle
 from secrets import SystemRandom, token_bytes
 from typing import TYPE_CHECKING, Protocol
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Collection, Iterable, Sequence
 
-_CHANCE = SystemRandom()
+SOLICITED_NODE = bytes.fromhex("ff02 0000 0000 0000 0000 0001 ff")
+"""The prefix of the multicast addresses that end with the last three bytes of a host's address."""
+
+_RANDOM = SystemRandom()
 _IPV4 = 4
 _MAPPED = bytes(10) + b"\xff\xff"
-"""What an IPv4 address inside IPv6 begins with."""
-_ITSELF = bytes([127, 0, 0, 1])
-_LOOPBACK, _MULTICAST = 127, 224
-_LINK_LOCAL, _GROUP = 0xFE, 0xFF
-_LETTERS, _DIGITS = b"jkqvwxz", string.digits.encode()
-_ALPHANUMERIC = (string.ascii_letters + string.digits).encode()
-_ERRORS = "surrogateescape"
-"""An address may be anything; bytes that are no text come back as they were."""
-_TRIES = 1000
-"""Names that are thought of until one is free: of a letter alone there are few."""
-_GROUP_BIT = 1
-_LOCAL = 2
+"""The prefix of an IPv4 address inside IPv6."""
+_IPV6_MULTICAST = 0xFF
+_COMMON_HOSTS = frozenset(
+    socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host)
+    for host in ("0.0.0.0", "127.0.0.1", "255.255.255.255", "224.0.0.1", "::", "::1", "ff02::1", "ff02::2", "ff02::16")
+)
+"""Addresses that are the same in every network, and the only ones that are kept."""
+_COMMON_NAMES = (b"", b"localhost", b"1")
+"""The same of names; the first server of LXD advertises 1."""
+_COMMON_MACS = (bytes(6), b"\xff" * 6)
+_GROUP_BIT, _LOCAL_BIT = 1, 2
+_OCTETS = (range(10), range(10, 100), range(100, 256))
+_FIRST_OCTETS = (
+    [0],
+    [127],
+    range(1, 10),
+    range(10, 100),
+    range(224, 240),
+    [*range(100, 127), *range(128, 224), *range(240, 256)],
+)
+"""An octet is replaced within its class: the same number of digits, and loopback and multicast stay what they are."""
+_LETTERS, _DIGITS = b"bcdfghjklmnpqrstvwz", string.digits.encode()
+_SEPARATORS = b".-:[]"
+_MAX_PORT = 65535
+_ATTEMPTS = 20
 
 
 class Names(Protocol):
-    """Whom packets are asked about: first by `Seen`, then by `Pseudonyms`."""
+    """Maps addresses: `Seen` does in the first pass, `Pseudonyms` in the second."""
 
     def host(self, address: bytes) -> bytes:
-        """What stands for an IPv4 or IPv6 address."""
+        """Map an IPv4 or IPv6 address."""
 
     def mac(self, address: bytes) -> bytes:
-        """What stands for a hardware address."""
+        """Map a hardware address."""
 
-    def advertised(self, address: str) -> str:
-        """What stands for an address that a server advertises."""
+    def advertised(self, address: bytes) -> bytes:
+        """Map the text that a server advertises, usually host:port, to one of the same length."""
 
 
 class Seen:
-    """Remembers which names there are, and leaves them as they are."""
+    """Collects addresses and names, and returns them unchanged."""
 
     def __init__(self) -> None:
         self.hosts: set[bytes] = set()
         self.names: set[bytes] = set()
 
     def host(self, address: bytes) -> bytes:
-        self.hosts.add(address)
+        self.hosts.add(address.removeprefix(_MAPPED))
         return address
 
     def mac(self, address: bytes) -> bytes:
         return address
 
-    def advertised(self, address: str) -> str:
+    def advertised(self, address: bytes) -> bytes:
         return _advertised(address, self.host, self._name)
 
     def _name(self, name: bytes) -> bytes:
@@ -64,139 +86,131 @@ class Seen:
 
 
 class Pseudonyms:
-    """Has another one for each of some names, and for hardware addresses."""
+    """Has a pseudonym for everything that was seen. Whatever was not seen becomes zeros or letters, never itself."""
 
     def __init__(self, seen: Seen) -> None:
-        self._secret = token_bytes()
-        alike: dict[bytes, list[bytes]] = {}
-        for name in seen.names:
-            alike.setdefault(_shape(name), []).append(name)
-        self._names = {old: new for names in alike.values() for old, new in _renamed(names)}
-        ipv4 = {host[-_IPV4:] for host in seen.hosts if len(host) == _IPV4 or host.startswith(_MAPPED)}
-        self._hosts = dict(_moved([host for host in ipv4 if _is_private(host)], _same_digits))
-        text = {host.hex().encode(): host for host in seen.hosts if len(host) > _IPV4 and _is_private(host)}
-        moved = _moved(text, _same_zero)
-        self._hosts.update((text[old], bytes.fromhex(new.decode())) for old, new in moved)
+        self._key = token_bytes()
+        by_shape: dict[bytes, list[bytes]] = {}
+        for name in seen.names.difference(_COMMON_NAMES):
+            by_shape.setdefault(_shape(name), []).append(name)
+        self._names = {old: new for shape, names in by_shape.items() for old, new in _renamed(shape, names)}
+        self._hosts = _host_pseudonyms(seen.hosts - _COMMON_HOSTS)
 
     def host(self, address: bytes) -> bytes:
+        if address in _COMMON_HOSTS:
+            return address
         if address.startswith(_MAPPED):
             return _MAPPED + self.host(address[len(_MAPPED) :])
-        return self._hosts.get(address, address)
+        if _is_ipv6_group(address):  # many of them embed a host's address or a network's prefix
+            prefix = SOLICITED_NODE if address.startswith(SOLICITED_NODE) else b"\xff\x12"
+            return prefix + self._digest(address, len(address) - len(prefix))
+        return self._hosts.get(address, bytes(len(address)))
 
     def mac(self, address: bytes) -> bytes:
-        if not any(address) or address[0] & _GROUP_BIT:
+        if address in _COMMON_MACS:
             return address
-        return bytes([_LOCAL]) + blake2b(address, key=self._secret, digest_size=len(address) - 1).digest()
+        return bytes([_LOCAL_BIT | address[0] & _GROUP_BIT]) + self._digest(address, len(address) - 1)
 
-    def advertised(self, address: str) -> str:
-        return _advertised(address, self.host, self._names.__getitem__)
+    def advertised(self, address: bytes) -> bytes:
+        return _advertised(address, self.host, self._name)
 
+    def _name(self, name: bytes) -> bytes:
+        return name if name in _COMMON_NAMES else self._names.get(name, b"x" * len(name))
 
-class Words:
-    """Has another word for each, such as names of tables, as soon as it is asked."""
-
-    def __init__(self) -> None:
-        self._others: dict[bytes, bytes] = {}
-        self._used: set[bytes] = set()
-
-    def other(self, word: bytes) -> bytes:
-        """A word of the same shape, the same for the same one."""
-        if word not in self._others:
-            shape = _shape(word)
-            tries = (_like(shape) for _ in range(_TRIES))
-            free = (one for one in tries if one not in self._used and one not in self._others and one != word)
-            self._others[word] = other = next(free, None) or _like(shape)
-            self._used.add(other)
-        return self._others[word]
+    def _digest(self, address: bytes, size: int) -> bytes:
+        return blake2b(address, key=self._key, digest_size=size).digest()
 
 
-def _advertised(address: str, host_of: Callable[[bytes], bytes], name_of: Callable[[bytes], bytes]) -> str:
-    """Another host or name, with the port as it was."""
-    host, colon, port = address.rpartition(":")
-    if not colon or not port.isdecimal():
-        host, colon, port = address, "", ""
-    bare = host.removeprefix("[").removesuffix("]")
-    for family in (socket.AF_INET, socket.AF_INET6):
-        try:
-            raw = socket.inet_pton(family, bare)
-        except (OSError, ValueError):
-            continue
-        if socket.inet_ntop(family, raw) == bare:
-            return host.replace(bare, socket.inet_ntop(family, host_of(raw))) + colon + port
-    return name_of(host.encode("utf-8", _ERRORS)).decode("utf-8", _ERRORS) + colon + port
+def _advertised(address: bytes, map_host: Callable[[bytes], bytes], map_name: Callable[[bytes], bytes]) -> bytes:
+    host, colon, port = address.rpartition(b":")
+    if not (colon and port.isdigit() and len(port) <= len(str(_MAX_PORT)) and int(port) <= _MAX_PORT):
+        host, colon, port = address, b"", b""
+    bare = host.removeprefix(b"[").removesuffix(b"]")
+    family = socket.AF_INET6 if b":" in bare else socket.AF_INET
+    if colon and family == socket.AF_INET6 and bare == host and _packed(family, address):
+        host, bare, colon, port = address, address, b"", b""  # without brackets, the last group is not a port
+    packed = _packed(family, bare)
+    if packed:
+        pseudonym = socket.inet_ntop(family, map_host(packed)).encode()
+        if len(pseudonym) == len(bare):
+            return host.replace(bare, pseudonym) + colon + port
+    return map_name(host) + colon + port
 
 
-def _is_private(host: bytes) -> bool:
-    """Whether an address is that of some host, and not one that everybody has, such as 127.0.0.1."""
-    if len(host) == _IPV4:
-        return host[0] != 0 and host[0] < _MULTICAST and host != _ITSELF
-    return host[0] != _GROUP and any(host[:-1]) and not host.startswith(_MAPPED)
+def _packed(family: int, text: bytes) -> bytes:
+    """The IP address that a text spells; empty if it spells none."""
+    try:
+        return socket.inet_pton(family, text.decode("ascii"))
+    except (OSError, ValueError):
+        return b""
+
+
+def _is_ipv6_group(address: bytes) -> bool:
+    return len(address) > _IPV4 and address[0] == _IPV6_MULTICAST
+
+
+def _host_pseudonyms(hosts: Collection[bytes]) -> dict[bytes, bytes]:
+    """Draw pseudonyms until none of them is a real address of the capture, which nearly always holds at once."""
+    ipv4 = [host for host in hosts if len(host) == _IPV4]
+    ipv6 = {host.hex().encode(): host for host in hosts if len(host) > _IPV4 and not _is_ipv6_group(host)}
+    for _ in range(_ATTEMPTS):
+        pseudonyms = dict(_moved(ipv4, _octet_class))
+        pseudonyms.update((ipv6[old], bytes.fromhex(new.decode())) for old, new in _moved(ipv6, _nibble_class))
+        if not any(new in pseudonyms or new in _COMMON_HOSTS for new in pseudonyms.values()):
+            break
+    return pseudonyms
 
 
 def _moved(
-    addresses: Collection[bytes], same: Callable[[int, bytes], Sequence[int]], before: bytes = b""
+    addresses: Collection[bytes], class_of: Callable[[int, bytes], Sequence[int]], prefix: bytes = b""
 ) -> Iterable[tuple[bytes, bytes]]:
-    """Other addresses for some that begin alike: those of one network stay in one, and all in their order.
+    """Pair addresses that share a prefix with a replacement for the rest, in the same order.
 
-    `same` gives the values of a byte that are written with as many characters, where something stands before it.
+    `class_of` gives the values that can replace a byte after a prefix.
     """
     if not addresses:
         return
-    at = len(before)
+    at = len(prefix)
     if at == len(next(iter(addresses))):
-        yield before, b""
+        yield prefix, b""
         return
     by_value: dict[int, list[bytes]] = {}
     for address in addresses:
         by_value.setdefault(address[at], []).append(address)
     new: dict[int, int] = {}
     for value in sorted(by_value):
-        if value in new:
-            continue
-        choice = same(value, before)
-        used = sorted(value for value in by_value if value in choice)
-        others = [value for value in choice if value not in by_value]
-        chosen = sorted(_CHANCE.sample(others if len(others) >= len(used) else list(choice), len(used)))
-        new.update(zip(used, chosen, strict=True))
+        if value not in new:
+            candidates = class_of(value, prefix)
+            used = sorted(other for other in by_value if other in candidates)
+            unused = [other for other in candidates if other not in by_value]
+            chosen = _RANDOM.sample(unused if len(unused) >= 4 * len(used) else candidates, len(used))
+            new.update(zip(used, sorted(chosen), strict=True))
     for value, alike in by_value.items():
-        for old, rest in _moved(alike, same, before + bytes([value])):
+        for old, rest in _moved(alike, class_of, prefix + bytes([value])):
             yield old, bytes([new[value]]) + rest
 
 
-def _same_digits(value: int, before: bytes) -> Sequence[int]:
-    """The bytes of IPv4 addresses with as many digits; the first one is that of a host's address, or of loopback."""
-    if not before and value == _LOOPBACK:
-        return [value]
-    largest = 255 if before else _MULTICAST - 1
-    classes = (range(1 - bool(before), 10), range(10, 100), range(100, largest + 1))
-    return [one for one in next(numbers for numbers in classes if value in numbers) if before or one != _LOOPBACK]
+def _octet_class(value: int, prefix: bytes) -> Sequence[int]:
+    return next(octets for octets in (_OCTETS if prefix else _FIRST_OCTETS) if value in octets)
 
 
-def _same_zero(value: int, before: bytes) -> Sequence[int]:
-    """The hexadecimal digits of IPv6 addresses: a 0 stays, and so does what says that an address is of one link."""
-    if value == ord("0") or (len(before) < 4 and (before + bytes([value])) in (b"f", b"fe", b"fe8")):
+def _nibble_class(value: int, prefix: bytes) -> Sequence[int]:
+    """Zeros decide the text length of an IPv6 address, so they stay. Link-local addresses stay link-local."""
+    if value == ord("0") or prefix + bytes([value]) in (b"f", b"fe", b"fe8"):
         return [value]
-    return list(b"123456789abcdef")
+    return {b"": b"123456789abcde", b"f": b"123456789abcd", b"fe": b"12345679abcdef"}.get(prefix, b"123456789abcdef")
 
 
 def _shape(name: bytes) -> bytes:
-    """Where a name has letters and digits."""
-    return bytes(
-        ord("0") if byte in _DIGITS else ord("a") if byte in _ALPHANUMERIC or byte > 127 else byte for byte in name
-    )
+    """The positions of digits and separators, by which a name is told from an address and split from its port."""
+    return bytes(byte if byte in _SEPARATORS else ord("0") if byte in _DIGITS else ord("a") for byte in name)
 
 
-def _like(shape: bytes) -> bytes:
-    """A name of this shape."""
-    choice = {ord("0"): _DIGITS, ord("a"): _LETTERS}
-    return bytes(_CHANCE.choice(choice.get(byte, bytes([byte]))) for byte in shape)
-
-
-def _renamed(names: Sequence[bytes]) -> Iterable[tuple[bytes, bytes]]:
-    """Other names of the same shape, in the same order; if there are too many, each gets that of another."""
-    tries = {_like(_shape(names[0])) for _ in range(_TRIES * len(names))}
-    free = sorted(tries.difference(names))
-    ordered = sorted(names)
-    if len(free) < len(names):
-        return zip(ordered, (*ordered[1:], ordered[0]), strict=True)
-    return zip(ordered, sorted(_CHANCE.sample(free, len(names))), strict=True)
+def _renamed(shape: bytes, names: Sequence[bytes]) -> Iterable[tuple[bytes, bytes]]:
+    """Pair names with random ones of their shape, in the same order; these repeat only if the shape has too few."""
+    alphabets = [{ord("0"): _DIGITS, ord("a"): _LETTERS}.get(byte, bytes([byte])) for byte in shape]
+    drawn = {bytes(map(_RANDOM.choice, alphabets)) for _ in range(4 * len(names) + 100)}
+    unused = drawn.difference(names, _COMMON_NAMES)
+    candidates = list(unused if len(unused) >= len(names) else drawn)
+    chosen = sorted(_RANDOM.sample(candidates, min(len(names), len(candidates))))
+    return zip(sorted(names), cycle(chosen))

@@ -1,160 +1,181 @@
-"""What is said on the connections of a capture, without what is private: where it stands in each stream."""
+"""The first pass over the TCP streams of a capture, which builds the anonymized content of each."""
 
 from __future__ import annotations
 
 from array import array
-from bisect import bisect_right
+from collections import defaultdict
 from functools import partial
-from hashlib import blake2b
-from secrets import token_bytes
 from typing import TYPE_CHECKING
 
 from raft_dissect.anonymous import clients, messages
+from raft_dissect.anonymous.identifiers import Identifiers
+from raft_dissect.anonymous.member_lists import MemberResponses
 from raft_dissect.anonymous.openings import Openings
-from raft_dissect.anonymous.pages import Pages, is_readable
-from raft_dissect.anonymous.pseudonyms import Words
+from raft_dissect.anonymous.overlay import Overlay
+from raft_dissect.anonymous.payloads import Payloads
 from raft_dissect.content.writes import SAMPLES
 from raft_dissect.streams import Engine
-from raft_dissect.streams.payload import Samples
-from raft_dissect.values import Diagnostic, Message, StreamOpened
+from raft_dissect.streams.directions import UNKNOWN
+from raft_dissect.streams.reassembly import Chunk, Reassembly
+from raft_dissect.streams.segments import SYN
+from raft_dissect.values import Diagnostic, Message, Place, StreamOpened
 from raft_dissect.values.clients import ClientExchange
+from raft_dissect.wire.table import PREAMBLE_LENGTH
 
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterable
 
     from raft_dissect.anonymous.messages import Part
     from raft_dissect.anonymous.pseudonyms import Names
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event, Packet
     from raft_dissect.values.clients import ClientMessage
+    from raft_dissect.wire import Handshake
 
-_NOWHERE = -1
-_PREAMBLE = 16
-_DIGEST = 16
-_WITH_ADDRESSES = ("ADD", "SERVER", "SERVERS")
-"""Requests and responses that name servers."""
-
-
-class Kept:
-    """The bytes of one stream that are written; all others are zeros."""
-
-    __slots__ = ("_pieces", "_starts")
-
-    def __init__(self) -> None:
-        self._starts: list[int] = []
-        self._pieces: list[bytearray] = []
-
-    def put(self, position: int, data: bytes) -> None:
-        """Write bytes at a position; what is written later stands above what was there."""
-        if self._starts and self._starts[-1] + len(self._pieces[-1]) == position:
-            self._pieces[-1] += data
-            return
-        number = bisect_right(self._starts, position)
-        self._starts.insert(number, position)
-        self._pieces.insert(number, bytearray(data))
-
-    def cut(self, position: int, size: int) -> bytes:
-        """So many bytes from a position on."""
-        out = bytearray(size)
-        number = max(bisect_right(self._starts, position) - 1, 0)
-        while number < len(self._starts) and self._starts[number] < position + size:
-            at = self._starts[number] - position
-            piece = self._pieces[number][max(-at, 0) : size - at]
-            out[max(at, 0) : max(at, 0) + len(piece)] = piece
-            number += 1
-        return bytes(out)
+_NO_STREAM = -1
+_MAX_PENDING = 32 * 1024 * 1024
+"""Bytes of all streams that wait behind gaps before the gaps are given up."""
 
 
-class Conversations:
-    """Reads a capture once; then gives for each of its packets what it is to carry."""
+class Streams:
+    """Takes every packet once; after `close` and `name` it has the new payload of each segment."""
 
     def __init__(self, seen: Names) -> None:
-        """`seen` is told all names."""
+        """`seen` collects the addresses inside messages."""
         self._seen = seen
-        self._secret = token_bytes()
-        self._engine = Engine(keep_payload=True, clients=True, by_position=True)
-        self._words = Words()
-        self._kept: dict[int, Kept] = {}
-        self._samples = Samples(SAMPLES)
-        self._pages = Pages(self._words)
-        self._commands: dict[bytes, bytes] = {}  # those that the report looks into, by their digests
-        self._named: list[tuple[int, int, Callable[[Names], bytes]]] = []
-        self._openings: dict[int, Openings] = {}
-        self._streams = array("q")  # by packet
-        self._positions = array("q")
+        self._engine = Engine(digest_data=True, samples=SAMPLES, clients=True, by_position=True)
+        self._identifiers = Identifiers()
+        self._payloads = Payloads(self._identifiers)
+        self._overlays: defaultdict[int, Overlay] = defaultdict(Overlay)
+        self._with_addresses: list[tuple[int, int, Callable[[Names], bytes]]] = []
+        self._unverified: list[tuple[int, int, int, bytes]] = []  # client messages: stream, start, end, new bytes
+        self._handshakes: dict[int, tuple[int, Handshake]] = {}  # not written yet, with their positions
+        self._openings: dict[int, tuple[Reassembly, Openings]] = {}
+        self._pending = 0
+        self._members = MemberResponses()
+        self._streams, self._starts, self._ends = array("q"), array("q"), array("q")  # by packet
 
     def feed(self, packet: Packet, segment: Segment | None) -> None:
-        """Take the next packet, and the TCP segment that is complete with it."""
+        """Take the next packet, and the TCP segment that it completes."""
         events = self._engine.feed(packet)
-        found = self._engine.position(segment) if segment is not None and segment.data else None
-        stream, position = (_NOWHERE, 0) if found is None else (found[0].number, found[1])
-        self._streams.append(stream)
-        self._positions.append(position)
+        found = None if segment is None else self._engine.position(segment)
+        stream, start, end = _NO_STREAM, 0, 0
         if segment is not None and found is not None:
-            for at, data in self._openings.setdefault(stream, Openings()).look(position, segment.data):
-                self._put(stream, at, data)
-        for event in events:
-            self._event(event)
-        self._hear()
+            stream, start, end = found[0].number, found[1], found[1] + segment.length
+            chunk = Chunk(start, segment.data, end, packet.frame, Place(packet.time_ns, packet.frame))
+            self._reassemble(stream, chunk, segment)
+            if segment.data and (members := self._members.take(found[0], chunk)):
+                self._client_message(members)
+        self._streams.append(stream)
+        self._starts.append(start)
+        self._ends.append(end)
+        self._take(events)
 
     def close(self) -> dict[str, int]:
-        """Know that there are no more packets; give how many connections carried what."""
-        for event in self._engine.close():
-            self._event(event)
-        self._hear()
+        """End the first pass; return the number of connections by protocol."""
+        self._take(self._engine.close())
+        self._skip_gaps()
+        for stream, (_, openings) in self._openings.items():
+            if openings.has_start:
+                self._put_handshake(stream)
+            for position, data in openings.pieces():
+                self._put(stream, position, data)
+        self._openings.clear()
+        for stream, position, data in self._payloads.pieces():
+            self._put(stream, position, data)
+        self._put_unverified()
         return dict(self._engine.statistics.streams)
 
     def name(self, names: Names) -> None:
-        """Write all names."""
-        for stream, position, make in self._named:
-            self._put(stream, position, make(names))
+        """Write the parts that hold addresses."""
+        for stream, position, build in self._with_addresses:
+            self._put(stream, position, build(names))
 
-    def carried(self, frame: int, size: int) -> bytes:
-        """The first bytes of the segment that is complete with a packet; those count from 1."""
-        kept = self._kept.get(self._streams[frame - 1])
-        return bytes(size) if kept is None else kept.cut(self._positions[frame - 1], size)
+    def payload(self, frame: int, size: int) -> bytes:
+        """Return the first bytes of the segment that a packet completes; frames count from 1."""
+        overlay = self._overlays.get(self._streams[frame - 1])
+        return bytes(size) if overlay is None else overlay.read(self._starts[frame - 1], size)
+
+    def _reassemble(self, stream: int, chunk: Chunk, segment: Segment) -> None:
+        """Follow what the engine passes over: HTTP heads and TLS records."""
+        if not segment.length and not segment.flags & SYN:
+            return
+        if stream not in self._openings:
+            openings = Openings()
+            self._openings[stream] = Reassembly(openings), openings
+        reassembly, openings = self._openings[stream]
+        if segment.flags & SYN and reassembly.next == UNKNOWN:
+            reassembly.next = chunk.position
+            openings.start(chunk.position)
+        if segment.length and not reassembly.is_far(segment.sequence):
+            self._pending -= reassembly.pending_bytes
+            reassembly.receive(chunk, segment, chunk.place)
+            self._pending += reassembly.pending_bytes
+        if self._pending > _MAX_PENDING:
+            self._skip_gaps()
+
+    def _skip_gaps(self) -> None:
+        for reassembly, _ in self._openings.values():
+            while reassembly.is_waiting:
+                reassembly.skip_hole()
+        self._pending = 0
 
     def _put(self, stream: int, position: int, part: Part) -> None:
         if isinstance(part, bytes):
-            self._kept.setdefault(stream, Kept()).put(position, part)
+            self._overlays[stream].put(position, part)
         else:
             part(self._seen)
-            self._named.append((stream, position, part))
+            self._with_addresses.append((stream, position, part))
 
-    def _event(self, event: Event) -> None:
-        if isinstance(event, Diagnostic) and event.message is not None:
-            event = event.message  # one that the capture ends in
-        if isinstance(event, StreamOpened) and event.stream.handshake is not None and event.offset is not None:
-            self._put(
-                event.stream.number, event.offset, partial(messages.handshake, event.stream.handshake, self._digest)
-            )
-        elif isinstance(event, Message) and event.offset is not None:
-            for at, part in messages.header(event, self._digest):
-                self._put(event.stream.number, event.offset + at, part)
-            begin = event.offset + _PREAMBLE + event.preamble.header_length
-            is_sample = self._samples.take(event)
-            for at, part in messages.payload(event, self._digest, lambda data: self._command(data, is_sample)):
-                self._put(event.stream.number, begin + at, part)
+    def _take(self, events: Iterable[Event]) -> None:
+        for event in events:
+            if isinstance(event, Message):
+                self._message(event)
+            elif isinstance(event, Diagnostic) and event.message is not None:  # the stream ended inside it
+                self._message(event.message)
+            elif isinstance(event, StreamOpened) and event.stream.handshake is not None and event.offset is not None:
+                self._handshakes[event.stream.number] = event.offset, event.stream.handshake
+        for exchange in self._engine.take_clients():
+            if isinstance(exchange, ClientExchange):
+                if exchange.is_last:
+                    self._client_message(exchange.request)
+                if exchange.response is not None:
+                    self._client_message(exchange.response)
 
-    def _hear(self) -> None:
-        """Take what clients have asked, and what they were answered."""
-        for event in self._engine.take_clients():
-            if isinstance(event, ClientExchange):
-                for message in (event.request if event.is_last else None, event.response):
-                    if message is not None:
-                        self._client_message(message)
+    def _message(self, message: Message) -> None:
+        if message.offset is None:
+            return
+        stream = message.stream.number
+        self._put_handshake(stream)
+        for at, part in messages.header(message):
+            self._put(stream, message.offset + at, part)
+        payload = message.offset + PREAMBLE_LENGTH + message.preamble.header_length
+        for position, part in self._payloads.take(message, payload):
+            self._put(stream, position, part)
+
+    def _put_handshake(self, stream: int) -> None:
+        """Write a handshake that a SYN precedes or a message follows. Other data can look like one, id included."""
+        if stream in self._handshakes:
+            position, handshake = self._handshakes.pop(stream)
+            self._put(stream, position, partial(messages.handshake, handshake))
 
     def _client_message(self, message: ClientMessage) -> None:
-        make = partial(clients.message, message, self._words)
-        has_addresses = message.name in _WITH_ADDRESSES
-        self._put(message.stream.number, message.position, make if has_addresses else make(self._seen))
+        stream, start = message.stream.number, message.position
+        part = clients.whole(message, self._identifiers)
+        if part is not None:
+            self._put(stream, start, part)
+        else:
+            end = start + clients.length(message)
+            self._unverified.append((stream, start, end, clients.beginning(message, self._identifiers)))
 
-    def _command(self, data: bytes, is_sample: bool) -> bytes:
-        """What stands for a command: its digest, or where the report looks into it, one that changes other content."""
-        digest = self._digest(data)
-        if is_sample and is_readable(data):
-            self._commands[digest] = self._pages.command(data)
-        return self._commands.get(digest, digest[: len(data)])
+    def _put_unverified(self) -> None:
+        """Write client messages that do not decode only if they begin and end with segments.
 
-    def _digest(self, data: bytes) -> bytes:
-        return blake2b(data, key=self._secret, digest_size=_DIGEST).digest()
+        After a gap, an integer in a row can pass for the head of a message, and would be written as its length.
+        """
+        unmatched = {(stream, at) for stream, start, end, _ in self._unverified for at in (start, end)}
+        for boundaries in (self._starts, self._ends):
+            unmatched.difference_update(zip(self._streams, boundaries, strict=True))
+        for stream, start, end, data in self._unverified:
+            if (stream, start) not in unmatched and (stream, end) not in unmatched:
+                self._put(stream, start, data)

@@ -1,4 +1,4 @@
-"""The command `anonymize`: a capture that can be given away."""
+"""The `anonymize` command: writes a capture that is safe to share."""
 
 from __future__ import annotations
 
@@ -24,20 +24,22 @@ if TYPE_CHECKING:
     from raft_dissect.values.capture_time import Item
 
 _DESCRIPTION = """\
-Write a capture in which addresses, names and all contents are replaced, so that you can send it to somebody who helps.
-Packets keep their times and lengths and servers their ids, so reports say the same but for the names."""
+Write a copy of a capture that is safe to share. Addresses and names get pseudonyms, and all content is removed.
+Times, lengths, ports, terms, indexes and server ids are kept, so the diagnosis stays the same."""
 _READ = ("raft", "dqlite_client", "empty")
-"""Connections of which what is said stays, without names and contents."""
+"""Connections whose messages are kept."""
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
+_PCAP_END_NS = (1 << 32) * 1_000_000_000
+"""The first time that a pcap file cannot hold, in the year 2106."""
 
 
 def add(commands: Commands) -> None:
     command = commands.add_parser(
-        "anonymize", help="a capture without names and contents, to give away", description=_DESCRIPTION
+        "anonymize", help="write an anonymized capture that is safe to share", description=_DESCRIPTION
     )
     command.set_defaults(run=run)
     command.add_argument("files", metavar="IN", nargs="+", help="capture files; several become one capture")
-    command.add_argument("out", metavar="OUT", help="the file to write, .pcapng or .pcap; none is written over")
+    command.add_argument("out", metavar="OUT", help="the file to write, .pcapng or .pcap; never overwritten")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -50,6 +52,7 @@ def run(options: argparse.Namespace) -> int:
     links = set()
     packets = 0
     for packet in _packets(options.files, problems):
+        _check_time(packet, options.out)
         anonymizer.look(packet)
         links.add(packet.link_type)
         packets += 1
@@ -64,7 +67,7 @@ def run(options: argparse.Namespace) -> int:
     others = {kind: number for kind, number in streams.items() if kind not in _READ}
     print(f"{options.out}: {counted(packets, 'packet')} without names and contents")
     if others:
-        print(f"of what else is sent only lengths are left{other_connections(others)}")
+        print(f"only lengths are kept of other traffic{other_connections(others)}")
     for problem in problems:
         complain(
             f"{options.files[problem.file]}: after frame {problem.frame}, at byte {problem.offset}: {problem.detail}"
@@ -80,7 +83,14 @@ def _check(options: argparse.Namespace) -> None:
         usage(f"the name of OUT must end in {_PCAPNG} or {_PCAP}, which is the format")
     os.stat(os.path.dirname(options.out) or os.curdir)
     if os.path.lexists(options.out):
-        usage(f"{options.out} is there already, and is not written over")
+        usage(f"{options.out} already exists, and is not overwritten")
+
+
+def _check_time(packet: Packet, out: str) -> None:
+    if packet.time_ns < 0:
+        usage(f"packet {packet.frame} has a time before 1970, which cannot be written")
+    if packet.time_ns >= _PCAP_END_NS and out.endswith(_PCAP):
+        usage(f"packet {packet.frame} has a time after 2106, which {_PCAP} cannot hold; use {_PCAPNG}")
 
 
 def _packets(files: Sequence[str], problems: list[CaptureProblem]) -> Iterator[Packet]:

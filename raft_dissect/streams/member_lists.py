@@ -63,7 +63,7 @@ class MemberLists:
             partial = self._partial.pop(direction.stream.number, None)
             if partial is not None and partial.next_position == position:
                 content = partial.content + data
-        size = _response_size(content)
+        size = response_size(content)
         if size < len(content) or direction.framer.is_raft or direction is direction.connection.client:
             return None
         if size == len(content):
@@ -88,7 +88,7 @@ class MemberLists:
         return MemberList(members, place, responder)
 
 
-def _response_size(content: bytes) -> int:
+def response_size(content: bytes) -> int:
     """The size in bytes of the response that starts with these bytes; -1 if they do not start one."""
     if len(content) < _START.size:
         return -1

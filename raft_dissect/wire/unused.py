@@ -54,6 +54,11 @@ _RESERVED = {
     if message.number not in (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT)
 }
 
+_WORD = 8
+_TEXT = 6
+"""Printable characters in a row that are taken for text."""
+_POINTERS = range(0x5500_0000_0000, 0x8000_0000_0000)
+"""Where Linux puts the heap, libraries and stacks of 64-bit programs."""
 _FEW = 16
 """Entries of a header whose unused bytes are looked at together."""
 
@@ -100,3 +105,18 @@ def configuration_padding(data: bytes) -> bytes:
         return data[configuration_length(data) :]
     except MalformedError:
         return b""
+
+
+def looks_like_text(data: bytes) -> bool:
+    """Whether the start of some unused bytes has a run of printable characters."""
+    run = 0
+    for byte in data[:256]:
+        run = run + 1 if 32 <= byte < 127 else 0
+        if run >= _TEXT:
+            return True
+    return False
+
+
+def looks_like_pointer(data: bytes) -> bool:
+    """Whether unused bytes are one word that holds a memory address."""
+    return len(data) == _WORD and int.from_bytes(data, "little") in _POINTERS

@@ -4,15 +4,12 @@ from __future__ import annotations
 
 import json
 import re
-import socket
 import stat
 from functools import cache
-from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.anonymous.pseudonyms import Pseudonyms, Seen
 from raft_dissect.capture import open_capture
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.values import Packet
@@ -225,37 +222,3 @@ def test_nothing_is_written_over(tmp_path: Path) -> None:
     out.write_text("mine")
     assert run("anonymize", "s1-canon-0.18.1.pcap", str(out)).code == 2
     assert out.read_text() == "mine"
-
-
-# Names
-
-
-def test_names_keep_length_order_and_network() -> None:
-    hosts = ["10.0.0.9", "10.0.0.10", "10.0.0.200", "10.0.1.9", "172.16.0.1", "fd00::1", "fd00::2", "fe80::a:1"]
-    texts = [f"[{host}]:9000" if ":" in host else f"{host}:9000" for host in hosts] + ["db1:1", "db2:1", "é.example"]
-    seen = Seen()
-    for text in texts:
-        seen.advertised(text)
-    names = Pseudonyms(seen)
-    new = [names.advertised(text) for text in texts]
-    assert [len(text.encode()) for text in texts] == [len(text) for text in new]
-    assert len({*texts, *new}) == 2 * len(texts)
-    moved = [ip_address(names.host(socket.inet_pton(socket.AF_INET6 if ":" in host else 2, host))) for host in hosts]
-    assert moved[:5] == sorted(moved[:5])  # type: ignore[type-var]
-    assert len({str(host).rpartition(".")[0] for host in moved[:3]}) == 1
-    assert new[8] < new[9]
-
-
-def test_address_that_is_no_text_is_replaced_as_well() -> None:
-    seen = Seen()
-    address = b"db\xff1:9000".decode("utf-8", "surrogateescape")
-    seen.advertised(address)
-    assert re.fullmatch(r"[a-z]{3}\d:9000", Pseudonyms(seen).advertised(address))
-
-
-def test_what_everybody_has_stays() -> None:
-    seen = Seen()
-    everybodys = ["127.0.0.1:9000", "0.0.0.0:1", "[::1]:9000", "[::]:80"]
-    for text in everybodys:
-        seen.advertised(text)
-    assert [Pseudonyms(seen).advertised(text) for text in everybodys] == everybodys

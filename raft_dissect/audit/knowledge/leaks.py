@@ -5,16 +5,13 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, Literal
 
+from raft_dissect.wire.unused import looks_like_pointer, looks_like_text
+
 if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 LeakKind = Literal["trailer", "entry", "configuration", "reserved", "handshake"]
 """Of `wire.Unused`, and what stands behind the address in a handshake."""
-_WORD = 8
-_TEXT = 6
-"""Characters in a row that are taken for text."""
-_ADDRESSES = range(0x5500_0000_0000, 0x8000_0000_0000)
-"""Where Linux puts the heap, libraries and stacks of 64-bit programs."""
 _WHERE: dict[str, str] = {
     "trailer": "at the end of headers",
     "entry": "in the headers of entries",
@@ -41,8 +38,8 @@ class Leaks:
         self._sizes[kind] += (len(data) - data.count(0)) * times
         self._messages[kind] += times
         if kind != "entry":  # the bytes of different entries do not belong together
-            self._text = self._text or _has_text(data)
-            self._addresses = self._addresses or (len(data) == _WORD and int.from_bytes(data, "little") in _ADDRESSES)
+            self._text = self._text or looks_like_text(data)
+            self._addresses = self._addresses or looks_like_pointer(data)
 
     @property
     def telling(self) -> bool:
@@ -60,13 +57,3 @@ class Leaks:
 
 def _times(number: int) -> str:
     return "once" if number == 1 else f"{number} times"
-
-
-def _has_text(data: bytes) -> bool:
-    """Whether there are so many printable characters in a row."""
-    row = 0
-    for byte in data[:256]:
-        row = row + 1 if 32 <= byte < 127 else 0
-        if row >= _TEXT:
-            return True
-    return False

@@ -1,0 +1,45 @@
+"""TCP headers: everything that loss, latency and flow control are measured from, and a checksum of the new bytes."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.anonymous.ip import TCP, sized
+from raft_dissect.streams.checksum import checksum, is_damaged, tcp_header
+
+if TYPE_CHECKING:
+    from raft_dissect.streams.segments import Segment
+
+_CHECKSUM, _OPTIONS = 16, 20
+_END, _NOP = 0, 1
+_OPTION_LENGTHS = {2: (4,), 3: (3,), 4: (2,), 5: (10, 18, 26, 34), 8: (10,)}
+"""The options that are kept, by kind: MSS, window scale, SACK permitted, SACK and timestamps."""
+
+
+def segment(original: Segment, hosts: bytes, payload: bytes) -> bytes:
+    """Rebuild a segment around an anonymized payload; `hosts` are the pseudonyms of source and destination.
+
+    The checksum stays absent if it was absent, and wrong if it was wrong.
+    """
+    covered = tcp_header(original)
+    header = sized(covered.header, (covered.header[12] >> 4) * 4)
+    before, after = header[:_CHECKSUM], bytes(2) + _options(header[_OPTIONS:]) + payload
+    if not any(header[_CHECKSUM : _CHECKSUM + 2]):
+        return before + bytes(2) + after
+    pseudo_header = hosts + TCP.to_bytes(2) + (len(header) + original.length).to_bytes(4)
+    error = b"\0\1" * is_damaged(covered, original.data, original.length)
+    return before + checksum(error + pseudo_header + before + after) + after
+
+
+def _options(data: bytes) -> bytes:
+    """Unknown options become NOPs: zeros would end the list, and hide the timestamps after them."""
+    out = bytearray()
+    while (at := len(out)) < len(data) and data[at] != _END:
+        if data[at] == _NOP:
+            out.append(_NOP)
+            continue
+        length = int.from_bytes(data[at + 1 : at + 2])
+        if not 2 <= length <= len(data) - at:
+            break
+        out += data[at : at + length] if length in _OPTION_LENGTHS.get(data[at], ()) else bytes([_NOP]) * length
+    return sized(bytes(out), len(data))

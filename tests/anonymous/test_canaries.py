@@ -1,0 +1,104 @@
+"""Seeded random secrets go into every place that can hold one, and come out of no anonymized capture and no output."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import TYPE_CHECKING, NamedTuple
+
+import pytest
+
+from tests.support.build import canary_packets, canary_sql
+from tests.support.build.canaries import Canaries
+from tests.support.build.capture_files import pcap, read
+from tests.support.drive.command import run
+from tests.support.effort import EVERY
+from tests.support.rig import DqliteCluster, needs_clusters
+from tests.support.rig.dqlite_client import DqliteError
+from tests.support.rig.waiting import wait_for
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+SEEDS = range(20 if EVERY else 1)
+
+
+class Planted(NamedTuple):
+    file: Path
+    secret: Canaries
+
+
+def record_real_nodes(file: Path, secret: Canaries) -> None:
+    """Two nodes replicate the statements, and a third joins late enough to need a snapshot."""
+    with DqliteCluster(threshold=8, trailing=8) as cluster, cluster.network.capture(file):
+        leader = cluster.start(2)
+        database = secret.name("database name")
+        with cluster.connect(leader) as client:
+            client.open(database)
+            for sql, parameters in canary_sql.writes(secret):
+                client.execute(sql, *parameters)
+            for sql, parameters in canary_sql.queries(secret):
+                client.query(sql, *parameters)
+            for sql, parameters in canary_sql.failures(secret):
+                with suppress(DqliteError):
+                    client.execute(sql, *parameters)
+            client.nodes()
+            client.dump(database)
+        wait_for("a snapshot", lambda: any((cluster.folder / str(leader) / "data").glob("snapshot-*.meta")))
+        cluster.add(3)
+        for host in (1, 2, 3):
+            secret.address("node", cluster.network.ip(host))
+
+
+@pytest.fixture(
+    scope="module",
+    params=[
+        pytest.param((source, seed), id=f"{source}-{seed}", marks=[pytest.mark.xdist_group(source), *marks])
+        for source, marks in (("constructed", []), ("real", [needs_clusters()]))
+        for seed in SEEDS
+    ],
+)
+def planted(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Planted:
+    source, seed = request.param
+    file, secret = tmp_path_factory.mktemp("canaries") / "capture", Canaries(seed)
+    if source == "real":
+        record_real_nodes(file, secret)
+    else:
+        file.write_bytes(canary_packets.pcapng(secret))
+    return Planted(file, secret)
+
+
+def anonymized(file: Path, folder: Path) -> Path:
+    out = folder / "anonymized.pcapng"
+    done = run("anonymize", str(file), str(out))
+    assert (done.code, done.err) == (0, "")
+    return out
+
+
+def test_the_search_finds_every_secret_in_the_original(planted: Planted) -> None:
+    assert planted.secret.found(planted.file.read_bytes()) == [canary.place for canary in planted.secret.planted]
+
+
+def test_no_secret_or_address_is_in_the_anonymized_file(planted: Planted, tmp_path: Path) -> None:
+    out = anonymized(planted.file, tmp_path)
+    assert planted.secret.found(out.read_bytes()) == []
+    # An empty file would pass as well.
+    assert "InstallSnapshot" in run("messages", str(out)).out
+    assert "WITHOUT" in run("sql", "--json", str(out)).out
+
+
+@pytest.mark.parametrize("damage", ["late start", "loss", "reordering", "snaplen"])
+def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, tmp_path: Path) -> None:
+    """Bytes from the middle of a message must not be taken for fields that are kept."""
+    chance = Canaries(len(planted.secret.planted)).random
+    packets = [packet for packet in read(planted.file) if getattr(packet, "link_type", None) == 1]
+    if damage == "late start":
+        packets = packets[chance.randrange(len(packets) // 2) :]
+    elif damage == "loss":
+        packets = [packet for packet in packets if chance.random() > 0.2]
+    elif damage == "reordering":
+        packets.sort(key=lambda packet: packet.frame + chance.uniform(0, 6))
+    else:
+        packets = [packet._replace(data=packet.data[: chance.randrange(40, 200)]) for packet in packets]
+    file = tmp_path / "damaged.pcap"
+    file.write_bytes(pcap(*packets))
+    assert planted.secret.found(anonymized(file, tmp_path).read_bytes()) == []
