@@ -79,6 +79,8 @@ def _is_evident_at_victim(scene: Scene, fault: Fault) -> bool:
     member = scene.view.member
     if fault.kind not in _SEEN_BY_VICTIM:
         return False
+    if fault.mutual and not scene.sees_process:
+        return False  # nothing is sent or received, so the capture merely seems to end
     if fault.kind == "blackhole" or not scene.sees_wire:
         return _sees_start(scene, fault) and member in scene.timeline.roles(fault.start).voters
     return scene.timeline.tolerance(scene.view.end) >= 0 or shows_lost_quorum(scene)

@@ -91,7 +91,7 @@ def _in_leader(scene: Scene, health: Json) -> Iterator[str]:
     if _is_cut_off(scene):
         possible = timeline.named_leaders(scene.view.begin - SLACK_SECONDS, scene.now + SLACK_SECONDS)
     else:
-        possible = {timeline.leader(moment) for moment in moments(scene.now - SLACK_SECONDS, scene.now + SLACK_SECONDS)}
+        possible = set().union(*map(timeline.possible_leaders, (*_recent(scene), scene.now + SLACK_SECONDS)))
     if claimed is not None and claimed not in possible:
         yield f"leader {claimed}"
 

@@ -38,10 +38,16 @@ class GoDrillCluster(Rig[_Node]):
     def form(self, plan: Plan) -> None:
         lease = plan.members / _LOADED_WRITES_PER_SECOND if plan.loaded else _IDLE_LEASE_SECONDS
         certificate = str(CERTIFICATE) if plan.product == "go-tls" else "-"
-        for host in range(1, plan.members + 1):
+        first = plan.join_order[0]
+        for host in plan.join_order:
             folder = self.folder / str(host)
             program = [*self.network.command(host), str(built_go(SOURCE)), "-latency=0", f"-lease={lease}s"]
-            arguments = [str(folder), certificate, self.address(host), *([self.address(1)] if host > 1 else [])]
+            arguments = [
+                str(folder),
+                certificate,
+                self.address(host),
+                *([self.address(first)] if host != first else []),
+            ]
             self._start_in_namespace(host, _Node([*program, *arguments], folder))
             clock.require(f"node {host} joins", (folder / "control").exists, 60)
 

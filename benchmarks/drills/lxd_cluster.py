@@ -46,7 +46,7 @@ class LxdDrillCluster:
 
     def identities(self) -> dict[int, tuple[int, str | None]]:
         query = {"database": "local", "query": "SELECT address, id FROM raft_nodes"}
-        (result,) = next(iter(self._daemons.request(1, "POST", "/internal/sql", query).values()))
+        (result,) = next(iter(self._daemons.request(self._daemons.hosts[-1], "POST", "/internal/sql", query).values()))
         ids = dict(result.get("rows") or result["Rows"])
         return {host: (ids[self._daemons.address(host)], f"node{host}") for host in self._daemons.hosts}
 
@@ -78,7 +78,7 @@ class LxdDrillCluster:
 @contextmanager
 def lxd_cluster(plan: Plan) -> Iterator[LxdDrillCluster]:
     """An idle cluster gets no writes from here: the leader's own heartbeats write every ten seconds."""
-    with (IncusCluster if plan.product == "incus" else LxdCluster)(plan.members) as daemons:
+    with (IncusCluster if plan.product == "incus" else LxdCluster)(plan.join_order) as daemons:
         cluster, finished = LxdDrillCluster(daemons), threading.Event()
         jobs = [(cluster.poll, _POLL_SECONDS)]
         if plan.loaded:

@@ -64,6 +64,11 @@ class Plan:
     """How long the captures run before the first fault."""
 
     @property
+    def join_order(self) -> list[int]:
+        """Shuffled, so that an address does not reveal the role: the first member leads, and the next two vote."""
+        return random.Random(f"order {self.seed}").sample(range(1, self.members + 1), self.members)
+
+    @property
     def name(self) -> str:
         faults = "+".join(f"{step.kind}-{step.whom}" for step in self.steps) or "none"
         ending = "-ends" if self.scenario == "ending" else ""

@@ -30,6 +30,8 @@ if TYPE_CHECKING:
 
 _LATE_SECONDS = 15
 """From the first fault to the start of the late views."""
+_TARDY_SECONDS = 12
+"""How long `live` may take to start, so that a late view still lasts long enough."""
 _LATE_VIEW_SECONDS = 30
 _AFTER_SECONDS = 48
 """From the first fault to the end of the recording, at least."""
@@ -107,6 +109,8 @@ class _Drill:
             clock.sleep_until(start + _LATE_SECONDS)
             if self._has_stable_process(watched, saboteur.faults):
                 self._watch(watched, "late", undo)
+                if time.time() > start + _LATE_SECONDS + _TARDY_SECONDS:
+                    raise TimeoutError("the late views began too late: the machine is too busy")
             for step, future in running:
                 if step.kind != "crashloop":
                     future.result()
@@ -125,7 +129,7 @@ class _Drill:
         latest = {host: answers[-1] for host in self._network.hosts if (answers := self._cluster.answers(host))}
         if len(latest) < self._plan.members:
             return None
-        roles = latest.get(latest[1].leader or 0)
+        roles = latest.get(latest[self._plan.join_order[0]].leader or 0)
         if roles is None or (len(roles.voters), len(roles.standbys)) != (_VOTERS, self._plan.members - _VOTERS):
             return None
         return roles if all(latest[voter].leader == roles.leader for voter in roles.voters) else None
@@ -187,6 +191,8 @@ class _Drill:
         now = self._agreed_roles()
         if now is None or now[1:] != roles[1:]:
             raise OSError("the roles changed before the fault")
+        if any(self._cluster.answers(host)[-1].time < time.time() - _POLL_GAP_SECONDS for host in self._network.hosts):
+            raise TimeoutError("a member stopped answering before the fault: the machine is too busy")
 
     def _check_survivors(self, faults: list[Fault]) -> None:
         """Discard a recording in which a member crashed by itself, because its truth would be incomplete."""

@@ -73,8 +73,16 @@ class Timeline:
         return roles.member if is_current and is_able else None
 
     def named_leaders(self, begin: float, end: float) -> set[int]:
-        """Every member that any member took for the leader during an interval."""
-        return {claim.leader for claim in self._claims(begin, end) if claim.leader is not None}
+        """Every member that any member took for the leader during an interval, or may have while none answered."""
+        named = {claim.leader for claim in self._claims(begin, end) if claim.leader is not None}
+        return named.union(*(self._unobserved_leaders(moment) for moment in moments(begin, end)))
+
+    def possible_leaders(self, moment: float) -> set[int]:
+        """The leader, or the members that may have worked as leader while none answered."""
+        if leader := self.leader(moment):
+            return {leader}
+        has_quorum = self.tolerance(moment, INTERMITTENT) >= 0
+        return self._unobserved_leaders(moment) - self.victims(moment, INTERMITTENT) if has_quorum else set()
 
     def steady_leader(self, begin: float, end: float) -> int | None:
         """The leader of a whole interval, if no voter without a fault ever doubted it."""
@@ -83,6 +91,16 @@ class Timeline:
         witnesses = set(self.roles(end).voters) & set(self.roles(begin).voters) - victims
         leaders |= {claim.leader for claim in self._claims(begin, end) if claim.member in witnesses}
         return leaders.pop() if len(leaders) == 1 else None
+
+    def _unobserved_leaders(self, moment: float) -> set[int]:
+        """The leaders that were named next before and after a gap. LXD's API may stall long after an election."""
+        covering = self._claims(moment, moment)
+        if any(claim.leader == claim.member or claim.leader is None for claim in covering):
+            return set()
+        named = [claim for claim in self._truth.claims if claim.leader is not None]
+        before = max((claim for claim in named if claim.last <= moment), key=lambda claim: claim.last, default=None)
+        after = min((claim for claim in named if claim.first >= moment), key=lambda claim: claim.first, default=None)
+        return {claim.leader for claim in (before, after, *covering) if claim and claim.leader}
 
     def _claims(self, begin: float, end: float) -> list[Claim]:
         return [claim for claim in self._truth.claims if claim.first <= end and claim.last >= begin]

@@ -229,6 +229,14 @@ def test_evidence_depends_on_the_vantage_point(truth: Truth, view: Json, holds_e
     assert verdict(truth, **view).holds_evidence == holds_evidence
 
 
+def test_a_leader_counts_from_before_its_first_answer_unless_a_member_denied_it() -> None:
+    slow = [leads(1, BEGIN - 10, FAULT), leads(2, END - 10, END + 3)]
+    denial = Claim(member=2, first=FAULT, last=END - 11, leader=None, voters=[1, 2, 3], standbys=[])
+    events = [{"event": "leader", "leader": host(2), "time_ns": ELECTED * 10**9}]
+    assert not verdict(drill(fault("kill", 1), claims=slow), at=3, events=events).false
+    assert verdict(drill(fault("kill", 1), claims=[*slow, denial]), at=3, events=events).false
+
+
 def test_roles_are_those_of_the_time() -> None:
     replaced = [leads(1, BEGIN - 10, LATE - 1, standby=True), leads(1, LATE, END + 3, voters=(1, 3, 4))]
     truth = drill(fault("hang", 2), claims=replaced)

@@ -22,6 +22,7 @@ from tests.support.rig.stored import stored_term
 from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from types import TracebackType
     from typing import Self
 
@@ -34,7 +35,7 @@ config:
   core.https_address: {address}
   images.auto_update_interval: "0"
 cluster:
-  server_name: node1
+  server_name: node{host}
   enabled: true
 """
 _OTHER = """\
@@ -67,8 +68,9 @@ class Member(NamedTuple):
 class LxdCluster:
     """Daemons 1, 2, 3 ..., each on a host of a network that leads nowhere else, and so are all clients."""
 
-    def __init__(self, size: int = 3) -> None:
-        self.hosts = range(1, size + 1)
+    def __init__(self, hosts: Sequence[int] = (1, 2, 3)) -> None:
+        """`hosts` join in this order; the first one creates the cluster."""
+        self.hosts = hosts
         self.network = Network()
         self.program = f"lxd{os.getpid()}"
         """The name of its processes, which no others have."""
@@ -94,11 +96,12 @@ class LxdCluster:
         for host in self.hosts:
             self.network.add(host)
             self.start(host)
-        self._initialise(1, _FIRST.format(address=self.address(1)))
-        for host in self.hosts[1:]:
-            token = self.client(1, "cluster", "add", f"node{host}", "--quiet").split()[-1]
+        first, *others = self.hosts
+        self._initialise(first, _FIRST.format(address=self.address(first), host=first))
+        for host in others:
+            token = self.client(first, "cluster", "add", f"node{host}", "--quiet").split()[-1]
             self._initialise(host, _OTHER.format(address=self.address(host), token=token))
-        wait_for("three voters", lambda: sum(member.is_voter for member in self.members(1).values()) == 3)
+        wait_for("three voters", lambda: sum(member.is_voter for member in self.members(first).values()) == 3)
 
     def _kill_all(self) -> None:
         for host in list(self._daemons):
