@@ -6,9 +6,10 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.anonymous import sql
+from raft_dissect.anonymous.errors import error_message
 from raft_dissect.wire import MalformedError
 from raft_dissect.wire.client_codec import HEAD, Value, decode_cut, encode_request, encode_response
-from raft_dissect.wire.client_table import FAILURES, REQUESTS, RESPONSES, ROWS_ENDS
+from raft_dissect.wire.client_table import REQUESTS, RESPONSES, ROWS_ENDS
 from raft_dissect.wire.configuration import pad
 
 if TYPE_CHECKING:
@@ -40,32 +41,6 @@ _NUMBERS = {
 _WITH_ADDRESSES = ("ADD", "SERVER", "SERVERS")
 _WITH_SERVER_IDS = (*_WITH_ADDRESSES, "PROMOTE_OR_ASSIGN", "REMOVE", "TRANSFER")
 _IDENTIFIERS = ("filename", "columns")
-_ERROR_PREFIXES = sorted(
-    text.encode()
-    for text in (
-        *FAILURES.values(),
-        *(f"{kind} constraint failed" for kind in ("UNIQUE", "NOT NULL", "CHECK", "FOREIGN KEY")),
-        *(f"no such {kind}" for kind in ("table", "column", "index", "function")),
-        "cannot commit - no transaction is active",
-        "cannot rollback - no transaction is active",
-        "cannot start a transaction within a transaction",
-        "database disk image is malformed",
-        "database or disk is full",
-        "database table is locked",
-        "datatype mismatch",
-        "disk I/O error",
-        "incomplete input",
-        "no database opened",
-        "out of memory",
-        "a configuration change is already in progress",
-        "server is not the leader",
-        "server has lost leadership",
-        "server ID already in use",
-        "server address already in use",
-        "server ID is not valid",
-    )
-)[::-1]
-"""The fixed beginnings of error messages, each before its own prefixes."""
 
 
 def length(message: ClientMessage) -> int:
@@ -146,9 +121,7 @@ class _Fields:
             return self._identifiers.pseudonym(text)
         if name == "address" and self._names is not None:
             return self._names.advertised(text)
-        prefixes = _ERROR_PREFIXES if name == "message" else ()
-        prefix = next((prefix for prefix in prefixes if text.startswith(prefix)), b"")
-        return (prefix + b": " * bool(prefix))[: len(text)].ljust(len(text), b"x")
+        return error_message(text) if name == "message" else b"x" * len(text)
 
 
 def _blank(value: float | str | bytes | None) -> float | str | bytes | None:

@@ -37,7 +37,7 @@ class Openings:
         self._partial = b""  # the bytes there, if they are less than a header
         self._records, self._headers = array("q"), bytearray()
         self.is_tls = False
-        """Whether a record ended with a segment or before another record. One header alone can be any data."""
+        """Whether a record was confirmed by its content or by its end. One header alone can be any data."""
 
     def start(self, position: int) -> None:  # noqa: ARG002 - a Sink
         """The SYN was captured."""
@@ -96,9 +96,9 @@ class Openings:
             self._records.append(start + at)
             self._headers += header
             at += records.HEADER
-            self.is_tls = self.is_tls or is_chained or start + at + length == chunk.end
-            if self.is_tls and (plain := _plain_start(header[0], length, data[at : at + _HELLO_HEAD])):
+            if plain := _plain_start(header[0], length, data[at : at + _HELLO_HEAD]):
                 self._found.append((start + at, plain))
+            self.is_tls |= is_chained or bool(plain) or start + at + length == chunk.end
             at += length
             is_chained = True
         is_unbroken = is_chained and len(header) < records.HEADER

@@ -2,22 +2,26 @@
 
 from __future__ import annotations
 
+from ipaddress import ip_address
 from typing import TYPE_CHECKING
 
 from raft_dissect.anonymous.fragments import Datagrams
 from raft_dissect.anonymous.packets import rewrite
 from raft_dissect.anonymous.pseudonyms import Pseudonyms, Seen
 from raft_dissect.anonymous.streams import Streams
-from raft_dissect.streams.segments import Fragment, Segment, decode_segment
+from raft_dissect.streams.segments import Fragment, Segment, decode_segment, host_text
+from raft_dissect.values import Endpoint, Packet, ProcessEvent, TimePassed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from raft_dissect.values import Packet
+    from raft_dissect.anonymous.pseudonyms import Names
+
+Item = Packet | ProcessEvent | TimePassed
 
 
 class Anonymizer:
-    """Give every packet to `look`, call `finish`, then give the same packets to `rewritten`.
+    """Give every item of a capture to `look`, call `finish`, then give the same items to `rewritten`.
 
     Frames must count from 1 without gaps.
     """
@@ -27,8 +31,14 @@ class Anonymizer:
         self._streams = Streams(self._seen)
         self._datagrams = Datagrams()
 
-    def look(self, packet: Packet) -> None:
-        """Take a packet in the first pass."""
+    def look(self, item: Item) -> None:
+        """Take an item in the first pass."""
+        if isinstance(item, Packet):
+            self._look_at_packet(item)
+        elif isinstance(item, ProcessEvent):
+            _process_event(item, self._seen)
+
+    def _look_at_packet(self, packet: Packet) -> None:
         self._headers(packet)
         found: Segment | Fragment | str | None = decode_segment(packet)
         whole: Packet | None = packet
@@ -41,8 +51,8 @@ class Anonymizer:
         """End the first pass; return the number of connections by protocol."""
         return self._streams.close()
 
-    def rewritten(self, packets: Iterable[Packet]) -> Iterator[Packet]:
-        """Yield the anonymized packets, with their original times and lengths."""
+    def rewritten(self, items: Iterable[Item]) -> Iterator[Item]:
+        """Yield the anonymized items, with their original times and lengths."""
         names = Pseudonyms(self._seen)
         self._streams.name(names)
 
@@ -54,9 +64,27 @@ class Anonymizer:
                 return self._datagrams.payload(part, packet, anonymized)
             return self._streams.payload(packet.frame, len(part.data))
 
-        for packet in packets:
-            yield packet._replace(data=anonymized(packet))
+        for item in items:
+            if isinstance(item, Packet):
+                yield item._replace(data=anonymized(item))
+            else:
+                yield _process_event(item, names) if isinstance(item, ProcessEvent) else TimePassed(item.time_ns)
 
     def _headers(self, packet: Packet) -> bytes:
         """Collect the addresses of a packet; return its headers with those addresses, and zeros for its payload."""
         return rewrite(packet, self._seen, lambda _part, _packet: b"")
+
+
+def _process_event(event: ProcessEvent, names: Names) -> ProcessEvent:
+    """Build a new event from the listed fields, so that one that is added later is dropped."""
+
+    def pseudonym(host: str) -> str:
+        return host_text(names.host(ip_address(host).packed))
+
+    return ProcessEvent(
+        kind=event.kind,
+        place=event.place,
+        hosts=tuple(map(pseudonym, event.hosts)),
+        peer=event.peer and Endpoint(pseudonym(event.peer.host), event.peer.port),
+        error=event.error,
+    )

@@ -8,14 +8,23 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
-from raft_dissect.capture.pcapng_blocks import ENHANCED_PACKET, INTERFACE, SECTION, written_block
-from raft_dissect.capture.records import LINK_RAW, LINK_TOLD
+from raft_dissect.capture.pcapng_blocks import (
+    ENHANCED_PACKET,
+    EVENTS_INTERFACE,
+    INTERFACE,
+    SECTION,
+    STATISTICS,
+    written_block,
+)
+from raft_dissect.capture.process_records import encode_record
+from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Packet
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
-    from raft_dissect.values import Packet
+    from raft_dissect.values import ProcessEvent, TimePassed
 
 _PCAP_HEADER = struct.Struct("<IHHiIII")
 _PCAP_RECORD = struct.Struct("<IIII")
@@ -23,8 +32,9 @@ _PCAP_MAGIC = 0xA1B23C4D
 _SNAPLEN = 262144
 _SECTION = struct.pack("<IHHq", 0x1A2B3C4D, 1, 0, -1)
 _NANOSECONDS = struct.pack("<HHB3x", 9, 1, 9)
-_PROCESS = struct.pack("<HH12s", 2, 10, b"process[1]")
+_PROCESS = b"process[1]"
 """The name of an interface that stands for a process."""
+_COMMENT, _NAME = 1, 2
 _CUSTOM = 0x00000BAD
 _NOBODY = struct.pack("<I", 32473)
 """The number of an enterprise that is kept for examples (RFC 5612)."""
@@ -38,25 +48,42 @@ def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
         yield _PCAP_RECORD.pack(seconds, rest, len(packet.data), packet.original_length) + packet.data
 
 
-def pcapng_file(packets: Iterable[Packet]) -> Iterator[bytes]:
-    """The pieces of a pcapng file with packets of any link types, which keep their numbers."""
+def pcapng_file(
+    items: Iterable[Packet | ProcessEvent | TimePassed], process_link_type: int | None = None
+) -> Iterator[bytes]:
+    """The pieces of a pcapng file with packets of any link types, which keep their numbers.
+
+    Packets of processes have `OF_PROCESS` in their link type. Process events are written only if there is a
+    `process_link_type` for their interface.
+    """
     yield written_block(SECTION, _SECTION)
+    if process_link_type is not None:
+        yield _interface(process_link_type, EVENTS_INTERFACE.encode())
+    first_interface = int(process_link_type is not None)
     interfaces: dict[int, int] = {}
     frame = 0
-    for packet in packets:
-        for _ in range(packet.frame - frame - 1):  # what has a number, and was no packet
+    for item in items:
+        time = divmod(item.time_ns, 1 << 32)
+        if not isinstance(item, Packet):
+            if process_link_type is not None:
+                comment = _option(_COMMENT, encode_record(item))
+                yield written_block(STATISTICS, struct.pack("<III", 0, *time) + comment + bytes(4))
+            continue
+        for _ in range(item.frame - frame - 1):  # what has a number, and was no packet
             yield written_block(_CUSTOM, _NOBODY)
-        frame = packet.frame
-        number = interfaces.get(packet.link_type)
+        frame = item.frame
+        number = interfaces.get(item.link_type)
         if number is None:
-            number = interfaces[packet.link_type] = len(interfaces)
-            yield _interface(packet.link_type)
-        time = divmod(packet.time_ns, 1 << 32)
-        head = struct.pack("<IIIII", number, *time, len(packet.data), packet.original_length)
-        yield written_block(ENHANCED_PACKET, head + packet.data)
+            number = interfaces[item.link_type] = first_interface + len(interfaces)
+            yield _interface(item.link_type & ~OF_PROCESS, _PROCESS if item.link_type & OF_PROCESS else b"")
+        head = struct.pack("<IIIII", number, *time, len(item.data), item.original_length)
+        yield written_block(ENHANCED_PACKET, head + item.data)
 
 
-def _interface(link_type: int) -> bytes:
-    told = link_type == LINK_TOLD
-    options = _NANOSECONDS + (_PROCESS if told else b"") + bytes(4)
-    return written_block(INTERFACE, struct.pack("<HHI", LINK_RAW if told else link_type, 0, _SNAPLEN) + options)
+def _interface(link_type: int, name: bytes) -> bytes:
+    options = _NANOSECONDS + (_option(_NAME, name) if name else b"") + bytes(4)
+    return written_block(INTERFACE, struct.pack("<HHI", link_type, 0, _SNAPLEN) + options)
+
+
+def _option(code: int, value: bytes) -> bytes:
+    return struct.pack("<HH", code, len(value)) + value + bytes(-len(value) % 4)

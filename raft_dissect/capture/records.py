@@ -18,7 +18,6 @@ LINK_RAW = 101
 """The number of the link type of packets that begin with their IP header."""
 OF_PROCESS = 1 << 16
 """Added to the link type of an interface that stands for a process."""
-LINK_TOLD = OF_PROCESS | LINK_RAW
 
 MIN_LARGEST_RECORD = 256 * 1024
 """Bytes that one packet may always have: the snaplen that capture tools set when nobody asks for another."""

@@ -7,13 +7,14 @@ from itertools import chain
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture import open_capture
+from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.capture.source import STANDARD_INPUT
 from raft_dissect.commands.exits import DAMAGED, FINE, complain, usage
 from raft_dissect.commands.outputs import write_private
 from raft_dissect.report.words import other_connections
 from raft_dissect.streams.wrappers import is_wrapped
 from raft_dissect.util.units import counted
-from raft_dissect.values import CaptureProblem, Packet
+from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -28,6 +29,7 @@ Write a copy of a capture that is safe to share. Addresses and names get pseudon
 Times, lengths, ports, terms, indexes and server ids are kept, so the diagnosis stays the same."""
 _READ = ("raft", "dqlite_client", "empty")
 """Connections whose messages are kept."""
+_ETHERNET = 1
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _PCAP_END_NS = (1 << 32) * 1_000_000_000
 """The first time that a pcap file cannot hold, in the year 2106."""
@@ -47,32 +49,30 @@ def run(options: argparse.Namespace) -> int:
     from raft_dissect.capture.packet_files import pcap_file, pcapng_file
 
     _check(options)
-    anonymizer = Anonymizer()
-    problems: list[CaptureProblem] = []
-    links = set()
-    packets = 0
-    for packet in _packets(options.files, problems):
-        _check_time(packet, options.out)
-        anonymizer.look(packet)
-        links.add(packet.link_type)
-        packets += 1
+    anonymizer, source = Anonymizer(), _Source(options.files)
+    for item in source.items():
+        _check_time(item.time_ns, options.out)
+        anonymizer.look(item)
     streams = anonymizer.finish()
-    rewritten = anonymizer.rewritten(_packets(options.files, []))
-    if options.out.endswith(_PCAP):
-        if len(links) > 1:
-            usage("packets of several link types need a .pcapng file")
-        write_private(options.out, pcap_file(rewritten, next(iter(links), 1)))
+    rewritten = anonymizer.rewritten(_Source(options.files).items())
+    link_type = min(source.link_types, default=_ETHERNET)
+    if options.out.endswith(_PCAPNG):
+        parts = pcapng_file(map(source.marked, rewritten), link_type if source.has_process else None)
+    elif len(source.link_types) > 1:
+        usage(f"packets of several link types need a {_PCAPNG} file")
     else:
-        write_private(options.out, pcapng_file(rewritten))
-    others = {kind: number for kind, number in streams.items() if kind not in _READ}
-    print(f"{options.out}: {counted(packets, 'packet')} without names and contents")
-    if others:
+        parts = pcap_file((item for item in rewritten if isinstance(item, Packet)), link_type)
+    write_private(options.out, parts)
+    print(f"{options.out}: {counted(source.packets, 'packet')} without names and contents")
+    if others := {kind: number for kind, number in streams.items() if kind not in _READ}:
         print(f"only lengths are kept of other traffic{other_connections(others)}")
-    for problem in problems:
+    if source.has_process and options.out.endswith(_PCAP):
+        complain(f"process events were left out, because only {_PCAPNG} can hold them")
+    for problem in source.problems:
         complain(
             f"{options.files[problem.file]}: after frame {problem.frame}, at byte {problem.offset}: {problem.detail}"
         )
-    return DAMAGED if problems else FINE
+    return DAMAGED if source.problems else FINE
 
 
 def _check(options: argparse.Namespace) -> None:
@@ -86,24 +86,52 @@ def _check(options: argparse.Namespace) -> None:
         usage(f"{options.out} already exists, and is not overwritten")
 
 
-def _check_time(packet: Packet, out: str) -> None:
-    if packet.time_ns < 0:
-        usage(f"packet {packet.frame} has a time before 1970, which cannot be written")
-    if packet.time_ns >= _PCAP_END_NS and out.endswith(_PCAP):
-        usage(f"packet {packet.frame} has a time after 2106, which {_PCAP} cannot hold; use {_PCAPNG}")
+def _check_time(time_ns: int, out: str) -> None:
+    if time_ns < 0:
+        usage("the capture has a time before 1970, which cannot be written")
+    if time_ns >= _PCAP_END_NS and out.endswith(_PCAP):
+        usage(f"the capture has a time after 2106, which {_PCAP} cannot hold; use {_PCAPNG}")
 
 
-def _packets(files: Sequence[str], problems: list[CaptureProblem]) -> Iterator[Packet]:
-    """All packets, numbered from 1, without link types and tunnels that only tshark knows."""
-    with open_capture(files) as capture:
-        number = 0
-        for item in _unwrapped(capture.blocks()):
-            if isinstance(item, CaptureProblem):
-                problems.append(item)
-            elif isinstance(item, (Packet, PacketBlock)):
-                for packet in (item,) if isinstance(item, Packet) else item:
-                    number += 1
-                    yield packet._replace(frame=number, file=0)
+class _Source:
+    """One pass over the input files, and what it has shown about them."""
+
+    def __init__(self, files: Sequence[str]) -> None:
+        self._files = files
+        self._of_process = bytearray()  # by packet
+        self.link_types: set[int] = set()
+        self.problems: list[CaptureProblem] = []
+        self.has_process = False
+
+    @property
+    def packets(self) -> int:
+        return len(self._of_process)
+
+    def items(self) -> Iterator[Packet | ProcessEvent | TimePassed]:
+        """Yield the packets, numbered from 1 and unwrapped where tshark is needed, and the process events."""
+        with open_capture(self._files) as capture:
+            for item in _unwrapped(capture.blocks()):
+                if isinstance(item, CaptureProblem):
+                    self.problems.append(item)
+                elif isinstance(item, (ProcessEvent, TimePassed)):
+                    self.has_process = True
+                    yield item
+                elif isinstance(item, PacketBlock):
+                    yield from (self._numbered(packet, of_process=item.is_told) for packet in item)
+                elif isinstance(item, Packet):
+                    yield self._numbered(item, of_process=False)
+
+    def marked(self, item: Packet | ProcessEvent | TimePassed) -> Packet | ProcessEvent | TimePassed:
+        """Mark a packet that came from a process, so that it is written as one."""
+        if isinstance(item, Packet) and self._of_process[item.frame - 1]:
+            return item._replace(link_type=item.link_type | OF_PROCESS)
+        return item
+
+    def _numbered(self, packet: Packet, *, of_process: bool) -> Packet:
+        self._of_process.append(of_process)
+        self.has_process |= of_process
+        self.link_types.add(packet.link_type)
+        return packet._replace(frame=self.packets, file=0)
 
 
 def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
@@ -113,10 +141,13 @@ def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
     """
     from raft_dissect.capture.tshark.unwrapping import Unwrapping  # few captures need it
 
-    first = next(items, None)
-    if first is None:
+    for first in items:
+        if isinstance(first, PacketBlock):
+            break
+        yield first  # such as TLS secrets or a process event
+    else:
         return
-    unwrapping = Unwrapping() if isinstance(first, PacketBlock) and is_wrapped(first) else None
+    unwrapping = Unwrapping() if is_wrapped(first) else None
     try:
         for item in chain((first,), items):
             yield from (item,) if unwrapping is None else unwrapping.feed(item)

@@ -10,14 +10,13 @@ from scapy.layers.l2 import GRE, Ether
 from scapy.layers.vxlan import VXLAN
 
 from raft_dissect.anonymous import Anonymizer
+from raft_dissect.values import Packet
 from tests.support import captures
 from tests.support.build.fragments import FOUR, LINK, SIX, STREAM, cut
 from tests.support.build.packets import capture
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
-
-    from raft_dissect.values import Packet
 
 WHOLE = FOUR.whole(STREAM.data)
 
@@ -73,7 +72,7 @@ def anonymized(packets: Sequence[Packet]) -> list[Packet]:
     for packet in packets:
         anonymizer.look(packet)
     anonymizer.finish()
-    return list(anonymizer.rewritten(packets))
+    return [item for item in anonymizer.rewritten(packets) if isinstance(item, Packet)]
 
 
 def told(packets: Sequence[Packet]) -> tuple[object, ...]:

@@ -58,6 +58,9 @@ def pcapng(secret: Canaries) -> bytes:
     for link in links:
         address = option(4, _packed(secret.ipv4("interface address")) + bytes(4)) + option(6, secret.mac("interface"))
         out += block(1, struct.pack("<HHI", link, 0, 0) + texts("interface", 1, 2, 3, 12) + address)
+    out += block(1, struct.pack("<HHI", ETHERNET, 0, 0) + option(2, b"raft_dissect process events"))
+    for event in _process_events(secret):
+        out += block(5, struct.pack("<III", len(links), *divmod(START // 1000, 1 << 32)) + option(1, event.encode()))
     record = _packed(secret.ipv4("name resolution")) + secret.name("resolved name").encode() + b"\0"
     out += block(4, option(1, record) + bytes(4))
     out += block(0xBAD, struct.pack("<I", 32473) + secret.blob("custom block"))
@@ -68,6 +71,14 @@ def pcapng(secret: Canaries) -> bytes:
         head = struct.pack("<IIIII", links.index(link), *divmod(START // 1000 + number, 1 << 32), *[len(frame)] * 2)
         out += block(6, head + frame + bytes(-len(frame) % 4) + comment)
     return out + block(5, struct.pack("<III", 0, *divmod(START // 1000, 1 << 32)) + texts("statistics", 1))
+
+
+def _process_events(secret: Canaries) -> Iterator[str]:
+    yield f"started hosts={secret.ipv4('process')},{secret.ipv6('process')} command={secret.name('unknown field')}"
+    yield f"connect_failed peer=[{secret.ipv6('peer')}]:9001 error=refused"
+    yield f"connect_failed peer={secret.ipv4('peer')}:9001 error={secret.name('unknown error')}"
+    yield f"exited hosts=fe80::1%{secret.name('zone')}"
+    yield secret.name("unknown event")
 
 
 def _packed(address: str) -> bytes:
