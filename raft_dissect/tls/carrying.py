@@ -46,14 +46,6 @@ class _Captured(NamedTuple):
     interface: int
 
 
-class _Passed(NamedTuple):
-    """The last packet of a direction that was passed on encrypted, before its process was known to carry it."""
-
-    sequence: int
-    acknowledgement: int
-    had_data: bool
-
-
 class _Told:
     """A packet that is made of the words of a process."""
 
@@ -78,6 +70,20 @@ class _Told:
         self.data = data
         self.on_wire = on_wire
         self.is_said = self.is_late = False
+
+    @property
+    def wire_end(self) -> int:
+        """The earliest position on the wire at which all of it has passed; 0 if that is unknown."""
+        return 0 if self.on_wire is None else self.on_wire.offset + (0 if self.on_wire.is_end else len(self.data))
+
+    def split(self, end: int) -> _Told | None:
+        """Detach the part that was sent before a position on the wire; None if that is all of it."""
+        if self.on_wire is None or self.wire_end <= end:
+            return None
+        size = end - self.on_wire.offset
+        head = _Told(self.way, self.time_ns, self.flags, self.place + 1, self.acknowledgement, self.data[:size], None)
+        self.place, self.data, self.on_wire = self.place + size, self.data[size:], self.on_wire._replace(offset=end)
+        return head
 
 
 class _Way:
@@ -159,7 +165,7 @@ class _Way:
 
     def clear(self, place: int) -> int:
         """The place in clear of one on the wire."""
-        return self._since + self._positions.clear(max(place, 0))
+        return self._since + self._positions.interpolated(max(place, 0))
 
     def bring(self, end: int) -> bytes:
         """What a packet has brought that ends at this place on the wire."""
@@ -170,6 +176,9 @@ class _Way:
             is_here = told.on_wire is not None and told.on_wire.offset < end + told.on_wire.is_end
             if not is_here or self.next not in (None, told.place):
                 break  # it comes later, or the process's words before it are lost
+            if (head := told.split(end)) is not None:
+                told = head
+                self.waiting.insert(0, head)
             data += told.data
             self.say(told)
         return data
@@ -182,8 +191,7 @@ class _Way:
             self.next = self._since = told.place
         end = told.place + len(told.data)
         # What no packet has carried yet lies after all that were seen: their ACKs and retransmissions do not cover it.
-        on_wire = 0 if told.on_wire is None else told.on_wire.offset + (not told.on_wire.is_end)
-        self._marked = max(self._marked, self.seen, on_wire)
+        self._marked = max(self._marked, self.seen, told.wire_end)
         self._positions.add(self._marked, end - self.next)
         self.next = end
 
@@ -200,7 +208,8 @@ class Carrying(Packets):
         self._ways: dict[bytes, _Way] = {}
         self._opened: dict[bytes, int] = {}
         """Number of the first byte of each direction whose SYN was captured."""
-        self._passed: dict[bytes, _Passed] = {}
+        self._passed: dict[bytes, int] = {}
+        """A sequence number of each direction whose ciphertext was passed on before its clear text was known."""
         self._unaligned: dict[_Way, None] = {}
         """Those of which it is not known where the process began to count."""
         self._queue: list[tuple[int, int, _Captured | _Told | ProcessEvent]] = []
@@ -283,16 +292,13 @@ class Carrying(Packets):
     def _begin(self, key: bytes, source: Address, destination: Address, interface: int, *, is_new: bool) -> _Way:
         way, back = _Way(source, destination, interface), _Way(destination, source, interface)
         way.back, back.back = back, way
-        passed = self._passed.pop(key, None), self._passed.pop(reverse_key(key), None)
-        had_data = any(each is not None and each.had_data for each in passed)
-        for each, its_key, (own, other) in ((way, key, passed), (back, reverse_key(key), passed[::-1])):
+        for each, its_key in ((way, key), (back, reverse_key(key))):
             self._ways[its_key] = each
             each.is_new = is_new
-            if is_new and not had_data and its_key in self._opened:
+            if its_key in self._passed:  # the clear text must not look like a retransmission of that ciphertext
+                each.first = self._passed.pop(its_key) + _FAR_AWAY & _MASK
+            elif is_new and its_key in self._opened:
                 each.open(self._opened[its_key])
-            elif other is not None or own is not None:
-                # Clear text continues the numbers of keep-alives. After ciphertext it must look like a new connection.
-                each.first = _next_sequence(own, other) + had_data * _FAR_AWAY & _MASK
         _bound(self._ways)
         return way
 
@@ -303,18 +309,14 @@ class Carrying(Packets):
         if segment is None or way is None or segment.flags & SYN:
             yield from self._block(packet.link_type, packet.file)
             self.add(interface, packet.time_ns, packet.data, packet.original_length)
-            if segment is not None and not segment.flags & SYN:
-                self._note_passed(segment)
+            if segment is not None and segment.length:
+                self._passed[segment.key] = segment.sequence
+                self._passed[reverse_key(segment.key)] = segment.acknowledgement
+                _bound(self._passed)
         elif way.is_carried and packet.time_ns < way.ended_ns and not (segment.flags & RST and way.ended_ns < NEVER_NS):
             yield from self._block(self.link_type, packet.file)
             clear = _in_clear(way, packet, segment)
             self.add_ip(way.interface, clear.time_ns, clear.data, clear.original_length - len(clear.data))
-
-    def _note_passed(self, segment: Segment) -> None:
-        before = self._passed.pop(segment.key, None)
-        had_data = segment.length > 1 or (before is not None and before.had_data)
-        self._passed[segment.key] = _Passed(segment.sequence + segment.length, segment.acknowledgement, had_data)
-        _bound(self._passed)
 
     def _say(self, told: _Told) -> Iterator[PacketBlock | ProcessEvent]:
         """Say in a packet of its own what a process has told."""
@@ -359,13 +361,6 @@ def _in_clear(way: _Way, packet: Packet, segment: Segment) -> Packet:
     return rewritten(packet, segment, way.first + begin, back.first + acknowledged, data, fin=fin)
 
 
-def _next_sequence(own: _Passed | None, other: _Passed | None) -> int:
-    """The next sequence number of a direction; a keep-alive has an earlier one, so the peer's ACK is preferred."""
-    if other is not None:
-        return other.acknowledgement
-    return 1 if own is None else own.sequence
-
-
 def _key(source: Address, destination: Address) -> bytes:
     """What packets of a direction have in common, as segments say it."""
     hosts = source[0], destination[0]
@@ -373,6 +368,6 @@ def _key(source: Address, destination: Address) -> bytes:
     return b"".join(socket.inet_pton(family, host) for host in hosts) + struct.pack(">HH", source[1], destination[1])
 
 
-def _bound(known: dict[bytes, int] | dict[bytes, _Way] | dict[bytes, _Passed]) -> None:
-    if len(known) > 2 * _MOST_CONNECTIONS:
+def _bound(known: dict[bytes, int] | dict[bytes, _Way]) -> None:
+    while len(known) > 2 * _MOST_CONNECTIONS:
         del known[next(iter(known))]

@@ -50,6 +50,15 @@ class Positions:
         at = bisect_right(self._ends, position) - 1
         return self.base + self._totals[max(at, 0)]
 
+    def interpolated(self, position: int) -> int:
+        """Like `clear`, but a position inside a record is mapped proportionally into its clear text."""
+        at = bisect_right(self._ends, position)
+        if at in (0, len(self._ends)):
+            return self.clear(position)
+        begin, end = self._ends[at - 1], self._ends[at]
+        first, last = self.clear(begin), self.clear(end)
+        return first + (last - first) * (position - begin) // (end - begin)
+
     @property
     def next(self) -> int:
         """Position of the next byte of clear text."""

@@ -1,0 +1,202 @@
+"""Where synthesized and real packets of a connection meet, transport events are those of the real packets alone."""
+
+from __future__ import annotations
+
+from itertools import pairwise
+
+import pytest
+
+from raft_dissect.capture.processes.packets import ACK, PUSH, SYN, OnWire
+from raft_dissect.tls.carrying import Carrying
+from raft_dissect.values import Packet, TransportEvent
+from raft_dissect.values.batches import PacketBlock
+from tests.support import captures
+from tests.support.build.packets import CLIENT, ETHERNET, MILLISECOND, SERVER, START, Connection
+from tests.support.build.plaintext import HEARTBEAT, HELLO
+
+OVERHEAD = 22
+"""Bytes that TLS 1.3 adds to a record."""
+HERE, THERE = (CLIENT.host, CLIENT.port), (SERVER.host, SERVER.port)
+
+
+class Sender:
+    """A process that writes to a TLS connection, and the interface by which its packets leave; times are in ms."""
+
+    def __init__(self, client_isn: int = 1_000_000) -> None:
+        self.connection = Connection(client_isn=client_isn)
+        self._carrying = Carrying({}, 1, ETHERNET)
+        self._packets: list[Packet] = []
+        self._clear = self._wire = 0
+
+    def connect(self, at: int) -> None:
+        for packet in self.connection.opening():
+            self.capture(at, packet)
+
+    def recognise(self, connected: int) -> None:
+        """The connection turns out to carry Raft."""
+        time_ns = START + connected * MILLISECOND
+        self._carrying.put(0, time_ns, HERE, THERE, SYN, 0)
+        self._carrying.put(0, time_ns, THERE, HERE, SYN | ACK, 0, acknowledgement=1)
+
+    def write(self, at: int, data: bytes) -> tuple[int, int]:
+        """Write a record; return where it begins and ends on the wire."""
+        begin, time_ns = self._wire, START + at * MILLISECOND
+        self._release(time_ns)
+        self._carrying.put(0, time_ns, HERE, THERE, PUSH, 1 + self._clear, data=data, on_wire=OnWire(begin, False, 0))
+        self._clear += len(data)
+        self._wire += len(data) + OVERHEAD
+        return begin, self._wire
+
+    def transmit(self, at: int, begin: int, end: int) -> None:
+        self.capture(at, self.connection.data(begin, b"\x17" * (end - begin)))
+
+    def acknowledge(self, at: int, end: int) -> None:
+        self.capture(at, self.connection.ack(end))
+
+    def send(self, at: int, data: bytes) -> None:
+        """Write a record, which is transmitted at once and acknowledged 2 ms later."""
+        begin, end = self.write(at, data)
+        self.transmit(at, begin, end)
+        self.acknowledge(at + 2, end)
+
+    def capture(self, at: int, frame: bytes) -> None:
+        time_ns = START + at * MILLISECOND
+        self._release(time_ns)
+        self._carrying.hold(Packet(frame, time_ns, ETHERNET, len(frame), 0), 0)
+
+    def result(self) -> captures.Result:
+        self._release(2**62)
+        return captures.run(packet._replace(frame=frame, file=0) for frame, packet in enumerate(self._packets, 1))
+
+    def _release(self, now_ns: int) -> None:
+        for item in self._carrying.released(now_ns):
+            assert isinstance(item, PacketBlock)
+            self._packets += item
+
+
+def connected() -> Sender:
+    sender = Sender()
+    sender.connect(0)
+    sender.recognise(0)
+    sender.send(10, HELLO)
+    return sender
+
+
+def transport(result: captures.Result) -> list[str]:
+    return [event.kind for event in result.events if isinstance(event, TransportEvent)]
+
+
+def longest_round_trip(result: captures.Result) -> float | None:
+    round_trips = result.messages[0].stream.round_trips
+    spread = round_trips and round_trips.spread(MILLISECOND)
+    return spread.max if spread else None
+
+
+def test_a_stream_is_synthesized_until_real_packets_join_it() -> None:
+    alone, joined = Sender(), Sender()
+    for number in range(6):
+        alone.write(number * 2000, HEARTBEAT)
+        joined.send(number * 2000, HEARTBEAT)
+    assert {message.stream.synthesized for message in alone.result().messages} == {True}
+    assert {message.stream.synthesized for message in joined.result().messages} == {False}
+
+
+def test_the_first_real_ack_does_not_time_a_synthesized_packet() -> None:
+    sender = Sender()
+    for number in range(12):
+        (sender.write if number < 6 else sender.send)(number * 2000, HEARTBEAT)
+    result = sender.result()
+    assert (len(result.messages), longest_round_trip(result)) == (12, 2)
+
+
+def test_a_record_that_the_kernel_sends_late_is_not_timed() -> None:
+    sender = connected()
+    begin, end = sender.write(100, HEARTBEAT)
+    sender.transmit(3000, begin, end)
+    sender.acknowledge(3002, end)
+    result = sender.result()
+    assert (len(result.messages), longest_round_trip(result)) == (1, 2)
+
+
+def test_each_segment_of_a_long_record_is_timed_by_its_own_ack() -> None:
+    sender = connected()
+    begin, end = sender.write(100, HEARTBEAT * 60)
+    for number, (first, last) in enumerate(pairwise([begin, begin + 1000, begin + 2000, end])):
+        sender.transmit(100 + 50 * number, first, last)
+        sender.acknowledge(102 + 50 * number, last)
+    result = sender.result()
+    assert (len(result.messages), longest_round_trip(result)) == (60, 2)
+
+
+def test_data_that_wait_in_the_socket_are_no_part_of_a_retransmission() -> None:
+    sender = connected()
+    lost = sender.write(100, HEARTBEAT)
+    sender.transmit(100, *lost)
+    queued = sender.write(200, HEARTBEAT * 20)
+    sender.transmit(3000, *lost)
+    sender.acknowledge(3002, lost[1])
+    sender.transmit(3002, *queued)
+    sender.acknowledge(3004, queued[1])
+    result = sender.result()
+    assert len(result.messages) == 21
+    assert transport(result) == ["unacknowledged", "retransmission", "acknowledged"]
+    assert [event.size for event in result.events if isinstance(event, TransportEvent) and event.size] == [
+        len(HEARTBEAT)
+    ]
+
+
+@pytest.mark.parametrize("offloaded", [False, True])
+def test_a_lost_segment_inside_a_record_stays_unacknowledged_until_its_own_ack(offloaded: bool) -> None:
+    sender = connected()
+    begin, end = sender.write(100, HEARTBEAT * 60)
+    cuts = [begin, begin + 1000, begin + 2000, end]
+    for first, last in [(begin, end)] if offloaded else pairwise(cuts):
+        sender.transmit(100, first, last)
+    sender.acknowledge(102, cuts[1])
+    for at in (400, 1600, 3000):
+        sender.transmit(at, cuts[1], cuts[2])
+        sender.acknowledge(at + 2, cuts[1])
+    sender.acknowledge(3100, end)
+    result = sender.result()
+    assert len(result.messages) == 60
+    assert [kind for kind in transport(result) if kind != "retransmission"] == [
+        "unacknowledged",
+        "unacknowledged",
+        "acknowledged",
+    ]
+
+
+def test_a_slow_tls_handshake_is_not_taken_for_the_start_of_the_clear_text() -> None:
+    sender = Sender()
+    sender.connect(0)
+    sender.capture(1, sender.connection.data(0, b"\x16\x03\x01\x01\x27" + bytes(295)))
+    sender.acknowledge(2000, 300)
+    sender.recognise(0)
+    for number, data in enumerate((HELLO, HEARTBEAT, HEARTBEAT)):
+        sender.write(2100 + number * 500, data)
+    result = sender.result()
+    assert (len(result.messages), transport(result), result.diagnostics) == (2, [], [])
+
+
+@pytest.mark.parametrize("isn", [1_000_000, 3_000_000_000])
+def test_keep_alives_before_the_first_message_neither_hide_it_nor_join_the_stream(isn: int) -> None:
+    sender = Sender(isn)
+    for at in (0, 2000):
+        sender.capture(at, sender.connection.data(-1, b""))
+        sender.acknowledge(at + 1, 0)
+    for number in range(3):
+        sender.write(5000 + number * 500, HEARTBEAT)
+    result = sender.result()
+    assert (len(result.messages), transport(result)) == (3, [])
+    assert result.messages[0].stream.synthesized
+
+
+def test_ciphertext_before_the_first_message_does_not_hide_the_clear_text() -> None:
+    sender = Sender()
+    for number in range(3):
+        sender.capture(number * 500, sender.connection.data(number * 45, b"\x17\x03\x03\x00\x28" + bytes(40)))
+    sender.acknowledge(4000, 135)
+    for number in range(3):
+        sender.write(5000 + number * 500, HEARTBEAT)
+    result = sender.result()
+    assert (len(result.messages), transport(result)) == (3, [])
