@@ -82,8 +82,10 @@ def _head(message: ClientMessage) -> bytes:
 
 def _is_legacy_leader(message: ClientMessage) -> bool:
     """Before dqlite 1.6 the response has an address and no id, so its first 8 characters would be taken for one."""
-    start = message.body[:_WORD]
-    return message.name == "SERVER" and start.isascii() and start.decode().isprintable()
+    if message.name != "SERVER":
+        return False
+    text = message.body.partition(b"\0")[0]
+    return len(text) >= _WORD and text.decode("utf-8", _ERRORS).isprintable()
 
 
 def _encoded(message: ClientMessage, fields: dict[str, Any], identifiers: Identifiers, names: Names | None) -> bytes:

@@ -23,11 +23,13 @@ if TYPE_CHECKING:
 _NUMBERS = frozenset(
     (
         *("term", "prev_log_index", "prev_log_term", "leader_commit", "n_entries"),
-        *("rejected", "last_log_index", "last_log_term", "candidate_id", "features", "capacity"),
+        *("rejected", "last_log_index", "last_log_term", "candidate_id", "capacity"),
         *("last_index", "last_term", "conf_index", "conf_length"),
     )
 )
 """The integer fields of headers that are kept."""
+_FEATURES = 0xFF
+"""Releases define one feature bit so far, in a field of up to 8 bytes."""
 _ENTRY_PADDING = slice(9, 12)
 _ADDRESS_AT = 24
 """Offset of the address in either kind of handshake."""
@@ -82,6 +84,8 @@ def _field(field: table.Field, data: bytes) -> bytes:
         value = bool(value)
     elif field.kind == "bits":
         value %= 1 << len(field.bits)
+    elif field.name == "features":
+        value &= _FEATURES
     elif field.name not in _NUMBERS:
         value = 0
     return value.to_bytes(len(data), "little")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.wire.client_codec import Value
+from raft_dissect.wire.client_codec import Value, encode_request
 from tests.support.build.capture_files import enhanced, interface, pcap, read, section
 from tests.support.build.clients import Talk
 from tests.support.drive.command import COMMAND, Outcome, environment, one_line, run
@@ -70,6 +70,17 @@ def test_datagram_to_a_tunnel_port_that_is_no_tunnel_becomes_zeros(tmp_path: Pat
     file = INPUTS / "udp-6081.pcap"
     before, after = only_packet(file)[42:], only_packet(anonymized(file, tmp_path))[42:]
     assert after == bytes(len(before)) != before
+
+
+def test_integer_after_a_gap_is_not_kept_as_the_length_of_a_message(tmp_path: Path) -> None:
+    pin = struct.pack("<Q", 1234)
+    talk = Talk().execute("BEGIN").send(encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT pin FROM cards"}))
+    talk.answer(bytes(1448) + pin + b"\7" * 12_000)
+    del talk.frames[-10], talk.frames[-5]  # the start of the response, and a later part
+    file = tmp_path / "gaps.pcap"
+    file.write_bytes(pcap(*talk.packets()))
+    out = anonymized(file, tmp_path)
+    assert [any(packet.data.startswith(pin, 54) for packet in read(one)) for one in (file, out)] == [True, False]
 
 
 def test_literal_of_20_mb_is_anonymized(tmp_path: Path) -> None:

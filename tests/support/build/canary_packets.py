@@ -205,7 +205,7 @@ def _other_protocols(secret: Canaries) -> Iterator[bytes]:
     yield from _connection(secret).whole(records, sizes=(30, 29))
     yield from _connection(secret).whole(secret.blob("unknown protocol", 64))
     # A capture that begins inside a response, at a row that looks like the start of a client's connection.
-    row = struct.pack("<QQ", 1, secret.integer("integer at the start of a capture", 27))
+    row = struct.pack("<3Q", 1, secret.integer("integer at the start of a capture", 27), 1)
     yield _connection(secret).data(0, row)
     # The same at parameters that look like a handshake: two integers and a blob.
     yield _connection(secret).data(0, struct.pack("<3Q8s", 1, secret.integer("integer like a server id"), 8, b"blob"))
@@ -280,8 +280,9 @@ def _raft(secret: Canaries, writes: list[canary_sql.Statement]) -> Iterator[byte
     result = struct.pack("<3Q", 2, 0, 1)
     stream += _message(table.APPEND_ENTRIES_RESULT, result + bytes(4) + secret.blob("reserved field", 4), version=2)
     stream += _message(table.APPEND_ENTRIES_RESULT, result + bytes(8) + secret.blob("field of a later release"))
+    stream += _message(table.APPEND_ENTRIES_RESULT, result + b"\0" + secret.blob("unknown features", 7))
     stream += _message(table.REQUEST_VOTE, struct.pack("<4Q", 2, 1, 1, 1) + b"\0" + secret.blob("unknown flags", 7))
-    stream += _message(table.TIMEOUT_NOW, result, reserved=secret.blob("preamble", 5))
+    stream += _message(table.TIMEOUT_NOW, secret.blob("no message", 24), reserved=secret.blob("preamble", 5))
     stream += _message(7, secret.blob("reserved message", 32), secret.blob("its payload"))
     yield from connection.whole(stream, sizes=[secret.random.randint(700, 1448) for _ in range(7)])
 
@@ -322,6 +323,6 @@ def _clients(secret: Canaries, writes: list[canary_sql.Statement]) -> Iterator[b
         talk.send(struct.pack("<IBBH", len(body) // 8, 8, 0, 0) + body)
         talk.answer(struct.pack("<IBBH", 1, 8, 0, 0) + secret.blob("unused word of a response", 8))
     # Before dqlite 1.6, the leader's address has no id before it.
-    legacy = f"{secret.name('legacy leader')}:1".encode().ljust(24, b"\0")
+    legacy = f"é{secret.name('legacy leader')}:1".encode().ljust(24, b"\0")
     talk.send(encode_request("LEADER", {})).answer(struct.pack("<IBBH", 3, 1, 0, 0) + legacy)
     yield from talk.frames
