@@ -10,7 +10,7 @@ from raft_dissect.cluster.leadership.elections import Elections
 from raft_dissect.cluster.leadership.leaderless import LeaderlessTimes
 from raft_dissect.cluster.leadership.leaders import Leaders
 from raft_dissect.cluster.leadership.terms import Terms
-from raft_dissect.cluster.leadership.timeouts import election_timeout
+from raft_dissect.cluster.leadership.timeouts import election_timeout, pace_of, runs_dqlite
 from raft_dissect.cluster.leadership.transfers import Transfers
 from raft_dissect.cluster.network.paths import Paths
 from raft_dissect.cluster.network.reach import Reach
@@ -247,9 +247,10 @@ class Analysis:
         unreached = self.paths.tenants.as_it_was(self.reach.facts(self.paths.tenants.name_at))
         unproven = [one for one in unreached if one.kind in _NO_ANSWER] if self.paths.are_one_way else []
         is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
-        timeout = election_timeout(self.elections.silences, {server.family for server in servers})
+        is_dqlite = runs_dqlite(self.servers.all(), {server.family for server in servers})
+        timeout = election_timeout(pace_of(progresses), self.elections.waits, is_dqlite=is_dqlite)
         unread = [*self.unread.facts(end_ns)]
-        visibility = Visibility(servers, traffic, elections, unseen, paths, timeout, leaderships, unread)
+        visibility = Visibility(servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread)
 
         def judge(gap: Leaderless) -> tuple[LeaderUnknownCause | None, Left | None]:
             return visibility.cause(gap), left_by(leaderships, elections, gap)
@@ -278,7 +279,8 @@ class Analysis:
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),
             unseen_leaders=unseen,
             leader_unknown=tuple(LeaderUnknown(*gap[:2], cause) for gap, (cause, _) in gaps if cause is not None),
-            election_timeout_seconds=timeout,
+            election_timeout_seconds=timeout.seconds,
+            election_timeout_bounds=(timeout.at_least, timeout.at_most),
             two_hosts=self.doubles.facts() if counted else (),
             address_changes=self.membership.history.address_changes(),
         )

@@ -642,6 +642,8 @@ class ClusterFacts(NamedTuple):
     """The last packet of the capture."""
     election_timeout_seconds: float = C_RAFT
     """Without a leader for so long, or up to twice as long, servers ask for votes."""
+    election_timeout_bounds: tuple[float, float | None] = (0.0, None)
+    """Lower and upper bound of that estimate, in seconds; the upper one is None without heartbeats and elections."""
 
     @property
     def configuration(self) -> ConfigurationFact | None:
@@ -658,8 +660,20 @@ class ClusterFacts(NamedTuple):
         return None if server is None else server.last_seen
 
     def leader_at(self, place: Place) -> Leadership | None:
-        """Who led at a place, or had its last message there; None if nobody did."""
+        """Return the latest leadership whose messages span a packet, even if it was deposed by then; None if none."""
         return leader_at(self.leaders, place)
+
+    def acting_leader(self, time_ns: int) -> Leadership | None:
+        """Return the cluster's leader at a time (nanoseconds since the Unix epoch); None while it had none.
+
+        Unlike in `leader_at`, the last leader leads until the capture ends, and nobody leads during a leaderless
+        period. Of two leaders the later term counts: the other does not know yet that it was replaced.
+        """
+        if any(gap.first.time_ns < time_ns < gap.last.time_ns for gap in self.leaderless):
+            return None
+        begun = (one for one in self.leaders if one.first.time_ns <= time_ns)
+        leading = (one for one in begun if time_ns <= one.last.time_ns or one.ended_by == "capture_end")
+        return max(leading, key=attrgetter("term"), default=None)
 
     @property
     def releases(self) -> dict[str, list[ServerName]]:

@@ -1,196 +1,260 @@
-"""How long writes take, and what they wait for: the leader's disk, those of followers, or the way between them."""
+"""Findings about write latency: the leader's disk, the followers' disks, or the network between them.
+
+Only measured times count. The upper bound of the commit latency does not: it is often just the heartbeat interval.
+Acknowledgements are also late on an overloaded host, after packet loss or an outage, and while a follower catches up.
+A warning therefore needs a large, sustained effect that nothing else in the capture explains.
+"""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, server, servers
+from raft_dissect.diagnosis.replication import backlog_peak
+from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
 from raft_dissect.util.percentiles import Spread, median
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Iterator, Mapping, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ReplicationFact, ServerName
-    from raft_dissect.diagnosis.findings import Severity
+    from raft_dissect.cluster.facts import ClusterFacts, PathFact, ReplicationFact, ServerName
 
-    _RoundTrips = Mapping[tuple[ServerName, ServerName], Spread]
+    _Paths = Mapping[tuple[ServerName, ServerName], PathFact]
 
-_SLOW_SECONDS = 0.02
-"""What takes less is not slow, whatever others take."""
+_DISTANT_SECONDS = 0.02
+"""The round-trip time from which on it is worth a note."""
+_NOTABLE_SECONDS = 0.05
+"""The median latency from which on it is worth a note."""
+_SLOW_SECONDS = 0.1
+"""The median that is slow if even the fastest write took `_NOTABLE_SECONDS`: contention lets some writes through."""
+_VERY_SLOW_SECONDS = 0.3
+"""The median that is slow even if some writes were fast."""
 _SLOW_TIMES = 3.0
 """How many times the others' median makes a follower slow."""
-_LONG_SECONDS = 0.1
-"""For how long a client waits for a write before that is a problem."""
-_FEW = 20
-"""Fewer samples say nothing about how fast a server is."""
+_MIN_SAMPLES = 20
+_MIN_SECONDS = 3.0
+"""Fewer samples, or those of a shorter time, are no sustained effect."""
+_LOSS_RATE = 0.02
+"""The share of retransmitted segments from which on retransmissions can explain late acknowledgements."""
+_OUTAGE_SHARE = 0.1
+"""The same for the share of the time in which a server was missing or catching up."""
 _NO_TIME = Spread(0, 0.0, 0.0, 0.0, 0.0, 0.0)
+_NO_ROUND_TRIPS = "This capture has no round-trip times, so it cannot separate disk from network latency."
 
 
 class _Follower(NamedTuple):
-    """How long a leader waits for a follower's answer to new entries, half of the time."""
+    """How long a leader waits for one follower to acknowledge new entries, in seconds."""
 
-    name: ServerName
+    pair: ReplicationFact
     seconds: float
-    way: float
-    """The share of the way there and back, at least."""
-    most_seconds: float
-    """95 % of all answers take no longer."""
-    most_way: float
+    """The median."""
+    fastest: float
+    p95: float
+    """Of all requests, heartbeats included."""
+    round_trip: Spread | None
+    """None if the capture has no TCP acknowledgements, as when it was made from system calls alone."""
+    is_disturbed: bool
+    """Whether packet loss, an outage or catching up delayed some of its acknowledgements."""
+
+    @property
+    def name(self) -> ServerName:
+        return self.pair.follower
+
+    @property
+    def network(self) -> Spread:
+        """The measured part of the network."""
+        return self.round_trip or _NO_TIME
 
     @property
     def own(self) -> float:
-        """What the follower itself takes."""
-        return self.seconds - self.way
+        """The median without that part."""
+        return self.seconds - self.network.min
+
+    @property
+    def is_always_slow(self) -> bool:
+        """Whether the follower itself delayed every write. Its fastest response bounds an unknown round-trip time."""
+        network = self.round_trip or self.pair.ack_seconds or _NO_TIME
+        return self.fastest - network.min >= _NOTABLE_SECONDS
+
+    @property
+    def is_reliable(self) -> bool:
+        """Whether the median describes the follower, not a disturbance."""
+        return self.is_always_slow or not self.is_disturbed
+
+    @property
+    def is_slow(self) -> bool:
+        """Whether its latency is worth more than a note. Without round-trip times, packet loss would be invisible."""
+        if self.is_always_slow:
+            return self.own >= _SLOW_SECONDS
+        return self.round_trip is not None and self.seconds - self.network.p95 >= _VERY_SLOW_SECONDS
 
 
 def slow_writes(facts: ClusterFacts) -> Iterator[Finding]:
-    """What the writes of each leader wait for, and followers that are slower than the others."""
-    trips = _round_trips(facts)
+    """Report what delays each leader's writes, and followers that are slower than the others."""
+    paths = {(path.sender, path.receiver): path for path in reversed(facts.paths)}  # the first of a pair counts
     for leader in dict.fromkeys(pair.leader for pair in facts.replication):
         pairs = [pair for pair in facts.replication if pair.leader == leader]
-        awaited = _awaited(facts, leader, pairs, trips)
-        found = _what_writes_wait_for(pairs[0], awaited) if awaited else None
+        followers = [follower for pair in pairs if (follower := _measure(facts, pair, paths)) is not None]
+        awaited = _awaited(facts, pairs, followers)
+        found = _bottleneck(awaited, followers) if awaited else None
         if found is not None:
             yield found
-        if found is None or found.kind != "slow_disks":
-            yield from _slow_followers(pairs)
+        if found is None or found.kind != "slow_disks" or found.severity == "note":
+            yield from _slow_followers(followers)
 
 
-def _awaited(
-    facts: ClusterFacts, leader: ServerName, pairs: Sequence[ReplicationFact], trips: _RoundTrips
-) -> list[_Follower]:
-    """The followers without which there is no majority, fastest first; the leader waits for the first of them.
+def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Follower | None:
+    """Return a follower's latency; None if too little was measured, or if it got a backlog in large batches."""
+    stores, responses = pair.store_seconds, pair.ack_seconds
+    if stores is None or responses is None or stores.samples < _MIN_SAMPLES:
+        return None
+    if seconds_between(pair.place, pair.last) < _MIN_SECONDS or backlog_peak(pair) is not None:
+        return None
+    both = paths.get((pair.leader, pair.follower)), paths.get((pair.follower, pair.leader))
+    # Both are measured from the capture point. Times at that point lack the leader's side, which is added here.
+    there, back = map(_round_trip, both)
+    round_trip = Spread(there.samples, *(a + b for a, b in zip(there[1:], back[1:], strict=True)))
+    is_lossy = any(path is not None and path.retransmissions > _LOSS_RATE * path.segments for path in both)
+    return _Follower(
+        pair=pair,
+        seconds=stores.p50 + back.min,
+        fastest=stores.min + back.min,
+        p95=responses.p95 + back.p95,
+        round_trip=round_trip if there.samples else None,
+        is_disturbed=is_lossy or _was_interrupted(facts, pair),
+    )
 
-    All followers count as voters where the capture does not show who is one.
+
+def _round_trip(path: PathFact | None) -> Spread:
+    """A few samples do not count: in a capture without acknowledgements, the end of a connection gives one."""
+    measured = None if path is None else path.round_trip_seconds
+    return measured if measured is not None and measured.samples >= _MIN_SAMPLES else _NO_TIME
+
+
+def _was_interrupted(facts: ClusterFacts, pair: ReplicationFact) -> bool:
+    """Whether the leader or the follower was missing, or the follower was catching up, for much of their time."""
+    spans = [(one.begun, one.ended) for one in facts.absences if one.server in (pair.leader, pair.follower)]
+    spans += [(one.place, one.finished) for one in facts.catch_ups if one.follower == pair.follower]
+    overlaps = (seconds_between(max(first, pair.place), min(last or pair.last, pair.last)) for first, last in spans)
+    return sum(max(seconds, 0.0) for seconds in overlaps) >= _OUTAGE_SHARE * seconds_between(pair.place, pair.last)
+
+
+def _awaited(facts: ClusterFacts, pairs: Sequence[ReplicationFact], followers: Sequence[_Follower]) -> list[_Follower]:
+    """Return the follower that completes the quorum, and all slower voters.
+
+    All followers count as voters if the capture has no configuration.
     """
     configuration = facts.configuration
     if configuration is None:
-        voting, needed = list(pairs), (len(pairs) + 1) // 2
+        voting, needed = list(followers), (len(pairs) + 1) // 2
     else:
         voters = {one.id for one in configuration.servers if one.role_name == "voter"}
-        voting = [pair for pair in pairs if pair.follower in voters]
-        needed = majority(len(voters)) - (leader in voters)
-    known = [follower for pair in voting if (follower := _follower(pair, trips)) is not None]
-    return sorted(known, key=lambda follower: follower.seconds)[needed - 1 :] if needed > 0 else []
+        voting = [follower for follower in followers if follower.name in voters]
+        needed = majority(len(voters)) - (pairs[0].leader in voters)
+    return sorted(voting, key=lambda follower: follower.seconds)[needed - 1 :] if needed > 0 else []
 
 
-def _follower(pair: ReplicationFact, trips: _RoundTrips) -> _Follower | None:
-    """Both ways are measured from the place of the capture, which may be at either end or between them."""
-    stores, answers = pair.store_seconds, pair.ack_seconds
-    if stores is None or answers is None or stores.samples < _FEW:
+def _bottleneck(awaited: Sequence[_Follower], followers: Sequence[_Follower]) -> Finding | None:
+    """Return the finding that explains why writes are slow; None if they are not, or if the cause is unknown."""
+    first = awaited[0]
+    least, most = first.pair.commit_at_least_seconds, first.pair.commit_at_most_seconds
+    if least is None or most is None or least.samples < _MIN_SAMPLES:
         return None
-    there = trips.get((pair.leader, pair.follower), _NO_TIME)
-    back = trips.get((pair.follower, pair.leader), _NO_TIME)
-    return _Follower(
-        pair.follower, stores.p50 + back.min, there.min + back.min, answers.p95 + back.p95, there.p95 + back.p95
-    )
-
-
-def _round_trips(facts: ClusterFacts) -> _RoundTrips:
-    return {
-        (path.sender, path.receiver): path.round_trip_seconds
-        for path in reversed(facts.paths)  # the first of a pair counts
-        # The first acknowledgement of a capture that lacks them is that of the connection's end.
-        if path.round_trip_seconds is not None and path.round_trip_seconds.samples >= _FEW
-    }
-
-
-def _what_writes_wait_for(pair: ReplicationFact, awaited: Sequence[_Follower]) -> Finding | None:
-    """Why writes take long, if they do; `pair` is any of the leader."""
-    least, most, first = pair.commit_at_least_seconds, pair.commit_at_most_seconds, awaited[0]
-    if least is None or most is None or least.samples < _FEW:
-        return None
-    waited = max(least.p50, first.seconds) - first.way
-    severity: Severity = "problem" if waited >= _LONG_SECONDS else "warning"
-    if pair.commit_seconds is not None:
-        take = f"about {duration(pair.commit_seconds.p50)}"
-    elif least.p50 >= _SLOW_SECONDS:
-        take = f"between {duration(least.p50)} and {duration(most.p50)}"
-    else:
-        take = f"up to {duration(most.p50)}"
-    if least.p50 - first.most_seconds >= max(_SLOW_SECONDS, first.seconds):
-        return _slow_leader_disk(pair, first, take, severity)
-    # Others may be faster that the capture does not show, if this is the only one.
+    if least.p50 - first.p95 >= max(_NOTABLE_SECONDS, first.seconds):
+        return _slow_leader_disk(first, least, followers)
+    # If only one follower is visible, the others may be faster.
     waits = least.p50 >= first.seconds / 2 or (len(awaited) > 1 and most.p50 >= first.seconds)
-    if waits and first.seconds - first.most_way >= max(_SLOW_SECONDS, first.way):
-        return _slow_disks(pair, awaited, take, severity)
-    if first.way >= _SLOW_SECONDS:
-        return _distant_servers(pair, first)
+    if waits and first.is_reliable and first.seconds - first.network.p95 >= max(_NOTABLE_SECONDS, first.network.min):
+        return _slow_disks([follower for follower in awaited if follower.is_reliable], least)
+    if first.network.min >= _DISTANT_SECONDS:
+        return _distant_servers(first)
     return None
 
 
-def _slow_leader_disk(pair: ReplicationFact, first: _Follower, take: str, severity: Severity) -> Finding:
-    leader = server(pair.leader)
+def _write_latency(first: _Follower, least: Spread) -> str:
+    """Describe the commit latency: as measured, or else by its lower bound."""
+    commits = first.pair.commit_seconds
+    if commits is not None:
+        return f"Writes take about {duration(commits.p50)}"
+    return f"Writes take at least {duration(max(least.p50, first.seconds))}"
+
+
+def _slow_leader_disk(first: _Follower, least: Spread, followers: Sequence[_Follower]) -> Finding | None:
+    """Blame the leader for late commits, unless it may have waited for a follower that is disturbed or not visible."""
+    is_always_slow = least.min - first.seconds >= _NOTABLE_SECONDS
+    is_visible = len(followers) > 1 and all(one.round_trip and not one.is_disturbed for one in followers)
+    if not is_always_slow and not is_visible:
+        return None
+    is_slow = least.p50 - first.seconds >= (_SLOW_SECONDS if is_always_slow else _VERY_SLOW_SECONDS)
+    leader = server(first.pair.leader)
     return Finding(
-        severity,
+        "problem" if is_slow else "note",
         "slow_leader_disk",
-        f"Writes take {take}, though followers have stored them after {duration(first.seconds)}: "
-        f"{leader}, the leader, takes that long to store them itself.",
-        f"Look at the disk of {leader}, for instance with `iostat -x`; if that is fast, its process is too busy.",
-        (pair.leader,),
-        (pair.place,),
+        f"The leader ({leader}) is slow to persist entries. {_write_latency(first, least)}, although followers "
+        f"acknowledge them after {duration(first.seconds)}.",
+        f"Check the disk of {leader} with `iostat -x`. If the disk is fast, check the host's CPU load.",
+        (first.pair.leader,),
+        (first.pair.place,),
     )
 
 
-def _slow_disks(pair: ReplicationFact, awaited: Sequence[_Follower], take: str, severity: Severity) -> Finding:
-    names = [follower.name for follower in awaited]
-    times = ", ".join(f"{server(follower.name)} after {duration(follower.own)}" for follower in awaited)
+def _slow_disks(awaited: Sequence[_Follower], least: Spread) -> Finding:
+    first = awaited[0]
+    names = (*(follower.name for follower in awaited), first.pair.leader)
+    times = ", ".join(f"{server(follower.name)}: {duration(follower.own)}" for follower in awaited)
+    action, advice = "persist", f"Check the disks of {servers(names)} with `iostat -x`, and the hosts' CPU load."
+    if first.round_trip is None and not first.is_always_slow:
+        action, advice = "acknowledge", f"Check the disks, CPU load and network of {servers(names)}. {_NO_ROUND_TRIPS}"
     return Finding(
-        severity,
+        "problem" if first.is_slow else "note",
         "slow_disks",
-        f"Writes take {take}, as disks are slow: new entries are stored by {times}.",
-        f"Look at the disks of {servers(names)}, for instance with `iostat -x`, and at what they share; at that of "
-        f"{server(pair.leader)} as well, as packets do not show how fast a leader is that waits for others.",
-        (*names, pair.leader),
-        (pair.place,),
+        f"Followers are slow to {action} entries ({times}). {_write_latency(first, least)}.",
+        advice,
+        names,
+        (first.pair.place,),
     )
 
 
-def _distant_servers(pair: ReplicationFact, first: _Follower) -> Finding:
+def _distant_servers(first: _Follower) -> Finding:
     return Finding(
         "note",
         "distant_servers",
-        f"The way from {server(pair.leader)} to other servers takes {duration(first.way)} there and back, and each "
-        "write waits for it.",
-        "Nothing is wrong with that if they are so far apart; faster disks do not help.",
-        (pair.leader, first.name),
-        (pair.place,),
+        f"Round-trip time from {server(first.pair.leader)} to its peers is {duration(first.network.min)}, which adds "
+        "to every write.",
+        "No action is needed if the servers are that far apart. Faster disks will not help.",
+        (first.pair.leader, first.name),
+        (first.pair.place,),
     )
 
 
-def _slow_followers(pairs: Sequence[ReplicationFact]) -> Iterator[Finding]:
-    """Followers that take much longer than the others to store entries, or to answer where that is all there is."""
-    stores = _medians((pair, pair.store_seconds) for pair in pairs)
-    answers = _medians((pair, pair.ack_seconds) for pair in pairs)
-    does, times = ("stores new entries", stores) if len(stores) > 1 else ("answers", answers)
-    for pair, seconds in times:
-        others = [other for other in times if other[0] is not pair]
-        if not others:
+def _slow_followers(followers: Sequence[_Follower]) -> Iterator[Finding]:
+    """Report followers that take much longer than the others to acknowledge entries."""
+    for follower in followers:
+        others = [other for other in followers if other is not follower]
+        if not others or not follower.is_reliable:
             continue
-        usual = median([time for _, time in others])
-        if seconds < max(_SLOW_SECONDS, _SLOW_TIMES * usual):
-            continue
-        who = server(others[0][0].follower) if len(others) == 1 else "the others"
-        yield Finding(
-            "warning",
-            "slow_follower",
-            f"{capital(server(pair.follower))} {does} only after {duration(seconds)}, {who} after {duration(usual)}; "
-            f"clients do not notice as long as {who} can be reached.",
-            _where_to_look(pair, seconds),
-            (pair.follower, pair.leader),
-            (pair.place,),
-        )
+        usual = median([other.seconds for other in others])
+        if follower.seconds >= max(_NOTABLE_SECONDS, _SLOW_TIMES * usual):
+            peers = server(others[0].name) if len(others) == 1 else "other followers"
+            yield _slow_follower(follower, f"{peers}: {duration(usual)}")
 
 
-def _medians(spreads: Iterable[tuple[ReplicationFact, Spread | None]]) -> list[tuple[ReplicationFact, float]]:
-    return [(pair, spread.p50) for pair, spread in spreads if spread is not None and spread.samples >= _FEW]
-
-
-def _where_to_look(pair: ReplicationFact, seconds: float) -> str:
-    follower, way = server(pair.follower), pair.network_seconds or 0.0
-    if way > seconds - way:
-        return f"Look at the network between {server(pair.leader)} and {follower}: it takes {duration(way)} of that."
-    return f"Look at the disk of {follower}; if that is fast, its process is too busy."
+def _slow_follower(follower: _Follower, comparison: str) -> Finding:
+    pair, name, round_trip = follower.pair, server(follower.name), follower.network.min
+    action, advice = "persist", f"Check the disk of {name} with `iostat -x`. If the disk is fast, check the CPU load."
+    if round_trip > follower.own:
+        action = "acknowledge"
+        advice = f"Check the network between {server(pair.leader)} and {name} (round-trip time {duration(round_trip)})."
+    elif follower.round_trip is None and not follower.is_always_slow:
+        action, advice = "acknowledge", f"Check the disk, CPU load and network of {name}. {_NO_ROUND_TRIPS}"
+    return Finding(
+        "warning" if follower.is_slow or round_trip >= _SLOW_SECONDS else "note",
+        "slow_follower",
+        f"{capital(name)} takes {duration(follower.seconds)} to {action} entries ({comparison}). Writes do not wait "
+        "for it as long as the faster servers form a quorum.",
+        advice,
+        (pair.follower, pair.leader),
+        (pair.place,),
+    )

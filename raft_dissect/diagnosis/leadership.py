@@ -1,4 +1,4 @@
-"""Leadership: elections that elect nobody, candidates in vain, leaders that change too often."""
+"""Findings about leadership: split brain, election storms, rejected candidates and frequent leader changes."""
 
 from __future__ import annotations
 
@@ -6,6 +6,7 @@ from collections import Counter, deque
 from itertools import groupby
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.leadership.storms import STORM_ROUNDS, failed_rounds
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.leaderless import ADVICE
 from raft_dissect.diagnosis.visibility import shows_leaders
@@ -14,16 +15,12 @@ from raft_dissect.util.percentiles import median
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import ClusterFacts, Election, Leadership, ServerName
 
-_STORM_ROUNDS = 8
-"""Rounds of votes from which on elections that elect nobody are a storm."""
-_STORM_SECONDS = 5.0
-"""The longest time between two of them: a candidate tries again after 1 to 2 seconds, at the default timeout."""
 _VAIN_ROUNDS = 3
-"""Rounds without any vote, after which a candidate is told of."""
+"""Rounds without any vote, from which on a candidate is reported."""
 _SLOW_VOTE = 0.5
 """Share of the time between two rounds that a vote may take: candidates that ask at the same time need another one."""
 _CHANGES = 3
@@ -47,13 +44,13 @@ def two_leaders(facts: ClusterFacts) -> Iterator[Finding]:
             shared.setdefault(tuple(sorted(one.leader for one in reigns)), []).extend(reigns)
     for names, reigns in shared.items():
         first, last = reigns[0].term, reigns[-1].term
-        often = f", {first}" if first == last else f" {len(reigns) // len(names)} times, in terms {first} to {last}"
+        terms = f"term {first}" if first == last else f"{len(reigns) // len(names)} terms, from {first} to {last}"
         yield Finding(
             "problem",
             "two_leaders",
-            capital(f"{servers(names)} acted as leaders of one term{often}: committed entries can be lost."),
-            "Compare the data of both servers; look whether one of them lost its term or its vote, or two clusters "
-            "share ids.",
+            f"Split brain: {servers(names)} each acted as leader in {terms}. Committed entries can be lost.",
+            "Compare the data of these servers. Check whether one lost its persisted term or vote, or whether two "
+            "clusters share server ids.",
             names,
             tuple(one.first for one in reigns[:10]),
         )
@@ -64,7 +61,7 @@ def _term_of(reign: Leadership) -> int:
 
 
 def slow_votes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that ask for votes again before the answers can be there."""
+    """Report candidates that time out before the votes can arrive."""
     last: dict[ServerName, Election] = {}
     pauses: list[float] = []
     for election in _votes(facts):
@@ -72,22 +69,23 @@ def slow_votes(facts: ClusterFacts) -> Iterator[Finding]:
         if before is not None and before.outcome != "won":
             pauses.append(seconds_between(before.place, election.place))
         last[election.candidate] = election
-    # From the place of the capture to one server and back, and to the other one: together that is the whole way.
+    # Each direction is measured from the capture point, so the round trip between two servers is the sum of both.
     trips = {(path.sender, path.receiver): path.round_trip_seconds for path in facts.paths}
-    ways = [one.p50 + other.p50 for (a, b), one in trips.items() if one and (other := trips.get((b, a)))]
-    if len(pauses) < _STORM_ROUNDS or not ways:
+    round_trips = [one.p50 + other.p50 for (a, b), one in trips.items() if one and (other := trips.get((b, a)))]
+    if len(pauses) < STORM_ROUNDS or not round_trips:
         return
-    way, pause = median(ways), median(pauses)
-    if way < _SLOW_VOTE * pause:
+    round_trip, pause = median(round_trips), median(pauses)
+    if round_trip < _SLOW_VOTE * pause:
         return
     names = tuple(last)
     yield Finding(
         "problem",
         "slow_votes",
-        f"A vote takes about {duration(way)} there and back, and the servers ask again after {duration(pause)} "
-        "(median): elections cannot end in time.",
-        "Raise the election timeout (dqlite: network latency; k8s-dqlite: network-latency in tuning.yaml), or shorten "
-        "the way between the servers.",
+        f"The election timeout is too short for the network. Round-trip time between the servers is "
+        f"{duration(round_trip)}, and candidates retry after {duration(pause)} (medians). "
+        "Elections cannot end in time.",
+        "Raise the election timeout (dqlite: network latency; k8s-dqlite: network-latency in tuning.yaml), or reduce "
+        "the latency between the servers.",
         names,
         tuple(one.place for one in _votes(facts)[:10]),
     )
@@ -97,9 +95,9 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
     """Many rounds of votes that elected nobody, close to each other."""
     if not shows_leaders(facts):
         return
-    lost = [election for election in _votes(facts) if election.outcome != "won"]
-    for storm in _clusters(lost):
-        if len(storm) < _STORM_ROUNDS:
+    for series in failed_rounds(facts):
+        storm = [election for election in series if not election.pre_vote]
+        if len(storm) < STORM_ROUNDS:
             continue
         terms = [election.term for election in storm]
         split = sum(election.outcome == "split" for election in storm)
@@ -108,30 +106,18 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "problem",
             "election_storm",
-            f"Election storm: {len(storm)} rounds of votes that elected nobody in "
-            f"{duration(seconds_between(storm[0].place, storm[-1].place))}, terms {min(terms)} to {max(terms)}"
-            f"{f', {split} of them split' if split else ''}; most by {server(names[0])}.",
-            f"Look at the network around {servers(names[:3])}"
-            + ("." if pre_votes else ", and consider pre-vote, which no server used."),
+            f"Election storm: {len(storm)} rounds in {duration(seconds_between(storm[0].place, storm[-1].place))} "
+            f"elected no leader (terms {min(terms)} to {max(terms)}{f', {split} with split votes' if split else ''}). "
+            f"{capital(server(names[0]))} started the most rounds.",
+            f"Check the network connections of {servers(names[:3])}."
+            + ("" if pre_votes else " Enable pre-vote: it stops a rejoining server from disrupting the leader."),
             names,
             tuple(election.place for election in storm[:10]),
         )
 
 
-def _clusters(elections: Sequence[Election]) -> Iterator[list[Election]]:
-    """Elections that follow each other within _STORM_SECONDS."""
-    together: list[Election] = []
-    for election in elections:
-        if together and seconds_between(together[-1].place, election.place) > _STORM_SECONDS:
-            yield together
-            together = []
-        together.append(election)
-    if together:
-        yield together
-
-
 def candidates_in_vain(facts: ClusterFacts) -> Iterator[Finding]:
-    """Candidates that were refused again and again by everybody, while somebody else led."""
+    """Report candidates that all voters repeatedly refused while another server led."""
     rounds: dict[ServerName, list[Election]] = {election.candidate: [] for election in facts.elections}
     for election in _led_by_others(facts):
         if not election.granted and election.refused:
@@ -144,10 +130,9 @@ def candidates_in_vain(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "vain_candidate",
-            f"{capital(server(candidate))} asked for votes {len(vain)} times while another server led, and got "
-            f"none; most answers: {REASONS[reason]}.",
-            "It hears no heartbeats, or is no member any more: look at the connections from the leader to it, and at "
-            "the configuration.",
+            f"{capital(server(candidate))} requested votes {len(vain)} times while another server led, and received "
+            f"none. Most frequent reason: {REASONS[reason]}.",
+            f"Check that the leader's heartbeats reach {server(candidate)}, and that it is still a cluster member.",
             (candidate,),
             tuple(one.place for one in vain[:10]),
         )
@@ -166,7 +151,7 @@ def _led_by_others(facts: ClusterFacts) -> Iterator[Election]:
 
 
 def restless_leadership(facts: ClusterFacts) -> Iterator[Finding]:
-    """Leaders that followed each other quickly: worth a warning only where nobody asked for it."""
+    """Report frequent leader changes; leadership transfers alone are only a note."""
     of_term: dict[int, Leadership] = {}
     for reign in facts.leaders:
         of_term.setdefault(reign.term, reign)
@@ -180,19 +165,19 @@ def restless_leadership(facts: ClusterFacts) -> Iterator[Finding]:
     handed = {(one.term, one.leader) for one in facts.transfers if one.outcome == "done"}
     ends = Counter(reign.ended_by for reign in reigns[:-1] if (reign.term, reign.leader) not in handed)
     transfers = len(reigns) - 1 - ends.total()
-    asked = f"; {counted(transfers, 'leadership transfer')} asked for that" if transfers else ""
-    advice = "Nothing to do about the transfers, if somebody meant them."
+    planned = f" {counted(transfers, 'change')} resulted from a leadership transfer." if transfers else ""
+    advice = "No action is needed if the transfers were planned."
     if ends.total() >= _CHANGES:
         advice = ADVICE.get(ends.most_common(1)[0][0], ADVICE["unknown"])
     often = f"{counted(len(reigns) - 1, 'time')} in {duration(seconds)}"
     if len(names) == 1:
-        what = f"{capital(server(names[0]))} was elected again {often}"
+        what = f"{capital(server(names[0]))} was re-elected {often}"
     else:
         what = f"Leadership changed {often}, among {servers(names)}"
     yield Finding(
         "warning" if ends.total() >= _CHANGES else "note",
         "restless_leadership",
-        f"{what}{asked}.",
+        f"{what}.{planned}",
         advice,
         names,
         tuple(reign.first for reign in reigns[1:11]),

@@ -13,12 +13,14 @@ from raft_dissect.util.units import counted, duration, size
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ReplicationFact, Truncation
+    from raft_dissect.cluster.facts import ClusterFacts, Lag, ReplicationFact, Truncation
 
 _SILENT_SECONDS = 1.0
 """For how long a leader sends before a follower that answers nothing is told of."""
 _CATCH_UP_SECONDS = 5.0
 """After which catching up is told of."""
+_LAG_NOISE = 0.05
+"""Changes in lag below this share of its peak are no trend."""
 
 
 def silent_followers(facts: ClusterFacts) -> Iterator[Finding]:
@@ -67,23 +69,20 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         if catch_up.unread or end is None or seconds_between(catch_up.place, end) < _CATCH_UP_SECONDS:
             continue
         took = duration(seconds_between(catch_up.place, end))
-        done = f"was up to date after {took}"
+        follower = server(catch_up.follower)
+        state = f"took {took} to catch up"
         if catch_up.finished is None:
-            done = f"has not been up to date for {took}, up to the end of the capture"
+            state = f"has still not caught up at the end of the capture, after {took}"
+        behind = "" if catch_up.behind is None else f" It was {counted(catch_up.behind, 'entry')} behind."
         yield Finding(
             "warning" if catch_up.finished else "problem",
             "slow_catch_up",
-            f"{capital(server(catch_up.follower))} {done}: it refused "
-            f"{catch_up.rejections} times{_behind(catch_up.behind)}"
-            f"{', and was sent a snapshot' if catch_up.snapshot else ''}.",
-            f"Compare how fast entries come with how fast {server(catch_up.follower)} acknowledges them.",
+            f"{capital(follower)} {state}.{behind} It rejected {counted(catch_up.rejections, 'request')}"
+            f"{' and was sent a snapshot' if catch_up.snapshot else ''}.",
+            f"Compare the leader's write rate with the rate at which {follower} acknowledges entries.",
             (catch_up.follower, catch_up.leader),
             (catch_up.place, *((catch_up.finished,) if catch_up.finished else ())),
         )
-
-
-def _behind(entries: int | None) -> str:
-    return "" if entries is None else f", {entries:,} entries behind"
 
 
 def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
@@ -108,6 +107,16 @@ def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
             )
 
 
+def backlog_peak(pair: ReplicationFact) -> Lag | None:
+    """Return the peak of a large lag that the follower has been working off since; None if there is none."""
+    peak = max(pair.lag, key=lambda lag: lag.entries, default=None)
+    if peak is None or peak.entries < FAR_BEHIND:
+        return None
+    lowest = min(lag.entries for lag in pair.lag if lag.place >= peak.place)
+    last, margin = pair.lag[-1].entries, _LAG_NOISE * peak.entries
+    return peak if last <= min(peak.entries - margin, lowest + margin) else None
+
+
 def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
     """Followers that are far behind when the capture ends."""
     for pair in facts.replication:
@@ -116,13 +125,23 @@ def lagging_followers(facts: ClusterFacts) -> Iterator[Finding]:
             continue
         if any(other.follower == pair.follower and other.last > pair.last for other in facts.replication):
             continue  # somebody else leads it by now
-        of_size = "" if last.bytes is None else f" ({size(last.bytes)})"
+        follower, of_size = server(pair.follower), "" if last.bytes is None else f" ({size(last.bytes)})"
+        lag = f"{last.entries:,} entries{of_size} behind {server(pair.leader)} at the end of the capture"
+        peak = backlog_peak(pair)
+        if peak is None:
+            text = f"{capital(follower)} is {lag}."
+            advice = f"Check the disk of {follower} and its network connection to the leader."
+        else:
+            text = (
+                f"{capital(follower)} is catching up. It is {lag}, down from {peak.entries:,} entries "
+                f"{duration(seconds_between(peak.place, last.place))} earlier."
+            )
+            advice = f"Wait until {follower} has caught up before you stop another server."
         yield Finding(
             "warning",
             "lagging_follower",
-            f"{capital(server(pair.follower))} is {last.entries:,} entries{of_size} behind {server(pair.leader)} at "
-            "the end of the capture.",
-            f"Look at the time that {server(pair.follower)} takes to acknowledge: its disk, or the network to it.",
+            text,
+            advice,
             (pair.follower, pair.leader),
             (last.place,),
         )

@@ -1,4 +1,4 @@
-"""Snapshots that are sent again and again, that do not arrive, or that are too large."""
+"""Findings about snapshots that are repeated, fail, or are too large."""
 
 from __future__ import annotations
 
@@ -53,7 +53,7 @@ def _is_copy(snapshot: Snapshot, before: Snapshot) -> bool:
 
 
 def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
-    """Followers that were sent snapshots again and again."""
+    """Report followers that were sent snapshots repeatedly."""
     for (leader, follower), snapshots in _pairs(facts).items():
         if len(snapshots) < _REPEATED:
             continue
@@ -64,7 +64,7 @@ def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "warning" if again else "note",
             "repeated_snapshots",
-            f"{what}: {len(snapshots)} times, {total} in all; installed: {sum(map(_arrived, snapshots))}.",
+            f"{what}. Snapshots sent: {len(snapshots)} ({total}), installed: {sum(map(_arrived, snapshots))}.",
             advice,
             (follower, leader),
             tuple(snapshot.started for snapshot in snapshots[:10]),
@@ -72,36 +72,34 @@ def repeated_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _at_once(snapshot: Snapshot) -> tuple[str, str]:
-    """What to say of copies that were sent at once."""
+    """Return the text and the advice for duplicates that were sent in one burst."""
     return (
-        f"{capital(server(snapshot.leader))} sent {server(snapshot.follower)} copies of a snapshot at once",
-        "Leaders do that when a server comes back. It is a known defect, which `raft-dissect audit` names, and costs "
-        "traffic alone.",
+        f"{capital(server(snapshot.leader))} sent duplicates of a snapshot to {server(snapshot.follower)}",
+        "No action is needed: this known defect only wastes bandwidth when a follower returns. Run "
+        "`raft-dissect audit` for details.",
     )
 
 
 def _again(facts: ClusterFacts, snapshots: Sequence[Snapshot]) -> tuple[str, str]:
-    """What to say of snapshots that were sent one after the other, and what to do about it."""
+    """Return the text and the advice for snapshots that were sent one after the other."""
     leader, follower = snapshots[0].leader, snapshots[0].follower
     took = [seconds_between(one.started, one.answered) for one in snapshots if one.answered and _arrived(one)]
     pause = median([seconds_between(one.started, next_.started) for one, next_ in pairwise(snapshots)])
     slow = ""
     if took and median(took) > max(pause, _SLOW_SECONDS):
-        slow = f"needs {duration(median(took))} for a snapshot"
+        slow = f"takes {duration(median(took))} to install a snapshot"
     elif _only_snapshots_wait(facts, snapshots):
         waited = seconds_between(snapshots[0].started, snapshots[-1].started)
-        slow = f"did not answer a snapshot within {duration(waited)}" if waited > _SLOW_SECONDS else ""
+        slow = f"did not acknowledge a snapshot within {duration(waited)}" if waited > _SLOW_SECONDS else ""
     if slow:
         return (
-            f"{capital(server(follower))} {slow}, and leader {leader} waits only {duration(pause)} before it sends one "
-            "again",
-            f"Look at the disk of {server(follower)}, or let the leader wait longer "
-            "(raft_set_install_snapshot_timeout).",
+            f"{capital(server(follower))} {slow}, but the leader ({server(leader)}) resends it after {duration(pause)}",
+            f"Check the disk of {server(follower)}, or raise the leader's timeout (raft_set_install_snapshot_timeout).",
         )
     return (
-        f"{capital(server(leader))} sent {server(follower)} a snapshot again and again",
-        "A follower that falls behind the log again while it installs a snapshot needs a longer trailing log; one "
-        "that never answers needs a look at its own log.",
+        f"{capital(server(leader))} repeatedly sent snapshots to {server(follower)}",
+        f"If {server(follower)} falls behind while it installs a snapshot, keep more trailing log entries. If it never "
+        "responds, check its log.",
     )
 
 
@@ -119,7 +117,7 @@ def _arrived(snapshot: Snapshot) -> bool:
 
 def failed_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
     """Snapshots that did not arrive, or were refused or never answered; of copies that were sent at once one counts."""
-    words = {"cut": "cut off", "refused": "refused", "unanswered": "without an answer"}
+    words = {"cut": "interrupted", "refused": "rejected", "unanswered": "not acknowledged"}
     for (leader, follower), snapshots in _pairs(facts).items():
         sent = [next(filter(_arrived, copies), copies[0]) for copies in _rounds(snapshots)]
         failed = [snapshot for snapshot in sent if snapshot.outcome in words]
@@ -130,8 +128,9 @@ def failed_snapshots(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "warning",
             "failed_snapshots",
-            f"Of {counted(len(sent), 'snapshot')} from {server(leader)} to {server(follower)}: {how}.",
-            f"Look at the connections between them at this time, and at the log of {server(follower)}.",
+            f"{len(failed)} of {counted(len(sent), 'snapshot')} from {server(leader)} to {server(follower)} failed "
+            f"({how}).",
+            f"Check the log of {server(follower)} and its connection to {server(leader)} at that time.",
             (follower, leader),
             tuple(snapshot.started for snapshot in failed[:10]),
         )
@@ -150,9 +149,9 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
         yield Finding(
             "problem",
             "snapshot_too_large",
-            f"{capital(server(follower))} was sent a snapshot of {size(cut[-1].bytes or 0)}, which was cut off: what "
-            f"follows dqlite v1.17.3 and v1.18.6 takes {size(table.MOST_PAYLOAD)} at most, and can never install it.",
-            f"If {server(follower)} runs such a release, make the database smaller, or run dqlite v1.18.6 there.",
+            f"A snapshot of {size(cut[-1].bytes or 0)} to {server(follower)} was interrupted, and may be too large to "
+            f"install. Builds of dqlite after v1.17.3 and v1.18.6 accept at most {size(table.MOST_PAYLOAD)}.",
+            f"If {server(follower)} runs such a build, shrink the database or run dqlite v1.18.6 there.",
             (follower, leader),
             tuple(one.started for one in cut[:10]),
         )

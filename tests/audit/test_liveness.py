@@ -276,3 +276,15 @@ def test_a_leader_that_is_too_busy_for_heartbeats_owes_everybody_the_same() -> N
     (finding,) = found(script.packets(), "LIVE-01")
     assert (finding.server, finding.peer) == (1, 3)
     assert "nothing for 2 s, and otherwise something every 10" in finding.message
+
+
+def test_a_follower_that_hangs_and_recovers_is_reported() -> None:
+    """Server 2 was stopped for 8 s."""
+    (finding,) = [one for one in audit(SITUATIONS / "hung-follower.pcap").findings if one.rule.id == "LIVE-08"]
+    assert (finding.server, finding.peer) == (2, 1)
+    assert "7.9 s" in finding.message
+
+
+@pytest.mark.parametrize("situation", ["healthy-restart", "paused-machine", "firewall-one-way"])
+def test_a_follower_that_gets_no_requests_is_not_reported_as_silent(situation: str) -> None:
+    assert "LIVE-08" not in {one.rule.id for one in audit(SITUATIONS / f"{situation}.pcap").findings}

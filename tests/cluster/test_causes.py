@@ -8,7 +8,6 @@ import pytest
 
 from raft_dissect import wire
 from raft_dissect.api import analyze
-from raft_dissect.cluster.questions import leader_at
 from raft_dissect.report.times import Clock
 from raft_dissect.values import Packet
 from tests.support.build.elections import beat, elect, milliseconds, reasons, transfer
@@ -50,7 +49,7 @@ class Processes(Script):
 
 def led_at(facts: ClusterFacts, milliseconds: float) -> tuple[object, int] | None:
     """Who led so long after the script began, and in which term."""
-    leadership = leader_at(facts, START + round(milliseconds * MILLISECOND))
+    leadership = facts.acting_leader(START + round(milliseconds * MILLISECOND))
     return None if leadership is None else (leadership.leader, leadership.term)
 
 

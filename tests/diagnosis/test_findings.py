@@ -165,13 +165,13 @@ def test_the_usual_pause_between_two_leaders_is_no_finding() -> None:
 
 def test_a_leader_that_loses_its_office_and_wins_it_back_is_elected_again() -> None:
     finding = only(NOTHING._replace(leaders=tuple(reign(1, 2 + n, 10 * n, 10 * n + 9) for n in range(5))))
-    assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was elected again 4 times in 49 s.")
+    assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was re-elected 4 times in 49 s.")
 
 
 def test_two_leaders_of_one_term_are_a_problem() -> None:
     finding = only(NOTHING._replace(leaders=(reign(1, 7, 0, 10), reign(2, 7, 3, 12))))
     assert (finding.severity, finding.kind) == ("problem", "two_leaders")
-    assert finding.text.startswith("Servers 1 and 2 acted as leaders of one term, 7")
+    assert finding.text.startswith("Split brain: servers 1 and 2 each acted as leader in term 7.")
 
 
 @pytest.mark.parametrize(("times", "found"), [(2, []), (3, ["unsteady_voter"])])
@@ -194,7 +194,7 @@ def test_a_server_that_loses_its_vote_three_times_is_unsteady(times: int, found:
 def test_two_leaders_of_many_terms_are_one_problem() -> None:
     leaders = [reign(leader, term, 3 * term, 3 * term + 2) for term in (7, 8, 9) for leader in (2, 1)]
     finding = only(NOTHING._replace(leaders=tuple(leaders)))
-    assert finding.text.startswith("Servers 1 and 2 acted as leaders of one term 3 times, in terms 7 to 9")
+    assert finding.text.startswith("Split brain: servers 1 and 2 each acted as leader in 3 terms, from 7 to 9.")
 
 
 @pytest.mark.parametrize("followers", [2, 6])
@@ -236,7 +236,7 @@ def test_leaders_that_follow_each_other_quickly_are_told_of_and_transfers_explai
     assert only(NOTHING._replace(leaders=leaders)).severity == "warning"
     transfers = tuple(Transfer(1 + n % 2, 1 + (n + 1) % 2, 2 + n, "done", 0.1, at(10 * n + 9.9)) for n in range(4))
     asked = only(NOTHING._replace(leaders=leaders, transfers=transfers))
-    assert (asked.severity, asked.advice) == ("note", "Nothing to do about the transfers, if somebody meant them.")
+    assert (asked.severity, asked.advice) == ("note", "No action is needed if the transfers were planned.")
     one_was_lost = only(NOTHING._replace(leaders=leaders, transfers=transfers[:3]))
     assert (one_was_lost.severity, one_was_lost.advice) == (asked.severity, asked.advice)
     assert only(NOTHING._replace(leaders=leaders, transfers=transfers[:1])).severity == "warning"
@@ -306,26 +306,6 @@ def test_answers_that_the_capture_may_have_missed_accuse_nobody() -> None:
     assert kinds(NOTHING._replace(replication=(unknown,), paths=(ACKNOWLEDGED,))) == ["one_sided"]
 
 
-@pytest.mark.parametrize(
-    ("network", "own", "advice"), [(0.001, 0.049, "disk of server 3"), (0.045, 0.005, "network between server 1 and")]
-)
-def test_a_slow_follower_is_named_with_what_is_slow(network: float, own: float, advice: str) -> None:
-    slow = REPLICATION._replace(
-        follower=3,
-        ack_seconds=Spread(100, 0.04, 0.05, 0.06, 0.07, 0.08),
-        network_seconds=network,
-        follower_seconds=Spread(100, own, own, own, own, own),
-    )
-    finding = only(NOTHING._replace(replication=(REPLICATION, slow)))
-    assert (finding.kind, finding.servers) == ("slow_follower", (3, 1))
-    assert advice in finding.advice
-
-
-def test_followers_that_are_all_alike_are_not_slow() -> None:
-    slow = REPLICATION._replace(ack_seconds=Spread(100, 0.04, 0.05, 0.06, 0.07, 0.08))
-    assert diagnose(NOTHING._replace(replication=(slow, slow._replace(follower=3)))) == ()
-
-
 def test_a_follower_that_is_far_behind_at_the_end_is_named() -> None:
     behind = REPLICATION._replace(behind=Lag(at(9), 4000, 1 << 20))
     finding = only(NOTHING._replace(replication=(behind,)))
@@ -361,7 +341,7 @@ def test_snapshots_over_and_over_are_told_of_with_their_size() -> None:
     sent = tuple(SNAPSHOT._replace(started=at(10 * number), answered=at(10 * number + 2)) for number in range(3))
     finding = only(NOTHING._replace(snapshots=sent))
     assert finding.kind == "repeated_snapshots"
-    assert finding.text == "Server 1 sent server 3 a snapshot again and again: 3 times, 3 MiB in all; installed: 3."
+    assert finding.text == "Server 1 repeatedly sent snapshots to server 3. Snapshots sent: 3 (3 MiB), installed: 3."
     assert diagnose(NOTHING._replace(snapshots=(SNAPSHOT,) * 2)) == ()
 
 
@@ -371,7 +351,9 @@ def test_copies_of_a_snapshot_that_are_sent_at_once_need_nothing() -> None:
     sent = (copies[0]._replace(answered=at(1.01)), *(one._replace(outcome="unanswered") for one in copies[1:]))
     finding = only(NOTHING._replace(snapshots=sent))
     assert (finding.severity, finding.effects) == ("note", ())
-    assert finding.text == "Server 1 sent server 3 copies of a snapshot at once: 4 times, 4 MiB in all; installed: 1."
+    assert (
+        finding.text == "Server 1 sent duplicates of a snapshot to server 3. Snapshots sent: 4 (4 MiB), installed: 1."
+    )
 
 
 def test_a_follower_that_answers_all_but_snapshots_is_slow_to_store_them() -> None:
@@ -379,10 +361,10 @@ def test_a_follower_that_answers_all_but_snapshots_is_slow_to_store_them() -> No
         SNAPSHOT._replace(started=at(n), finished=at(n + 0.1), answered=None, outcome="unanswered") for n in range(4)
     )
     refusal = Rejection("append_entries", 3, 1, 2, "no_such_entry", 14, 0, at(3.5))
-    slow = "Server 3 did not answer a snapshot within 3 s, and leader 1 waits only 1 s before it sends one again"
+    slow = "Server 3 did not acknowledge a snapshot within 3 s, but the leader (server 1) resends it after 1 s"
     assert diagnose(NOTHING._replace(snapshots=sent, rejections=(refusal,)))[0].text.startswith(slow)
     silent = diagnose(NOTHING._replace(snapshots=sent))[0]
-    assert "one that never answers needs a look at its own log" in silent.advice
+    assert "If it never responds, check its log" in silent.advice
 
 
 def test_a_snapshot_that_some_releases_never_take_is_told_of_unless_it_was_taken() -> None:
@@ -390,8 +372,8 @@ def test_a_snapshot_that_some_releases_never_take_is_told_of_unless_it_was_taken
     cut = SNAPSHOT._replace(bytes=612 << 20, outcome="cut", finished=None, answered=None)
     finding = only(NOTHING._replace(snapshots=(cut, cut, cut)))
     assert (finding.severity, finding.kind, finding.servers) == ("problem", "snapshot_too_large", (3, 1))
-    assert "a snapshot of 612 MiB" in finding.text
-    assert "takes 500 MiB at most" in finding.text
+    assert "A snapshot of 612 MiB" in finding.text
+    assert "at most 500 MiB" in finding.text
     assert [one.kind for one in finding.effects] == ["repeated_snapshots", "failed_snapshots"]
     taken = SNAPSHOT._replace(bytes=612 << 20)
     smaller = cut._replace(bytes=500 << 20)
@@ -407,7 +389,7 @@ def test_a_snapshot_that_some_releases_never_take_is_told_of_unless_it_was_taken
 def test_snapshots_that_failed_are_told_of_and_those_in_progress_are_not() -> None:
     cut = SNAPSHOT._replace(outcome="cut", finished=None, answered=None)
     assert only(NOTHING._replace(snapshots=(SNAPSHOT, cut))).text == (
-        "Of 2 snapshots from server 1 to server 3: 1 cut off."
+        "1 of 2 snapshots from server 1 to server 3 failed (1 interrupted)."
     )
     assert diagnose(NOTHING._replace(snapshots=(SNAPSHOT._replace(outcome="in_progress"),))) == ()
 

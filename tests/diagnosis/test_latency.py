@@ -7,15 +7,22 @@ from typing import TYPE_CHECKING
 import pytest
 
 from raft_dissect.api import analyze
+from raft_dissect.cluster.facts import Absence, Lag
 from raft_dissect.diagnosis import Finding, diagnose
+from raft_dissect.diagnosis.latency import slow_writes
 from raft_dissect.util.percentiles import Spread
-from tests.support.build.facts import NOTHING, PATH, REPLICATION
-from tests.support.paths import SITUATIONS
+from tests.support.build.facts import NOTHING, PATH, REPLICATION, at
+from tests.support.paths import SITUATIONS, TEST_DATA
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ReplicationFact
+    from raft_dissect.cluster.facts import PathFact, ReplicationFact
 
 KINDS = {"slow_leader_disk", "slow_disks", "slow_follower", "distant_servers"}
+WIRE = tuple(
+    PATH._replace(sender=a, receiver=b, retransmissions=0, round_trip_seconds=Spread(100, *[0.0002] * 5))
+    for a, b in ((1, 2), (2, 1), (1, 3), (3, 1))
+)
+"""The paths of a fast network without loss."""
 
 
 def found(name: str) -> list[Finding]:
@@ -36,16 +43,16 @@ def test_slow_disks_of_all_servers_are_a_problem() -> None:
     assert (finding.severity, finding.kind) == ("problem", "slow_disks")
     assert {"10.77.0.1", "10.77.0.2", "10.77.0.3"} == set(finding.servers)
     assert time_in(finding.text, "Writes take about ") == pytest.approx(509, rel=0.2)
-    assert time_in(finding.text, "server 10.77.0.2 after ") == pytest.approx(482, rel=0.2)
-    assert time_in(finding.text, "server 10.77.0.3 after ") == pytest.approx(461, rel=0.2)
+    assert time_in(finding.text, "server 10.77.0.2: ") == pytest.approx(482, rel=0.2)
+    assert time_in(finding.text, "server 10.77.0.3: ") == pytest.approx(461, rel=0.2)
 
 
 def test_slow_disk_of_one_follower_is_found_behind_quick_heartbeats() -> None:
     """By the logs server 1 stores entries after 461 ms, server 3 after 2.6 ms, and commits take 3 ms."""
     (finding,) = found("one-follower-disk-slow")
     assert (finding.severity, finding.kind, finding.servers[0]) == ("warning", "slow_follower", "10.77.0.1")
-    assert time_in(finding.text, "only after ") == pytest.approx(461, rel=0.2)
-    assert time_in(finding.text, "server 10.77.0.3 after ") == pytest.approx(2.6, rel=0.2)
+    assert time_in(finding.text, "Server 10.77.0.1 takes ") == pytest.approx(461, rel=0.2)
+    assert time_in(finding.text, "server 10.77.0.3: ") == pytest.approx(2.6, rel=0.2)
 
 
 def test_slow_disk_of_the_leader_is_a_problem_though_followers_are_quick() -> None:
@@ -59,7 +66,7 @@ def test_long_way_is_no_problem_and_no_slow_disk() -> None:
     """Each packet takes 30 ms."""
     (finding,) = found("healthy-slow-way")
     assert (finding.severity, finding.kind) == ("note", "distant_servers")
-    assert time_in(finding.text, "takes ") == pytest.approx(60, rel=0.2)
+    assert time_in(finding.text, " is ") == pytest.approx(60, rel=0.2)
 
 
 def test_heartbeat_that_shows_a_commit_is_not_its_time() -> None:
@@ -78,10 +85,11 @@ def test_process_that_stood_still_has_no_slow_disk() -> None:
     assert not found("hung-follower")
 
 
-def said_of(*pairs: ReplicationFact) -> list[Finding]:
-    """What is said of latency when this is all that is known."""
-    findings = diagnose((NOTHING._replace(replication=pairs),))
-    return [finding for finding in findings if finding.kind in KINDS]
+def said_of(
+    *pairs: ReplicationFact, paths: tuple[PathFact, ...] = WIRE, absences: tuple[Absence, ...] = ()
+) -> list[Finding]:
+    """The findings about latency when this is all that is known."""
+    return list(slow_writes(NOTHING._replace(replication=pairs, paths=paths, absences=absences, end=at(24))))
 
 
 def same(seconds: float) -> Spread:
@@ -114,7 +122,8 @@ def test_slow_disks_are_told_of_when_only_heartbeats_show_commits() -> None:
     )
     (finding,) = said_of(slow, slow._replace(follower=3))
     assert (finding.severity, finding.kind) == ("problem", "slow_disks")
-    assert "up to 500 ms" in finding.text
+    assert "at least 300 ms" in finding.text
+    assert "500 ms" not in finding.text
 
 
 def test_slow_follower_is_one_that_writes_wait_for_when_no_other_is_left() -> None:
@@ -128,3 +137,80 @@ def test_slow_follower_is_one_that_writes_wait_for_when_no_other_is_left() -> No
     gone = slow._replace(follower=3, answered=0, ack_seconds=None, store_seconds=None)
     (finding,) = said_of(slow, gone)
     assert finding.kind == "slow_disks"
+
+
+@pytest.mark.parametrize("name", ["healthy.pcapng.xz", "packet-loss.pcapng.xz", "catching-up.pcapng.gz"])
+def test_real_dqlite_cluster_with_sound_disks_has_no_latency_finding(name: str) -> None:
+    assert not KINDS & {finding.kind for finding in analyze(TEST_DATA / "latency" / name).findings}
+
+
+def test_follower_that_works_off_a_backlog_is_catching_up() -> None:
+    """Server 1 returned about 7,800 entries behind."""
+    findings = analyze(TEST_DATA / "latency" / "catching-up.pcapng.gz").findings
+    (finding,) = [one for one in findings if one.kind == "lagging_follower"]
+    assert finding.text.startswith("Server 1 is catching up.")
+    assert "down from 7,8" in finding.text
+    assert "disk" not in finding.text + finding.advice
+
+
+def follower(name: int, fastest: float, usual: float, heartbeat: float = 0.001) -> ReplicationFact:
+    """A follower of server 1 that acknowledges entries after these seconds; only heartbeats show the commits."""
+    return REPLICATION._replace(
+        follower=name,
+        ack_seconds=Spread(100, min(heartbeat, fastest), usual, usual, usual, usual),
+        store_seconds=Spread(100, fastest, usual, usual, usual, usual),
+        commit_seconds=None,
+        commit_at_least_seconds=same(0.0),
+        commit_at_most_seconds=same(0.9),
+        lag=(),
+    )
+
+
+FAST = follower(2, 0.001, 0.002)
+
+
+@pytest.mark.parametrize(
+    ("fastest", "usual", "severities"),
+    [(0.001, 0.03, []), (0.001, 0.2, ["note"]), (0.001, 0.4, ["warning"]), (0.1, 0.12, ["warning"])],
+)
+def test_follower_is_a_warning_only_if_it_is_very_slow_or_always_slow(
+    fastest: float, usual: float, severities: list[str]
+) -> None:
+    assert [finding.severity for finding in said_of(FAST, follower(3, fastest, usual))] == severities
+
+
+def test_overloaded_machine_is_only_a_note() -> None:
+    (finding,) = said_of(follower(2, 0.002, 0.15), follower(3, 0.002, 0.2))
+    assert (finding.severity, finding.kind) == ("note", "slow_disks")
+
+
+def test_time_lost_to_retransmissions_or_an_outage_is_not_blamed_on_a_disk() -> None:
+    lossy = tuple(path._replace(retransmissions=30) for path in WIRE)
+    outage = (Absence(3, "hung", at(5), at(3), at(15)),)
+    assert not said_of(FAST, follower(3, 0.001, 0.6), paths=lossy)
+    assert not said_of(follower(2, 0.001, 0.6), follower(3, 0.001, 0.6), paths=lossy)
+    assert not said_of(FAST, follower(3, 0.001, 0.6), absences=outage)
+    assert said_of(FAST, follower(3, 0.4, 0.6), absences=outage), "an outage does not slow down every write"
+
+
+@pytest.mark.parametrize(("heartbeat", "severity"), [(0.4, "note"), (0.001, "warning")])
+def test_without_round_trip_times_only_quick_heartbeats_rule_out_the_network(heartbeat: float, severity: str) -> None:
+    (finding,) = said_of(FAST, follower(3, 0.4, 0.5, heartbeat), paths=())
+    assert finding.severity == severity
+    assert ("network" in finding.advice) == (severity == "note")
+
+
+def test_follower_behind_a_slow_link_is_named_with_the_network() -> None:
+    paths = tuple(path._replace(round_trip_seconds=same(0.2)) if path.receiver == 3 else path for path in WIRE)
+    (finding,) = said_of(FAST, follower(3, 0.2, 0.21, 0.2), paths=paths)
+    assert (finding.kind, finding.servers) == ("slow_follower", (3, 1))
+    assert "network between server 1 and server 3" in finding.advice
+
+
+def test_slow_follower_whose_lag_grows_is_not_catching_up() -> None:
+    lag = tuple(Lag(at(second), 300 * second, None) for second in range(20))
+    assert said_of(FAST, follower(3, 0.4, 0.5)._replace(lag=lag))
+
+
+def test_latency_of_a_short_burst_is_no_finding() -> None:
+    assert not said_of(FAST, follower(3, 0.4, 0.5)._replace(last=at(1)))

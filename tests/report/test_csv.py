@@ -172,7 +172,8 @@ def test_an_output_that_cannot_be_written_is_named(tmp_path: Path) -> None:
 
 
 def test_every_list_of_facts_is_in_the_table() -> None:
-    assert set(facts.ClusterFacts._fields) - {"end", "election_timeout_seconds", "one_way"} <= set(FACTS)
+    scalars = {"end", "election_timeout_seconds", "election_timeout_bounds", "one_way"}
+    assert set(facts.ClusterFacts._fields) - scalars <= set(FACTS)
 
 
 def test_the_table_of_facts_names_attributes_that_facts_have() -> None:

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 import pytest
 
 from raft_dissect.api import analyze
-from raft_dissect.cluster.questions import leader_at
 from raft_dissect.wire import table
 from tests.support.captures import run_of
 from tests.support.drive.runs import COMPLETE, load
@@ -673,10 +672,10 @@ def test_leader_at_a_time_is_the_one_that_was_leader_then(run: Run) -> None:
         later = [t for (term, _), t in run.leaders.items() if term > leadership.term and t < middle / 1e9]
         if not later:
             gone = any(gap.first.time_ns < middle < gap.last.time_ns for gap in run.facts.leaderless)
-            assert leader_at(run.facts, middle) == (None if gone else leadership)
+            assert run.facts.acting_leader(middle) == (None if gone else leadership)
     for t, server in run.ends():
         soon = round((t + 0.2) * 1e9)
-        leader = leader_at(run.facts, soon)
+        leader = run.facts.acting_leader(soon)
         assert leader is None or leader.leader != server
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.leadership.timeouts import MOST_HEARTBEATS
 from raft_dissect.util.percentiles import Histogram
 
 if TYPE_CHECKING:
@@ -14,10 +15,6 @@ _FEW = 5
 SHORTEST_NS = 1_000_000
 """AppendEntries that follow each other sooner are no heartbeats: they were queued, or answer a rejection."""
 _MAX_LEADERS = 1024
-
-ELECTION = 10
-"""Heartbeat intervals in an election timeout, at most: libraft's defaults are 100 and 1000 ms, dqlite's 500 and
-3000."""
 
 TIMEOUT_TOLD = (
     "The election timeout is taken as ten heartbeat intervals, which no release exceeds by default. Where that "
@@ -129,6 +126,6 @@ class Timers:
         return min(paces) if paces else None
 
     def election_ns(self, leader: int | None = None) -> int | None:
-        """The election timeout, not too short; None when no leader shows its heartbeat interval."""
+        """The upper bound of the election timeout so far; None when no leader shows its heartbeat interval."""
         heartbeat = self.heartbeat_ns(leader)
-        return None if heartbeat is None else ELECTION * heartbeat
+        return None if heartbeat is None else MOST_HEARTBEATS * heartbeat

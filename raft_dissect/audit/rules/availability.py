@@ -8,9 +8,10 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.timers import ELECTION, TIMEOUT_TOLD
+from raft_dissect.audit.knowledge.timers import TIMEOUT_TOLD
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
+from raft_dissect.cluster.leadership.storms import AUDIT_ROUNDS, STORM_TIMEOUTS, failed_rounds
 from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.leaderless import without_leader
 from raft_dissect.diagnosis.replication import is_silent
@@ -32,6 +33,7 @@ if TYPE_CHECKING:
         Leadership,
         ReplicationFact,
         ServerName,
+        Silence,
         Snapshot,
     )
 
@@ -103,7 +105,8 @@ SILENT = Rule(
     "A follower whose TCP acknowledges AppendEntries for an election timeout answers one of them.",
     "Raft 5.3",
     "AppendEntries that TCP acknowledged, and the answers of another follower to the same leader.",
-    "As in the report: without other followers' answers the capture may lack those of this one. " + TIMEOUT_TOLD,
+    "A follower that stops responding is detected after 2 s. One that never responds is reported only if the capture "
+    "has the responses of another follower. " + TIMEOUT_TOLD,
     "Server 3 answers none of 40 requests of leader 1 in 4 s.",
     "New data has one copy less; if a majority is silent nothing is committed.",
     ("REPL-08",),
@@ -154,8 +157,6 @@ EVEN = Rule(
     "The configuration at 253 has 4 voters: two failures stop it, as with 3.",
     "None to data. The cluster bears no more failures than with one voter less.",
 )
-_ROUNDS = 3
-_STORM_TIMEOUTS = 10
 _FLAPPING_TIMEOUTS = 60
 _CHANGES = 3
 _GROWN = 64
@@ -165,42 +166,27 @@ _MANY = 100
 """Times without a leader that are told of with their causes; the later ones are one finding."""
 _HEARTBEAT_BYTES = 64
 """AppendEntries without entries."""
-_IMPATIENT = ("heartbeats_absent", "connection_lost")
 
 
 class AvailabilityRules(Group):
     going_on = GOING_ON
 
     def end(self, facts: ClusterFacts) -> None:
-        timeout = self._timeout(facts)
+        _, timeout = facts.election_timeout_bounds
         self._leaders(facts, timeout)
         self._rounds(facts, timeout)
         self._split(facts)
         for pair in facts.replication:
             self._lags(pair)
             self._answers(facts, pair, timeout)
+        for silence in facts.silences:
+            self._silence(facts, silence, timeout)
         self._snapshots(facts)
         self._commits(facts)
         self._flaps(facts, timeout)
         self._quorum(facts, timeout)
         self._idle(facts)
         self._even(facts)
-
-    def _timeout(self, facts: ClusterFacts) -> float | None:
-        """The election timeout in seconds, not too short; None when nothing tells it."""
-        known = self.knowledge.timers.election_ns()
-        if known is not None:
-            return known / SECOND_NS
-        waits: dict[tuple[ServerName, ServerName | None], float] = {}
-        for election in facts.elections:
-            if election.silent_seconds is not None and election.cause in _IMPATIENT:
-                waits.setdefault((election.candidate, election.leader), election.silent_seconds)
-        if not waits:
-            return None
-        # A candidate may not have got what the capture shows of its leader, and then seems to be impatient.
-        spreads = (pair.heartbeat_seconds for pair in facts.replication)
-        longest = max((spread.p50 for spread in spreads if spread is not None), default=0.0)
-        return max(*waits.values(), ELECTION * longest)
 
     def _leaders(self, facts: ClusterFacts, timeout: float | None) -> None:
         reason = _unseen(facts, timeout)
@@ -259,7 +245,7 @@ class AvailabilityRules(Group):
             if facts.elections:
                 self.judge.skip(STORM, reason or "unknown_timers")
             return
-        for rounds in _until_won(facts, timeout):
+        for rounds in failed_rounds(facts):
             storm = list(_stormy(rounds, timeout))
             if not storm:
                 self.judge.hold(STORM)
@@ -346,7 +332,7 @@ class AvailabilityRules(Group):
         opened = [] if path is None else [one for one in path.events if one.kind == "opened"]
         back = next((one.place for one in opened if one.place > snapshot.started), None)
         reign = next((one for one in facts.leaders if (one.leader, one.term) == (pair[0], snapshot.term)), None)
-        timeout = self._timeout(facts)
+        _, timeout = facts.election_timeout_bounds
         if back is None or reign is None or (sent is not None and sent.last > back):
             return
         if timeout is None or seconds_between(back, reign.last) <= timeout:
@@ -364,6 +350,8 @@ class AvailabilityRules(Group):
         )
 
     def _answers(self, facts: ClusterFacts, pair: ReplicationFact, timeout: float | None) -> None:
+        if any((one.leader, one.follower) == (pair.leader, pair.follower) for one in facts.silences):
+            return  # each silence has its own verdict
         if pair.answered:
             self.judge.hold(SILENT)
         elif timeout is None:
@@ -382,6 +370,26 @@ class AvailabilityRules(Group):
                 f"{pair.leader} in {duration(seconds_between(pair.place, pair.last))}.",
                 Subject(id_of(pair.follower), id_of(pair.leader)),
                 evidence=(pair.place,),
+            )
+
+    def _silence(self, facts: ClusterFacts, silence: Silence, timeout: float | None) -> None:
+        """Judge a follower that stopped responding."""
+        if timeout is None:
+            self.judge.skip(SILENT, "unknown_timers")
+        elif silence.seconds <= timeout:
+            self.judge.hold(SILENT)
+        elif not _was_acknowledged(facts, silence):
+            self.judge.skip(SILENT, "other_direction")
+        elif self.knowledge.holes.hide_of(*_span(facts, silence), id_of(silence.follower)):
+            self.judge.skip(SILENT, "gap")
+        else:
+            self.judge.find(
+                SILENT,
+                silence.place,
+                f"{capital(server(silence.follower))} does not respond to leader {silence.leader} for "
+                f"{duration(silence.seconds)}, although its host acknowledges the requests.",
+                Subject(id_of(silence.follower), id_of(silence.leader), silence.term),
+                evidence=(silence.ended,),
             )
 
     def _commits(self, facts: ClusterFacts) -> None:
@@ -541,35 +549,35 @@ def _of_one(facts: ClusterFacts) -> bool:
     return len(facts.servers) > 2 and bool(ends_of_all((*facts.traffic, *facts.paths)))
 
 
-def _until_won(facts: ClusterFacts, timeout: float) -> Iterator[list[Election]]:
-    """The rounds that elected nobody, in groups that end when somebody is elected.
+def _was_acknowledged(facts: ClusterFacts, silence: Silence) -> bool:
+    """Whether the follower's TCP acknowledged the leader's requests during a silence."""
+    pair = silence.leader, silence.follower
+    if not any((path.sender, path.receiver) == pair and path.round_trip_seconds for path in facts.paths):
+        return False
+    first_ns, last_ns = _span(facts, silence)
+    failures = (one for one in facts.unreached if one.receiver == silence.follower and one.kind != "untaken")
+    return not any(one.place.time_ns <= last_ns and first_ns <= one.last.time_ns for one in failures)
 
-    Who asks for votes in a term in which somebody leads by then, or an election timeout later, has not caused it.
-    """
-    led = {one.term: one.first.time_ns - timeout * SECOND_NS for one in reversed(facts.leaders)}
-    group: list[Election] = []
-    for election in facts.elections:
-        if election.outcome == "won" and not election.pre_vote:
-            yield group
-            group = []
-        elif election.outcome in ("lost", "split", "abandoned") and (
-            election.term not in led or election.place.time_ns < led[election.term]
-        ):
-            group.append(election)
-    if group:
-        yield group
+
+def _span(facts: ClusterFacts, silence: Silence) -> tuple[int, int]:
+    """Return the start and the end of a silence, in nanoseconds since the epoch."""
+    requests = (
+        one.last for one in facts.replication if (one.leader, one.follower) == (silence.leader, silence.follower)
+    )
+    last_ns = (silence.ended or max(requests, default=silence.place)).time_ns
+    return last_ns - round(silence.seconds * SECOND_NS), last_ns
 
 
 def _stormy(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
     """Those of the rounds that belong to three terms, or three pre-votes of one candidate, close to each other."""
-    window = _STORM_TIMEOUTS * timeout
+    window = STORM_TIMEOUTS * timeout
     close: list[Election] = []
     storm: dict[int, Election] = {}
     for one in rounds:
         close = [*(other for other in close if seconds_between(other.place, one.place) <= window), one]
         terms = {other.term for other in close if not other.pre_vote}
         pre_votes = Counter(other.candidate for other in close if other.pre_vote)
-        if len(terms) >= _ROUNDS or max(pre_votes.values(), default=0) >= _ROUNDS:
+        if len(terms) >= AUDIT_ROUNDS or max(pre_votes.values(), default=0) >= AUDIT_ROUNDS:
             storm.update((id(other), other) for other in close)
     yield from storm.values()
 

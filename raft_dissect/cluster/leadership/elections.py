@@ -38,7 +38,8 @@ _QUEUED_NS = 50_000_000
 _MAX_WAITING = 256
 """Requests of one pair that wait for an answer; the oldest is given up first."""
 
-_MAX_SILENCES = 100
+_MAX_WAITS = 100
+"""The latest waits that are kept for the estimate of the election timeout."""
 
 _MOST_GROUPS = 256
 """Groups of servers that rounds have in common."""
@@ -75,9 +76,9 @@ class Elections:
         self._snapshots: dict[Server, tuple[Server, int, Place]] = {}  # follower: leader, last index, end
         self._lost: dict[tuple[Server, Server], Place] = {}  # (leader, follower): end of the leader's connection
         self.rejections: list[tuple[Server, Server, Rejection]] = []
-        self.silences: list[float] = []
-        """Seconds since the last message of their leader, after which servers asked for votes; the shortest first."""
-        self._silences: deque[float] = deque()  # the same in the order in which they came
+        self.waits: list[float] = []
+        """Seconds from a leader's last message, or a failed round, to a server's next round; in ascending order."""
+        self._waits: deque[float] = deque()  # the same, oldest first
 
     def hooks(self, type_: int) -> Iterator[Hook]:
         if type_ in FROM_LEADERS:
@@ -188,6 +189,8 @@ class Elections:
             cause = self._cause(message, candidate, following, before)
             round_ = Round(term, candidate, pre_vote, cause, message.place)
             self._follow(round_, following, before)
+            if before is not None and _is_retry(round_, before):
+                self._add_wait((round_.first.time_ns - before.first.time_ns) / 1e9)
             rounds[term] = round_
             self._rounds.append(round_)
         return round_
@@ -207,14 +210,14 @@ class Elections:
         round_.silence_ns = max(round_.first.time_ns - heard.time_ns, 0)
         if following is not None:
             if round_.cause != "transfer":
-                self._was_silent(round_.silence_ns / 1e9)
+                self._add_wait(round_.silence_ns / 1e9)
             self._leaders.missed(round_.leader, round_.silence_ns, round_.first)
 
-    def _was_silent(self, seconds: float) -> None:
-        if len(self._silences) == _MAX_SILENCES:
-            self.silences.remove(self._silences.popleft())
-        self._silences.append(seconds)
-        insort(self.silences, seconds)
+    def _add_wait(self, seconds: float) -> None:
+        if len(self._waits) == _MAX_WAITS:
+            self.waits.remove(self._waits.popleft())
+        self._waits.append(seconds)
+        insort(self.waits, seconds)
 
     def _before(self, candidate: Server, term: int) -> Round | None:
         """The round that a round in a term goes on from, if the candidate went on for want of a winner."""
@@ -417,6 +420,12 @@ class Elections:
         if rivals and (round_.granted or any(reason == "already_voted" for _, reason in round_.refused)):
             return "split", round_.last
         return ("lost" if round_.refused else "abandoned"), round_.last
+
+
+def _is_retry(round_: Round, before: Round) -> bool:
+    """Whether a candidate's election timer started a round: not a won pre-vote, a transfer or a flushed queue."""
+    is_late = round_.first.time_ns - before.first.time_ns > _QUEUED_NS
+    return is_late and round_.pre_vote == before.pre_vote and round_.cause != "transfer"
 
 
 def _answered(waiting: Sequence[Request], fields: Mapping[str, int]) -> Request | None:

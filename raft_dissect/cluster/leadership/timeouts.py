@@ -1,25 +1,152 @@
-"""How long the servers of a cluster wait for a leader: as they show it themselves, else as their family does."""
+"""The election timeout of a cluster, estimated from its heartbeats and from how long its servers waited for a leader.
+
+No message carries the timeout. This module is the only place that estimates it: the report uses the most likely value,
+and the audit's rules use the upper bound, so that a wrong estimate cannot produce a finding.
+"""
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from bisect import bisect_left
+from heapq import nlargest
+from operator import attrgetter
+from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Sequence
+    from collections.abc import Collection, Iterable, Sequence
+
+    from raft_dissect.cluster.replication.progress import Progress
+    from raft_dissect.cluster.servers.registry import Server
 
 C_RAFT, DQLITE = 1.0, 3.0
-"""Seconds of the default election timeouts; dqlite's is also that of cowsql."""
+"""The default election timeouts in seconds; dqlite's is also cowsql's."""
+_DEFAULTS = {0.1: C_RAFT, 0.5: DQLITE}
+"""The same, by default heartbeat interval."""
+
+MOST_HEARTBEATS = 10
+"""Heartbeat intervals in an election timeout, at most. This is the ratio of C-Raft's defaults and of every timeout that
+dqlite derives from a network latency; dqlite's defaults have 6."""
+_FEWEST_HEARTBEATS = 2
+"""The same, at least: a healthy leader can pause for this long."""
+_JITTER = 1.15
+"""The factor by which a measured time may differ from its timer."""
+_MIN_HEARTBEATS = 5
+_IDLE_SHARE = 0.7
+"""From this share of all requests on, most heartbeats directly follow another one, after exactly one interval."""
+_MIN_WAITS = 3
+"""Fewer waits do not outweigh the heartbeats: a server that hung, or missed what the capture shows, distorts one."""
+_MAX_PAIRS = 4
+"""Pairs of leader and follower that are examined; `live` asks ten times a second, and there can be thousands."""
+_STEPS = tuple(0.005 * 1.04**step for step in range(210))
+"""Resolution of the intervals between requests, in seconds. Requests less than 5 ms apart were sent in one burst."""
+_STEPS_NS = tuple(step * 1e9 for step in _STEPS)
 
 
-def election_timeout(silences: Sequence[float], families: Collection[str]) -> float:
-    """The seconds without a leader after which a server asks for votes at the soonest; at the latest it is twice that.
+class ElectionTimeout(NamedTuple):
+    """An estimate in seconds. A server starts an election after a random time between one and two timeouts."""
 
-    `silences` are those after which servers did ask, the shortest first. Some are shorter, where a server did not get
-    what its leader sent, or longer, where the capture lacks a request: so the median counts.
+    seconds: float
+    """The most likely value."""
+    at_least: float = 0.0
+    at_most: float | None = None
+    """None if the capture shows neither heartbeats nor elections."""
+
+
+class Pace(NamedTuple):
+    """What the intervals between a leader's requests show of its heartbeat interval, in seconds."""
+
+    at_least: float
+    at_most: float | None
+    """None if the leader is too busy to send heartbeats."""
+    is_regular: bool = False
+    """Whether many intervals equal `at_most`, as those of a timer do."""
+
+
+def from_heartbeat(seconds: float) -> ElectionTimeout:
+    """Estimate the election timeout from a measured heartbeat interval alone: 0.1 s gives 1 s, and 0.5 s gives 3 s."""
+    return election_timeout(Pace(seconds, seconds, is_regular=True))
+
+
+def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlite: bool = False) -> ElectionTimeout:
+    """Estimate the election timeout from all evidence.
+
+    `waits` are the seconds for which servers waited before they requested votes, in ascending order. `is_dqlite`
+    selects the default that applies where the evidence fits both.
     """
-    default = DQLITE if {"dqlite", "cowsql"} & set(families) else C_RAFT
-    if not silences:
-        return default
-    shown = silences[len(silences) // 2]
-    usual = (seconds for seconds in (C_RAFT, DQLITE) if seconds <= shown <= 2 * seconds)
-    return next(usual, min(default, shown / 1.5))
+    pace = pace or Pace(0.0, None)
+    at_least = _FEWEST_HEARTBEATS * pace.at_least
+    at_most = None if pace.at_most is None else MOST_HEARTBEATS * pace.at_most
+    candidates = _candidates(pace, is_dqlite)
+    seconds = candidates[0]
+    if waits and at_most is None:
+        at_most = max(waits[len(waits) // 2], MOST_HEARTBEATS * pace.at_least)
+    timed = waits[bisect_left(waits, at_least) :]  # shorter waits cannot have come from the election timer
+    if len(timed) >= (1 if pace.at_most is None else _MIN_WAITS):
+        wait = timed[len(timed) // 2]
+        fitting = (timeout for timeout in candidates if timeout <= wait <= 2 * _JITTER * timeout)
+        # A wait can be arbitrarily long, if the server hung or its request was delayed.
+        longest = max(candidates) if len(timed) >= _MIN_WAITS else seconds
+        seconds = next(fitting, min(longest, wait / 1.5))
+    return ElectionTimeout(seconds, min(at_least, seconds), None if at_most is None else max(at_most, seconds))
+
+
+def runs_dqlite(servers: Iterable[Server], families: Collection[str]) -> bool:
+    """Whether the servers run dqlite or cowsql, not a bare C-Raft: by their handshakes, or else by their layouts."""
+    handshakes = {server.handshake for server in servers} - {None}
+    return "dqlite" in handshakes if handshakes else "cowsql" in families
+
+
+def _candidates(pace: Pace, is_dqlite: bool) -> list[float]:
+    """Return the timeouts that fit a leader's pace, the most likely first."""
+    longest = float("inf") if pace.at_most is None else pace.at_most
+    defaults = sorted(_DEFAULTS.items(), reverse=is_dqlite)
+    fitting = [timeout for heartbeat, timeout in defaults if pace.at_least / _JITTER <= heartbeat <= longest * _JITTER]
+    if fitting:
+        return fitting
+    if pace.is_regular:
+        return [MOST_HEARTBEATS * longest]
+    if pace.at_least > max(_DEFAULTS):
+        return [MOST_HEARTBEATS * pace.at_least]
+    return [timeout for _, timeout in defaults]
+
+
+def pace_of(progresses: Iterable[Progress]) -> Pace | None:
+    """Bound the heartbeat interval by the requests of all leaders; None if there are too few."""
+    pairs = nlargest(_MAX_PAIRS, progresses, key=attrgetter("heartbeats", "requests"))
+    paces = [pace for pair in pairs if (pace := _pace(pair)) is not None]
+    return max(paces, key=lambda pace: (pace.is_regular, pace.at_most is not None), default=None)
+
+
+def _heartbeats(progress: Progress, in_bursts: int) -> int:
+    """Count the empty requests that the heartbeat timer caused.
+
+    A follower that returns gets a burst of them, which were queued. Those that all followers got do count.
+    """
+    to_each = [follower.heartbeats for follower in progress.log.followers]
+    return max(progress.heartbeats - in_bursts, min(to_each) if len(to_each) > 1 else 0)
+
+
+def _pace(progress: Progress) -> Pace | None:
+    """Bound the heartbeat interval by the requests to one follower.
+
+    A leader checks once in each interval whether it has sent nothing for a whole one. So no two requests are more than
+    two intervals apart, and each heartbeat follows a pause of at least one. Percentiles stand in for the extremes,
+    since leaders stall.
+    """
+    counts = progress.intervals.cumulated(_STEPS_NS).counts
+    total = counts[-1]
+    if total - counts[0] < _MIN_HEARTBEATS:
+        return None
+
+    def step_of_longest(number: float) -> int:
+        """Return the step of the shortest among this many longest intervals."""
+        return bisect_left(counts, total - int(number))
+
+    at_least = _STEPS[step_of_longest(0.1 * (total - counts[0]))] / 2 / _JITTER
+    heartbeats = min(_heartbeats(progress, counts[0]), total - counts[bisect_left(_STEPS, at_least)])
+    if heartbeats < _MIN_HEARTBEATS:
+        return Pace(at_least, None)
+    step = step_of_longest(0.75 * heartbeats)
+    equal = counts[min(step + 1, len(counts) - 1)] - counts[max(step - 2, 0)]
+    is_regular = equal >= max(_MIN_HEARTBEATS, heartbeats / 2)
+    is_exact = is_regular and heartbeats >= _IDLE_SHARE * total
+    return Pace(_STEPS[step] if is_exact else at_least, _STEPS[step], is_regular)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.cluster.questions import leader_at
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.words import names_in
@@ -34,7 +33,7 @@ def leader_sentence(report: Report, time_ns: int, clock: Clock, given: Mapping[s
 
 
 def _told(facts: ClusterFacts, time_ns: int, page: Page) -> str:
-    leading = leader_at(facts, time_ns)
+    leading = facts.acting_leader(time_ns)
     if leading is not None:
         return (
             f"{page.server(leading.leader)} led, in term {leading.term}: "
@@ -68,7 +67,7 @@ def leader_record(report: Report, time_ns: int, clock: Clock) -> dict[str, Any]:
 
 
 def _leading(facts: ClusterFacts, time_ns: int, clock: Clock) -> dict[str, Any]:
-    leading = leader_at(facts, time_ns)
+    leading = facts.acting_leader(time_ns)
     if leading is None:
         return {"leader": None, "term": None}
     return {
