@@ -46,6 +46,12 @@ def handshake(original: wire.Handshake, names: Names) -> bytes:
     return encoded[: len(encoded) - len(original.stale)] + padding(original.stale)
 
 
+def broken_handshake(part: str, length: int) -> bytes:
+    """Build a handshake with a wrong `protocol` or `address`, and no byte of the original; messages can follow it."""
+    size = length - _ADDRESS_AT
+    return struct.pack("<3Q", table.RAFT_PROTOCOL if part == "address" else 0, 0, size) + _TEXT * size
+
+
 def header(message: Message) -> Iterator[tuple[int, Part]]:
     """Yield the preamble and the known fields of the header, with their offsets in the message."""
     preamble, data = message.preamble, message.header

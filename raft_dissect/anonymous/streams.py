@@ -33,6 +33,7 @@ if TYPE_CHECKING:
     from raft_dissect.wire import Handshake
 
 _NO_STREAM = -1
+_MAX_HANDSHAKE = 8192
 _MAX_PENDING = 32 * 1024 * 1024
 """Bytes of all streams that wait behind gaps before the gaps are given up."""
 
@@ -50,6 +51,7 @@ class Streams:
         self._with_addresses: list[tuple[int, int, Callable[[Names], bytes]]] = []
         self._unverified: list[tuple[int, int, int, bytes]] = []  # client messages: stream, start, end, new bytes
         self._handshakes: dict[int, tuple[int, Handshake]] = {}  # not written yet, with their positions
+        self._broken_handshakes: dict[int, tuple[int, str]] = {}  # the same, with the part that is wrong
         self._openings: dict[int, tuple[Reassembly, Openings]] = {}
         self._pending = 0
         self._members = MemberResponses()
@@ -131,8 +133,8 @@ class Streams:
         for event in events:
             if isinstance(event, Message):
                 self._message(event)
-            elif isinstance(event, Diagnostic) and event.message is not None:  # the stream ended inside it
-                self._message(event.message)
+            elif isinstance(event, Diagnostic):
+                self._diagnostic(event)
             elif isinstance(event, StreamOpened) and event.stream.handshake is not None and event.offset is not None:
                 self._handshakes[event.stream.number] = event.offset, event.stream.handshake
         for exchange in self._engine.take_clients():
@@ -142,11 +144,21 @@ class Streams:
                 if exchange.response is not None:
                     self._client_message(exchange.response)
 
+    def _diagnostic(self, diagnostic: Diagnostic) -> None:
+        stream, offset, malformed = diagnostic.stream, diagnostic.offset, diagnostic.malformed
+        if diagnostic.message is not None:  # the stream ended inside it
+            self._message(diagnostic.message)
+        elif stream is not None and offset is not None and malformed and malformed.part in ("protocol", "address"):
+            self._broken_handshakes[stream.number] = offset, malformed.part
+
     def _message(self, message: Message) -> None:
         if message.offset is None:
             return
         stream = message.stream.number
         self._put_handshake(stream)
+        if stream in self._broken_handshakes:
+            start, wrong = self._broken_handshakes.pop(stream)
+            self._put(stream, start, messages.broken_handshake(wrong, min(message.offset - start, _MAX_HANDSHAKE)))
         for at, part in messages.header(message):
             self._put(stream, message.offset + at, part)
         payload = message.offset + PREAMBLE_LENGTH + message.preamble.header_length

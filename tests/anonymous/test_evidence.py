@@ -10,7 +10,7 @@ import pytest
 
 from raft_dissect import Dissection, wire
 from raft_dissect.streams.segments import Segment, decode_segment, host_text
-from raft_dissect.values import Message, Packet, ProcessEvent
+from raft_dissect.values import Diagnostic, Message, Packet, ProcessEvent
 from raft_dissect.values.members import MemberList
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request, encode_response
@@ -165,6 +165,17 @@ def test_events_that_are_inferred_for_a_file_of_the_first_release_are_kept(tmp_p
     out = anonymized(file, tmp_path)
     (attached,) = events(out, ProcessEvent)
     assert (attached.kind, attached.hosts) == ("attached", (host_text(segments(out)[0].key[:4]),))
+
+
+@pytest.mark.parametrize(("protocol", "address", "part"), [(7, "hunter2:1", "protocol"), (1, "hunter2\n:1", "address")])
+def test_messages_after_a_malformed_handshake_survive(protocol: int, address: str, part: str, tmp_path: Path) -> None:
+    stream = wire.encode_handshake("raft", 1, address, protocol) + wire.encode_message(
+        table.APPEND_ENTRIES, {"term": 2}
+    )
+    out = anonymized(written(Connection().whole(stream), tmp_path), tmp_path)
+    assert [message.fields["term"] for message in events(out, Message)] == [2]
+    assert [diagnostic.malformed.part for diagnostic in events(out, Diagnostic)] == [part]
+    assert b"hunter2" not in out.read_bytes()
 
 
 def test_common_errors_keep_their_fixed_words(tmp_path: Path) -> None:
