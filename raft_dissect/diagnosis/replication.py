@@ -62,9 +62,12 @@ def is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:
 def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
     """Followers that refused entries and were not up to date for long, or never."""
     requested = {(pair.leader, pair.follower) for pair in facts.replication}
+    latest = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
     for catch_up in facts.catch_ups:
         if (catch_up.leader, catch_up.follower) not in requested:
             continue  # the capture has refusals alone, and would not show that others were accepted
+        if catch_up.finished is None and latest is not None and latest.leader != catch_up.leader:
+            continue  # its leader was deposed
         end = catch_up.finished or facts.end
         if catch_up.unread or end is None or seconds_between(catch_up.place, end) < _CATCH_UP_SECONDS:
             continue

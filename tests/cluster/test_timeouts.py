@@ -55,10 +55,11 @@ def test_busy_leader_that_pauses_longer_than_c_raft_allows_has_the_default_of_dq
     assert (facts.election_timeout_seconds, facts.election_timeout_bounds[1]) == (3, None)
 
 
-def test_isolated_server_with_long_pauses_between_its_rounds_has_the_default_of_dqlite() -> None:
+@pytest.mark.parametrize("rounds_ms", [(0, 9000, 18000, 27000), (0, 4500, 13500)])
+def test_isolated_server_with_long_pauses_has_the_default_of_dqlite(rounds_ms: tuple[int, ...]) -> None:
     script = Script("c-0.18.0", handshakes=False)
-    for number in range(4):
-        script.at(9000 * number).ask(1, 2, 5, pre=1)
+    for time in rounds_ms:
+        script.at(time).ask(1, 2, 5, pre=1)
     assert script.facts().election_timeout_seconds == 3
 
 

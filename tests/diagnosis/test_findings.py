@@ -323,6 +323,15 @@ def test_a_follower_that_never_catches_up_is_a_problem_and_one_that_took_long_a_
     assert diagnose(NOTHING._replace(catch_ups=(never,), end=at(20))) == ()  # no request is in the capture
 
 
+def test_a_follower_need_not_catch_up_with_a_deposed_leader() -> None:
+    """Server 1 hung, and its successor rejects the one request that it sends when it resumes."""
+    rejected = CatchUp(1, 2, 3, 1, None, None, False, None, at(4), None)
+    leaders = (reign(2, 3, 0, 20), reign(1, 2, 4, 4))
+    assert (
+        diagnose(NOTHING._replace(leaders=leaders, replication=(REPLICATION,), catch_ups=(rejected,), end=at(20))) == ()
+    )
+
+
 def test_entries_that_were_not_stored_are_told_of_with_what_came_of_them() -> None:
     failed = Rejection("append_entries", 3, 1, 2, "write_failed", 8, 7, at(4))
     finding = only(NOTHING._replace(rejections=(failed, failed)))

@@ -81,7 +81,7 @@ def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlit
         at_most = max(waits[len(waits) // 2], MOST_HEARTBEATS * pace.at_least)
     timed = waits[bisect_left(waits, at_least) :]  # shorter waits cannot have come from the election timer
     if len(timed) >= (1 if pace.at_most is None else _MIN_WAITS):
-        wait = timed[len(timed) // 2]
+        wait = timed[(len(timed) - 1) // 2]
         fitting = (timeout for timeout in candidates if timeout <= wait <= 2 * _JITTER * timeout)
         # A wait can be arbitrarily long, if the server hung or its request was delayed.
         longest = max(candidates) if len(timed) >= _MIN_WAITS else seconds
