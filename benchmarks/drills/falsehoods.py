@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from benchmarks.drills.blame import false_absence, false_cause
 from benchmarks.drills.causes import CAUSE_KINDS, CLIENT_KINDS, ELECTION_KINDS, NETWORK
+from benchmarks.drills.false_events import false_event, latest_cause
 from benchmarks.drills.timeline import INTERMITTENT, SLACK_SECONDS, moments
 
 if TYPE_CHECKING:
@@ -28,18 +29,15 @@ def falsehoods(scene: Scene, output: Output) -> list[str]:
         reasons = (*_in_state(scene, health), *_in_leader(scene, health), *_in_members(scene, health))
         found += [f"health: {reason}" for reason in reasons]
     for event in output.events:
-        found += [f"events: {reason}" for reason in _in_event(scene, event)]
+        is_finding = event["event"] == "finding"
+        reasons = _in_finding(scene, event, latest_cause(scene, event)) if is_finding else false_event(scene, event)
+        found += [f"events: {reason}" for reason in reasons]
     return list(dict.fromkeys(found))
 
 
 def _recent(scene: Scene) -> list[float]:
     """The moments that a statement about the end of the view may describe."""
     return list(moments(scene.now - SLACK_SECONDS, scene.now))
-
-
-def _is_cut_off(scene: Scene) -> bool:
-    """Whether the vantage point has had a network fault, so that it cannot know the state of the others."""
-    return any(fault.kind in NETWORK for fault in scene.faults_of(scene.view.member))
 
 
 def _had_steady_leader(scene: Scene) -> bool:
@@ -57,7 +55,7 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
         return
     if not scene.faults:
         yield f"{kind} in a healthy cluster"
-    elif kind == "no_leader" and not _is_cut_off(scene):
+    elif kind == "no_leader" and not scene.is_cut_off:
         yield "no_leader, although the leader never changed"
     elif kind not in CAUSE_KINDS | CLIENT_KINDS and _blames_only_healthy(scene, finding):
         yield f"{kind} of {', '.join(map(str, sorted(scene.involved(finding))))} (healthy)"
@@ -65,7 +63,7 @@ def _in_finding(scene: Scene, finding: Json, until: float | None = None) -> Iter
 
 def _blames_only_healthy(scene: Scene, finding: Json) -> bool:
     involved = scene.involved(finding)
-    return bool(involved) and not any(scene.faults_of(member) for member in involved) and not _is_cut_off(scene)
+    return bool(involved) and not any(scene.faults_of(member) for member in involved) and not scene.is_cut_off
 
 
 def _in_quorum_claim(scene: Scene, finding: Json) -> Iterator[str]:
@@ -79,7 +77,7 @@ def _in_state(scene: Scene, health: Json) -> Iterator[str]:
         yield "healthy"
     if state == "degraded" and not scene.faults:
         yield "degraded in a healthy cluster"
-    if state == "no_leader" and not _is_cut_off(scene) and timeline.steady_leader(scene.now - SLACK_SECONDS, scene.now):
+    if state == "no_leader" and not scene.is_cut_off and timeline.steady_leader(scene.now - SLACK_SECONDS, scene.now):
         yield "no leader"
     tolerance = max(timeline.tolerance(moment, INTERMITTENT) for moment in _recent(scene))
     if (health["may_fail"] or 0) > max(tolerance, 0):
@@ -88,7 +86,7 @@ def _in_state(scene: Scene, health: Json) -> Iterator[str]:
 
 def _in_leader(scene: Scene, health: Json) -> Iterator[str]:
     timeline, claimed = scene.timeline, scene.timeline.member(health["leader"])
-    if _is_cut_off(scene):
+    if scene.is_cut_off:
         possible = timeline.named_leaders(scene.view.begin - SLACK_SECONDS, scene.now + SLACK_SECONDS)
     else:
         possible = set().union(*map(timeline.possible_leaders, (*_recent(scene), scene.now + SLACK_SECONDS)))
@@ -100,32 +98,17 @@ def _in_members(scene: Scene, health: Json) -> Iterator[str]:
     timeline = scene.timeline
     for absence in health["missing"]:
         yield from false_absence(scene, absence)
+        if (member := timeline.member(absence["server"])) and _has_recovered(scene, member):
+            yield f"{member} is still missing"
     silent = timeline.victims(scene.now, _STILL_SENDING) & timeline.victims(scene.now - _NOTICE_SECONDS, _STILL_SENDING)
-    if _is_cut_off(scene):
+    if scene.is_cut_off:
         silent.discard(scene.view.member)
     yield from (f"{member} is up" for member in map(timeline.member, health["up"]) if member in silent)
 
 
-def _in_event(scene: Scene, event: Json) -> Iterator[str]:
-    """An event is dated by its first packet, which may precede the fault by a heartbeat or so."""
-    timeline = scene.timeline
-    moment = event["time_ns"] / 1e9 if event.get("time_ns") else scene.view.end
-    until = moment + SLACK_SECONDS
-    match event["event"]:
-        case "finding":
-            yield from _in_finding(scene, event, until)
-        case "server_missing":
-            yield from false_absence(scene, event, until)
-        case "follower_silent":
-            yield from false_absence(scene, {"server": event["follower"], "kind": "unresponsive"}, until)
-        case "restart":
-            yield from false_cause(scene, "server_restarted", scene.servers({"servers": [event["server"]]}), until)
-        case "leader":
-            claimed = timeline.member(event["leader"])
-            if claimed is not None and claimed not in timeline.named_leaders(
-                moment - SLACK_SECONDS, until + SLACK_SECONDS
-            ):
-                yield f"leader {claimed}"
-        case "quorum_lost" if not _is_cut_off(scene):
-            if all(timeline.tolerance(t, ()) >= 0 for t in moments(moment - SLACK_SECONDS, until)):
-                yield "quorum_lost"
+def _has_recovered(scene: Scene, member: int) -> bool:
+    """Whether a member's process has long been back. After a network fault, TCP may back off for a minute."""
+    faults = scene.faults_of(member)
+    is_over = all(f.kind not in NETWORK and f.end is not None and f.end < scene.now - _NOTICE_SECONDS for f in faults)
+    follows = scene.timeline.knows_leader(member, scene.now - _NOTICE_SECONDS, scene.now)
+    return bool(faults) and is_over and follows and not scene.is_cut_off

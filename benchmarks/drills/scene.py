@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from benchmarks.drills.causes import EXITS
+from benchmarks.drills.causes import EXITS, NETWORK
 from benchmarks.drills.timeline import SLACK_SECONDS, Timeline
 
 if TYPE_CHECKING:
@@ -38,6 +38,8 @@ class Scene:
         self.faults = [fault for fault in truth.faults if fault.start <= view.end]
         self.sees_wire = view.source != "process"
         self.sees_process = view.source != "wire"
+        self.is_cut_off = any(fault.kind in NETWORK for fault in self.faults_of(view.member))
+        """Whether the vantage point has had a network fault, so that it cannot know the state of the others."""
         self.now = last_packet or self._end_of_observation()
         """The time that `health` describes. A pcap file does not record how long tcpdump ran after its last packet."""
 

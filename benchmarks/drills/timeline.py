@@ -84,6 +84,11 @@ class Timeline:
         has_quorum = self.tolerance(moment, INTERMITTENT) >= 0
         return self._unobserved_leaders(moment) - self.victims(moment, INTERMITTENT) if has_quorum else set()
 
+    def knows_leader(self, member: int, begin: float, end: float) -> bool:
+        """Whether a member named the same leader throughout an interval."""
+        claims = [claim for claim in self._claims(begin, end) if claim.member == member]
+        return any(claim.leader and claim.first <= begin and end <= claim.last for claim in claims)
+
     def steady_leader(self, begin: float, end: float) -> int | None:
         """The leader of a whole interval, if no voter without a fault ever doubted it."""
         leaders = {self.leader(moment) for moment in moments(begin, end)}

@@ -198,7 +198,7 @@ def test_health_after_a_failover(health: Json, false: list[str]) -> None:
         ({"event": "server_missing", "server": host(1), "kind": "down"}, False),
         ({"event": "server_missing", "server": host(1), "kind": "down", "time_ns": BEGIN * 10**9}, True),
         ({"event": "server_missing", "server": host(2), "kind": "gone"}, True),
-        ({"event": "follower_silent", "follower": host(3)}, True),
+        ({"event": "follower_silent", "follower": host(3), "leader": host(2)}, True),
         ({"event": "restart", "server": host(1)}, True),
         ({"event": "quorum_lost"}, True),
         ({"event": "finding", **finding("server_down", 1)}, False),
@@ -235,6 +235,19 @@ def test_a_leader_counts_from_before_its_first_answer_unless_a_member_denied_it(
     events = [{"event": "leader", "leader": host(2), "time_ns": ELECTED * 10**9}]
     assert not verdict(drill(fault("kill", 1), claims=slow), at=3, events=events).false
     assert verdict(drill(fault("kill", 1), claims=[*slow, denial]), at=3, events=events).false
+
+
+def test_events_may_be_provisional_but_findings_may_not() -> None:
+    truth, time = drill(fault("drop", 2)), {"time_ns": ELECTED * 10**9}
+    assert not verdict(truth, events=[{"event": "server_missing", "server": host(2), "kind": "gone", **time}]).false
+    assert verdict(truth, events=[{"event": "finding", **finding("server_gone", 2), **time}]).false
+
+
+def test_a_server_that_is_back_is_not_missing() -> None:
+    follows = Claim(member=2, first=LATE + 1, last=END + 3, leader=1, voters=[1, 2, 3], standbys=[])
+    truth = drill(fault("kill", 2, end=LATE), claims=[leads(1, BEGIN - 10, END + 3), follows])
+    assert verdict(truth, finding("server_down", 2), state="healthy") == Verdict(True, [], [])
+    assert verdict(truth, missing=[{"server": host(2), "kind": "down"}]).false == ["health: 2 is still missing"]
 
 
 def test_roles_are_those_of_the_time() -> None:
