@@ -111,7 +111,7 @@ class _Fields:
         if isinstance(value, dict):
             return {key: self.rebuilt(key, item) for key, item in value.items()}
         if isinstance(value, str):
-            return self._text(name, value.encode("utf-8", _ERRORS)).decode("ascii")
+            return self._text(name, value.encode("utf-8", _ERRORS)).decode("utf-8", _ERRORS)
         if isinstance(value, int) and (value in _NUMBERS.get(name, ()) or (name == "id" and self._has_server_ids)):
             return value
         return _blank(value)

@@ -302,7 +302,7 @@ def _clients(secret: Canaries, writes: list[canary_sql.Statement]) -> Iterator[b
     member = {"id": 1, "address": f"{secret.ipv4('member')}:9001", "role": 0}
     exchange("CLUSTER", {"format": 1}, "SERVERS", servers=(member,))
     exchange("LEADER", {}, "SERVER", id=1, address=f"{secret.name('leader')}:9001")
-    exchange("ADD", {"id": 4, "address": f"{secret.name('added')}:9001"}, "EMPTY")
+    exchange("ADD", {"id": 4, "address": f"bü{secret.name('added')}:9001"}, "EMPTY")
     exchange("DUMP", {"filename": "db"}, "FILES", files=({"filename": "db", "content": secret.blob("dump")},))
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as db:
         for sql, parameters in (*writes, *canary_sql.queries(secret), *canary_sql.failures(secret)):
