@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import sys
 from typing import TYPE_CHECKING
 
 from raft_dissect.dissection import Dissection
@@ -96,20 +95,19 @@ def databases(
 ) -> tuple[Content, ...]:
     """Give the databases that clusters of dqlite have replicated by the end of a capture, for each cluster.
 
-    The arguments and the errors are those of `messages`. Payloads are kept whatever their size.
+    The arguments and the errors are those of `messages`. Payloads are read whatever their size.
     """
     from raft_dissect.content import ContentBuilder  # as above
 
+    builder = ContentBuilder()
     dissection = Dissection(
         source,
         ports=ports,
-        keep_payload=True,
-        largest_payload=sys.maxsize,
         tls_keys=tls_keys,
         via_tshark=via_tshark,
         time=RunningTime(),
+        **builder.reading,
     )
-    builder = ContentBuilder()
     for batch in dissection.batches():
         builder.feed(batch)
     return tuple(content for content in builder.contents() if content is not None)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, moment_of
@@ -39,8 +38,9 @@ def run(options: argparse.Namespace) -> int:
     at = moment_of(options.at, options) if options.at else None
     if options.extract is not None and not os.path.isdir(options.extract):
         os.mkdir(options.extract)
-    run = Run(options, analyzes=True, keep_payload=True, largest_payload=sys.maxsize)
+    run: Run  # the builder asks it for the first packet's time, once there is a packet
     builder = ContentBuilder((lambda time_ns: time_ns > at.nanoseconds(run.begin_ns)) if at is not None else None)
+    run = Run(options, analyzes=True, **builder.reading)
     for batch in run.batches():
         builder.feed(batch)
     contents = builder.contents()
@@ -51,7 +51,7 @@ def run(options: argparse.Namespace) -> int:
     else:
         for line in databases_text(contents, written, run.clock, run.style, run.width):
             print(line)
-    found = sum(len(content.databases) for content in contents if content is not None)
+    found = [database for content in contents if content is not None for database in content.databases]
     if not contents:
         run.say_nothing_found(0)
     elif not any(contents):
@@ -59,7 +59,8 @@ def run(options: argparse.Namespace) -> int:
     elif not found:
         run.remark("no database is known: the entries in the capture hold no pages of one")
     code = run.finish()
-    return code or (MISSING if options.extract is not None and len(written) < found else code)
+    existing = sum(not database.is_deleted for database in found)
+    return code or (MISSING if options.extract is not None and len(written) < existing else code)
 
 
 def _extract(contents: Sequence[Content | None], folder: str) -> dict[tuple[int, str], str]:
@@ -69,14 +70,27 @@ def _extract(contents: Sequence[Content | None], folder: str) -> dict[tuple[int,
         for database in content.databases if content is not None else ():
             cluster = f"{number + 1}-" if len(contents) > 1 else ""
             path = os.path.join(folder, cluster + _file_name(database))
-            if not database.is_whole:
-                complain(f"{database.name} is not written, as pages of it are missing")
-            elif os.path.lexists(path):
-                complain(f"{path} is there already, and is not written over")
-            else:
-                write_private(path, database.content())
+            if not database.is_deleted and _write(database, path):
                 written[number, database.name] = path
     return written
+
+
+def _write(database: Database, path: str) -> bool:
+    """Write a database and return True, or report why it is not written."""
+    from raft_dissect.report.databases import state  # start-up counts
+
+    if not database.is_whole:
+        complain(f"{database.name} is not written: {state(database)}")
+    elif os.path.lexists(path):
+        complain(f"{path} is there already, and is not written over")
+    else:
+        try:
+            write_private(path, database.content())
+        except OSError as error:
+            complain(f"{database.name} is not written: {error.strerror}")
+        else:
+            return True
+    return False
 
 
 def _file_name(database: Database) -> str:

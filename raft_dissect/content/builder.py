@@ -2,11 +2,12 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.cluster import Clusters, Identities
 from raft_dissect.content.databases import Databases
 from raft_dissect.content.log import ReplicatedLog
+from raft_dissect.content.payloads import MAX_BUFFERED, Payloads
 from raft_dissect.values import Message, StreamOpened
 
 if TYPE_CHECKING:
@@ -30,32 +31,43 @@ class Content(NamedTuple):
 
 
 class ContentBuilder:
-    """Takes the batches of a dissection that was made with `keep_payload`, and follows the log of each cluster."""
+    """Takes the batches of a dissection that was made with `reading`, and follows the log of each cluster."""
 
     def __init__(self, is_over: Callable[[int], bool] | None = None) -> None:
         """`is_over` says of a time, in nanoseconds since the epoch, that what is committed then does not count."""
-        self._clusters = Clusters(lambda: _ClusterContent(is_over))
+        payloads = Payloads()
+        self.reading: dict[str, Any] = {
+            "keep_payload": True,
+            "largest_payload": MAX_BUFFERED,
+            "large_payloads": payloads.open,
+        }
+        """Keyword arguments for the `Dissection`."""
+        self._clusters = Clusters(lambda: _ClusterContent(payloads, is_over))
 
     def feed(self, batch: MessageBatch) -> None:
         """Take a batch of events."""
         self._clusters.feed_batch(batch)
 
     def contents(self) -> tuple[Content | None, ...]:
-        """What each cluster had replicated, in their order; None where nothing is known to be committed."""
+        """What each cluster had replicated, in their order; None where nothing is known to be committed.
+
+        The result shares its pages with the builder, so call this after the last batch.
+        """
         return tuple(cluster.content() for cluster in self._clusters.clusters())
 
 
 class _ClusterContent:
     """Takes the events of one cluster."""
 
-    def __init__(self, is_over: Callable[[int], bool] | None) -> None:
+    def __init__(self, payloads: Payloads, is_over: Callable[[int], bool] | None) -> None:
+        self._payloads = payloads
         self._is_over = is_over
         self._identities = Identities()
         self._begin()
 
     def _begin(self) -> None:
-        self._databases = Databases()
-        self._log = ReplicatedLog(self._databases, self._is_over)
+        self._databases = Databases(self._payloads.pool)
+        self._log = ReplicatedLog(self._databases, self._payloads, self._is_over)
 
     def knows(self, address: str) -> bool:
         return self._identities.knows(address)

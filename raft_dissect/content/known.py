@@ -1,4 +1,4 @@
-"""Tables that many clusters have, known by what is in their rows."""
+"""Tables that many clusters have: their names, and how to recognize some of them by their rows."""
 
 from __future__ import annotations
 
@@ -10,6 +10,24 @@ from raft_dissect.wire.btree import LEAF_TABLE, values
 
 if TYPE_CHECKING:
     from raft_dissect.wire.btree import Btree, Value
+
+_NAMES = """auth_groups auth_groups_identity_provider_groups auth_groups_permissions certificates cluster_groups
+cluster_groups_config cluster_links config core_cluster_members core_token_records identities identities_auth_groups
+identities_projects identity_provider_groups images images_aliases images_nodes images_properties images_source
+instances instances_backups instances_config instances_devices instances_devices_config instances_profiles
+instances_snapshots instances_snapshots_config instances_snapshots_devices instances_snapshots_devices_config
+internal_cluster_members internal_token_records kine networks networks_acls networks_acls_config networks_address_sets
+networks_address_sets_config networks_config networks_forwards networks_forwards_config networks_integrations
+networks_integrations_config networks_load_balancer_pools networks_load_balancers networks_load_balancers_config
+networks_nodes networks_peers networks_peers_config networks_zones networks_zones_config networks_zones_records
+networks_zones_records_config nodes nodes_cluster_groups nodes_config nodes_failure_domains oidc_sessions operations
+placement_groups placement_groups_config profiles profiles_config profiles_devices profiles_devices_config projects
+projects_config replicators schema schemas secrets storage_buckets storage_buckets_backups storage_buckets_config
+storage_buckets_keys storage_pools storage_pools_config storage_pools_nodes storage_volumes storage_volumes_backups
+storage_volumes_config storage_volumes_snapshots_config warnings"""
+PUBLIC_TABLES = frozenset(_NAMES.split())
+"""Tables with AUTOINCREMENT in kine, LXD, Incus and microcluster. These names are public, so showing one reveals
+nothing even if it was read from a page that only resembles sqlite_sequence."""
 
 
 class _Known(NamedTuple):
@@ -32,12 +50,12 @@ _KNOWN = (
 )
 
 
-def known_table(tree: Btree) -> str | None:
+def known_table(tree: Btree, encoding: str) -> str | None:
     """The table that a page is probably of, by the row in it that was written last; None where it is like none."""
     if tree.kind != LEAF_TABLE or not len(tree):
         return None
     try:
-        row = list(values(tree.newest().record))
+        row = list(values(tree.newest().record, encoding))
     except MalformedError:
         return None
     letters = "".join(_LETTERS[type(value)] for value in row)

@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING, NamedTuple, Protocol
+from bisect import bisect_right, insort
+from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.content.indexes import Indexes
 from raft_dissect.wire import table
@@ -10,7 +11,10 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Callable
 
+    from raft_dissect.content.databases import Databases
+    from raft_dissect.content.payloads import Payloads
     from raft_dissect.values import Message, Place
+    from raft_dissect.wire.dqlite import Command
 
 _COMMAND = 1
 _NEEDED = frozenset(("term", "prev_log_index", "prev_log_term", "leader_commit"))
@@ -18,20 +22,10 @@ _LIFE_NS = 3_000_000_000
 """Nanoseconds after which a connection to an empty server may be one of a cluster that was made anew."""
 
 
-class Machine(Protocol):
-    """What committed entries are applied to: the state machine of Raft."""
-
-    def apply(self, index: int, data: bytes, *, latest: bool) -> bool:
-        """Apply a command; False if it cannot be understood. Unless it is the `latest`, later ones came before it."""
-
-    def restore(self, index: int, data: bytes) -> bool:
-        """Apply a snapshot of all commands up to an index; False if it cannot be understood."""
-
-
 class _Entry(NamedTuple):
     term: int
     type: int
-    data: bytes
+    data: bytes | Command
 
 
 class ReplicatedLog:
@@ -41,18 +35,20 @@ class ReplicatedLog:
     beyond it will be replaced.
     """
 
-    def __init__(self, machine: Machine, is_over: Callable[[int], bool] | None = None) -> None:
+    def __init__(self, machine: Databases, payloads: Payloads, is_over: Callable[[int], bool] | None = None) -> None:
         """`is_over` says of a time, in nanoseconds since the epoch, that what is committed then does not count."""
         self.commit = 0
         """The highest index that is known to be committed."""
         self.committed: Place | None = None
         """The message that said so."""
         self._machine = machine
+        self._payloads = payloads
         self._is_over = is_over
         self._applied = Indexes()
         self._last = 0
         self._leader = 0  # its term
         self._waiting: dict[int, _Entry] = {}
+        self._waiting_indexes: list[int] = []  # its keys, sorted
 
     def missing(self) -> tuple[int, int] | None:
         """The last committed entries of which it is not known what they did, from one index to another, if any."""
@@ -75,8 +71,8 @@ class ReplicatedLog:
         """Take a message with its payload."""
         if message.type == table.APPEND_ENTRIES and message.fields.keys() >= _NEEDED:
             self._append(message)
-        elif message.type == table.INSTALL_SNAPSHOT and message.payload:
-            self._restore(message, message.fields["last_index"], message.payload)
+        elif message.type == table.INSTALL_SNAPSHOT and (message.payload or message in self._payloads):
+            self._restore(message, message.fields["last_index"])
 
     def _append(self, message: Message) -> None:
         fields = message.fields
@@ -86,23 +82,25 @@ class ReplicatedLog:
         self._learn(commit, message.place)
         # What one leader has committed all later ones have.
         commit = self.commit if term == self._leader else min(commit, self.commit)
-        at = 0
-        for index, entry in enumerate(message.entries if message.payload else (), before + 1):
-            data = message.payload[at : at + entry.size] if message.payload else b""
-            at += entry.size
+        entries = zip(message.entries, self._payloads.entries(message), strict=False)  # no data if bytes are missing
+        for index, (entry, data) in enumerate(entries, before + 1):
             if index <= commit:
                 self._apply(index, entry.type, data)
             elif term == self._leader:
+                if index not in self._waiting:
+                    insort(self._waiting_indexes, index)
                 self._waiting[index] = _Entry(entry.term, entry.type, data)
-        if self._waiting:
-            for index in sorted(index for index in self._waiting if index <= self.commit):
-                _, type_, data = self._waiting.pop(index)
-                self._apply(index, type_, data)
+        n_committed = bisect_right(self._waiting_indexes, self.commit)
+        for index in self._waiting_indexes[:n_committed]:
+            _, type_, data = self._waiting.pop(index)
+            self._apply(index, type_, data)
+        del self._waiting_indexes[:n_committed]
 
-    def _restore(self, message: Message, index: int, data: bytes) -> None:
+    def _restore(self, message: Message, index: int) -> None:
+        files = self._payloads.snapshot(message)
         self._learn(index, message.place)
-        missing = self._applied.missing(index)
-        if index <= self.commit and missing is not None and self._machine.restore(index, data):
+        if index <= self.commit and self._applied.missing(index) is not None and files is not None:
+            self._machine.restore(index, files)
             self._applied.add(1, index)
             self._last = max(self._last, index)
 
@@ -115,9 +113,10 @@ class ReplicatedLog:
         self._leader = term
         there = self._waiting.get(index)
         matches = there is not None and there.term == term_there
-        self._waiting = {at: entry for at, entry in self._waiting.items() if matches and at <= index}
+        while self._waiting_indexes and (not matches or self._waiting_indexes[-1] > index):
+            del self._waiting[self._waiting_indexes.pop()]
 
-    def _apply(self, index: int, type_: int, data: bytes) -> None:
+    def _apply(self, index: int, type_: int, data: bytes | Command) -> None:
         if index in self._applied:
             return
         if type_ != _COMMAND or self._machine.apply(index, data, latest=index > self._last):

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 from collections import Counter
+from itertools import islice
 from typing import TYPE_CHECKING
 
-from raft_dissect.content.known import known_table
-from raft_dissect.content.rows import sequences
+from raft_dissect.content.known import PUBLIC_TABLES, known_table
 from raft_dissect.content.trees import Tree
 from raft_dissect.wire import MalformedError
 from raft_dissect.wire.btree import LEAF_INDEX, LEAF_TABLE, Btree, values
@@ -14,6 +14,14 @@ from raft_dissect.wire.btree import LEAF_INDEX, LEAF_TABLE, Btree, values
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
+    from raft_dissect.content.trees import Trees
+    from raft_dissect.wire.btree import Cell
+
+MAX_SEQUENCES = 200
+"""Rows of a page that is taken for one of sqlite_sequence, which has one for each table."""
+MAX_SEQUENCE_PAGES = 8
+"""Pages of one entry that may look like sqlite_sequence; with more, they are of an ordinary table and name nothing."""
+_SEQUENCES = Tree("sqlite_sequence")
 _LEAST_VOTES = 2
 """Entries that must agree on a name: a number that two tables have in common may mislead one of them."""
 
@@ -26,16 +34,16 @@ class Names:
         self._looks_like: set[str] = set()
 
     def add(self, other: Names) -> None:
-        self._counted += other._counted
+        self._counted.update(other._counted)
         self._looks_like |= other._looks_like
 
     def count(self, name: Tree) -> None:
         """An entry has given the tree a row, and counted it for this table."""
         self._counted[name] += 1
 
-    def look_at(self, tree: Btree) -> None:
+    def look_at(self, tree: Btree, encoding: str) -> None:
         """Compare the rows of a table with those of tables that many clusters have."""
-        name = known_table(tree)
+        name = known_table(tree, encoding)
         if name is not None:
             self._looks_like.add(name)
 
@@ -53,44 +61,80 @@ class Names:
 
 
 class Sequences:
-    """Follows sqlite_sequence, which has the number of the last row for each table with AUTOINCREMENT."""
+    """Follows sqlite_sequence, which has the number of the last row for each table with AUTOINCREMENT.
 
-    def __init__(self) -> None:
+    Without the schema, any table of a text and an integer looks the same, and its texts are values. So a text counts as
+    a name only if it is in `PUBLIC_TABLES`, or if the schema confirms the page, or if values may be shown.
+    """
+
+    def __init__(self, trees: Trees, *, with_values: bool) -> None:
+        self._trees = trees
+        self._with_values = with_values
         self._last: dict[str, int] = {}
 
     def names(self, btrees: Mapping[int, Btree]) -> Iterator[tuple[int, Tree]]:
         """By their pages the trees that an entry names: one new row of a table has the number that was counted."""
+        candidates = [page for page, tree in btrees.items() if self._may_be_sequences(page, tree)]
+        if len(candidates) > MAX_SEQUENCE_PAGES:
+            return
+        counted = [(page, *row) for page in candidates for row in self._counted(page, btrees[page])]
+        if not counted:
+            return
+        by_newest: dict[int | None, list[int]] = {}
         for page, tree in btrees.items():
-            for table, number in self._counted(tree):
-                others = {other: there for other, there in btrees.items() if other != page}
-                new = [other for other, there in others.items() if _newest_row(there) == number]
-                tables = [other for other in new if others[other].kind == LEAF_TABLE]
-                if len(tables) != 1:
-                    continue
-                yield page, Tree("sqlite_sequence")
-                yield tables[0], Tree(table)
-                if sum(_has_row(there, number) for there in others.values()) == 1:  # else it may be of another table
-                    yield from ((other, Tree(table, "")) for other in new if other != tables[0])
+            by_newest.setdefault(_newest_row(tree), []).append(page)
+        row_ids = {page: _row_ids(tree) for page, tree in btrees.items()}
+        for page, table, number in counted:
+            new = [other for other in by_newest.get(number, ()) if other != page]
+            tables = [other for other in new if btrees[other].kind == LEAF_TABLE]
+            if len(tables) != 1:
+                continue
+            yield page, _SEQUENCES
+            yield tables[0], Tree(table)
+            # An index could also be that of another table which has such a row.
+            if sum(number in ids for other, ids in row_ids.items() if other != page) == 1:
+                yield from ((other, Tree(table, "")) for other in new if other != tables[0])
 
-    def _counted(self, tree: Btree) -> list[tuple[str, int]]:
-        """The rows of sqlite_sequence that have changed, if this is a page of it."""
-        rows = dict(sequences(tree))
-        if not rows:
+    def _may_be_sequences(self, page: int, tree: Btree) -> bool:
+        if tree.kind != LEAF_TABLE or not 0 < len(tree) <= MAX_SEQUENCES:
+            return False
+        try:
+            return self._trees.owner(page) in (None, _SEQUENCES) and self._row(tree.newest()) is not None
+        except MalformedError:
+            return False
+
+    def _counted(self, page: int, tree: Btree) -> list[tuple[str, int]]:
+        """The rows that have changed in a page of sqlite_sequence, as far as their names may be shown."""
+        try:
+            found, newest = [self._row(cell) for cell in tree.cells()], self._row(tree.newest())
+        except MalformedError:
             return []
+        if None in found:
+            return []
+        rows = dict(filter(None, found))
         changed = [row for row in rows.items() if self._last.get(row[0], row[1]) != row[1]]
         if self._last.keys().isdisjoint(rows):  # nothing is known of what was there before
-            newest, numbers = next(values(tree.newest().record)), list(rows.values())
-            changed = [row for row in rows.items() if row[0] == newest and numbers.count(row[1]) == 1]
+            changed = [newest] if newest and list(rows.values()).count(newest[1]) == 1 else []
         self._last.update(rows)
-        return changed
+        return [row for row in changed if self._is_name(row[0], page)]
+
+    def _row(self, cell: Cell) -> tuple[str, int] | None:
+        match list(islice(values(cell.record, self._trees.encoding), 3)):
+            case [str(table), int(last)]:
+                return table, last
+            case _:
+                return None
+
+    def _is_name(self, text: str, page: int) -> bool:
+        is_certain = text in PUBLIC_TABLES or self._trees.owner(page) == _SEQUENCES
+        return is_certain or (self._with_values and text.isidentifier())
 
 
-def _has_row(tree: Btree, number: int) -> bool:
-    """Whether a page is of a table, and has a row with this number."""
+def _row_ids(tree: Btree) -> set[int | None]:
     try:
-        return tree.kind == LEAF_TABLE and any(cell.key == number for cell in tree.cells())
+        return {span.key for span in tree.spans()} if tree.kind == LEAF_TABLE else set()
     except MalformedError:
-        return False
+        return set()
 
 
 def _newest_row(tree: Btree) -> int | None:

@@ -1,19 +1,21 @@
-"""Which table or index each page of a database belongs to, as far as its pages tell."""
+"""Which table or index each page of a database belongs to, as far as its pages show."""
 
 from __future__ import annotations
 
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.wire import MalformedError
-from raft_dissect.wire.btree import Btree, values
+from raft_dissect.wire import MalformedError, sqlite
+from raft_dissect.wire.btree import INTERIOR_INDEX, LEAF_TABLE, Btree, columns, is_text, values
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
+    from collections.abc import Iterable, Iterator, Mapping
 
 SCHEMA = 1
-"""The page at which the tree begins that names all others."""
-_CHANGING = 100
-"""Bytes of the head of the file in this page, which changes with most transactions."""
+"""The root page of the table that names all others."""
+MAX_DEPTH = 24
+"""Links that are followed from a page towards its root. SQLite's b-trees have at most 20 levels."""
+_SCHEMA_COLUMNS = 5
 
 
 class Tree(NamedTuple):
@@ -25,80 +27,136 @@ class Tree(NamedTuple):
 
 
 class Trees:
-    """Remembers which page is above which, and what the schema says of the topmost ones."""
+    """Remembers the parent of each page, and what the schema says of the roots.
+
+    SQLite reuses freed pages, so each write of a page replaces all links from it. Otherwise rows of a table could be
+    mistaken for rows of the schema, and values shown as names.
+    """
 
     def __init__(self) -> None:
-        self._above: dict[int, int] = {}
-        self._below: dict[int, set[int]] = {}
+        self.roots: dict[int, Tree] = {}
+        """The tables and indexes that the schema names, by their root page; replaced, never changed in place."""
+        self.encoding = "utf-8"
+        """Of all texts in the database; assumed until page 1 is seen."""
+        self._first = b""
+        self._parents: dict[int, int] = {}
+        self._children: dict[int, set[int]] = {}
         self._schema: dict[int, tuple[bytes, dict[int, Tree]]] = {}  # its pages, and which trees they name
+
+    @property
+    def has_first_page(self) -> bool:
+        """Whether page 1 was seen, without which no name is known."""
+        return bool(self._first)
 
     def put(self, pages: Mapping[int, bytes]) -> dict[int, Btree]:
         """Take the pages that were written together; give those that are of b-trees."""
-        trees = {}
-        for number, page in pages.items():
-            try:
-                trees[number] = tree = Btree(page, number)
-                if tree.is_interior:
-                    self._place(number, tree.children())
-            except MalformedError:
-                continue
-        if len(trees) < len(pages):
-            self._overflow(pages, trees)
-        for number, tree in trees.items():
-            if self.top(number) != SCHEMA or tree.is_interior:
-                self._schema.pop(number, None)
-            elif number not in self._schema or self._schema[number][0] != pages[number][_CHANGING:]:
-                self._schema[number] = pages[number][_CHANGING:], dict(_roots(tree))
+        if sqlite.begins_database(pages.get(SCHEMA, b"")):
+            self._first = pages[SCHEMA]
+            self.encoding = sqlite.text_encoding(self._first)
+        trees = dict(self._btrees(pages))
+        self._link(pages, trees)
+        self._read_schema(pages, trees)
         return trees
 
     def top(self, number: int) -> int:
-        """The topmost page that is known above a page: the first one of its tree, if nothing is missing."""
-        seen = set()
-        while number in self._above and number not in seen:
-            seen.add(number)
-            number = self._above[number]
+        """The topmost page that is known above a page: the root of its tree, if nothing is missing."""
+        for _ in range(MAX_DEPTH):
+            if number not in self._parents:
+                break
+            number = self._parents[number]
         return number
 
     def tree(self, top: int) -> Tree | None:
         """What the schema calls the tree that begins at a page."""
-        if top == SCHEMA:
-            return Tree("sqlite_schema")
-        return next((roots[top] for _, roots in self._schema.values() if top in roots), None)
+        return Tree("sqlite_schema") if top == SCHEMA else self.roots.get(top)
 
-    def _place(self, number: int, below: Iterable[int]) -> None:
-        new = set(below)
-        for gone in self._below.get(number, set()) - new:
-            if self._above.get(gone) == number:
-                del self._above[gone]
-        self._above.update(dict.fromkeys(new, number))
-        self._below[number] = new
+    def owner(self, number: int) -> Tree | None:
+        """The table or index that a page belongs to, if that is known."""
+        return self.tree(self.top(number))
 
-    def _overflow(self, pages: Mapping[int, bytes], trees: Mapping[int, Btree]) -> None:
-        """Find whose rest is in pages that are of no b-tree: each begins with the number of the next one."""
-        for number, tree in trees.items():
-            if tree.is_interior:
+    def _btrees(self, pages: Mapping[int, bytes]) -> Iterator[tuple[int, Btree]]:
+        for number, page in pages.items():
+            try:
+                if not sqlite.is_pointer_map(self._first, number):
+                    yield number, Btree(page, number)
+            except MalformedError:
                 continue
-            for following in _overflowing(tree):
-                above, below = number, following
-                while below and self._above.get(below) != above:
-                    self._above[below] = above
-                    page = pages.get(below)
-                    above, below = below, 0 if page is None or below in trees else int.from_bytes(page[:4])
+
+    def _link(self, pages: Mapping[int, bytes], trees: Mapping[int, Btree]) -> None:
+        # Reading every cell is slow, and needed only if overflow pages are written or cells that have some may move.
+        has_overflow = len(trees) < len(pages) or any(
+            self._children.get(number) for number, tree in trees.items() if not tree.is_interior
+        )
+        others = {number: page for number, page in pages.items() if number not in trees}
+        for number, tree in trees.items():
+            children, overflows = _links(tree, with_overflow=has_overflow or tree.kind == INTERIOR_INDEX)
+            self._set_children(number, (*children, *overflows))
+            for first in overflows:
+                if first in others:
+                    self._set_children(first, _chain(first, others))
+        for number in others:
+            if number not in self._parents:  # it was freed
+                self._set_children(number, ())
+
+    def _set_children(self, number: int, children: Iterable[int]) -> None:
+        new = set(children) - {0, SCHEMA, number}
+        for gone in self._children.pop(number, set()) - new:
+            if self._parents.get(gone) == number:
+                del self._parents[gone]
+        if new:
+            self._parents.update(dict.fromkeys(new, number))
+            self._children[number] = new
+
+    def _read_schema(self, pages: Mapping[int, bytes], trees: Mapping[int, Btree]) -> None:
+        has_changed = False
+        for number, page in pages.items():
+            if number not in trees or self.top(number) != SCHEMA:
+                has_changed |= self._schema.pop(number, None) is not None
+                continue
+            content = page[sqlite.HEADER_SIZE :] if number == SCHEMA else page  # the header changes with most writes
+            if number not in self._schema or self._schema[number][0] != content:
+                self._schema[number] = content, dict(_roots(trees[number], self.encoding))
+                has_changed = True
+        if has_changed:
+            self._schema = {number: known for number, known in self._schema.items() if self.top(number) == SCHEMA}
+            self.roots = {root: tree for _, roots in self._schema.values() for root, tree in roots.items()}
+            for root in self.roots:
+                self._parents.pop(root, None)
 
 
-def _overflowing(tree: Btree) -> list[int]:
+def _links(tree: Btree, *, with_overflow: bool) -> tuple[list[int], list[int]]:
+    """The children of a page, and the first overflow page of each of its cells that has one."""
     try:
-        return [cell.overflow for cell in tree.cells() if cell.overflow]
+        return tree.children(), [cell.overflow for cell in tree.cells() if cell.overflow] if with_overflow else []
     except MalformedError:
-        return []
+        return [], []
 
 
-def _roots(tree: Btree) -> Iterable[tuple[int, Tree]]:
-    """The first pages of the tables and indexes that a page of the schema names."""
+def _chain(number: int, pages: dict[int, bytes]) -> list[int]:
+    """The overflow pages that follow one, each named by the one before. Those that are read are taken from `pages`."""
+    chain = []
+    while number in pages:
+        number = int.from_bytes(pages.pop(number)[:4])
+        chain.append(number)
+    return chain
+
+
+def _roots(tree: Btree, encoding: str) -> Iterator[tuple[int, Tree]]:
+    """The root pages of the tables and indexes that a page of the schema names."""
     try:
-        for cell in tree.cells():
-            kind, name, table, root, *_ = (*values(cell.record), None, None, None, None)
-            if isinstance(root, int) and root and isinstance(name, str) and isinstance(table, str):
-                yield root, Tree(table, name if kind == "index" else None)
+        for cell in tree.cells() if tree.kind == LEAF_TABLE else ():
+            match list(islice(values(cell.record, encoding), _SCHEMA_COLUMNS - 1)):
+                case ["table" | "index" as kind, str(name), str(table), int(root)] if root > SCHEMA:
+                    if _ends_with_sql(cell.record, encoding):
+                        yield root, Tree(table, name if kind == "index" else None)
     except MalformedError:
         return
+
+
+def _ends_with_sql(record: bytes, encoding: str) -> bool:
+    """Whether the fifth column is the last, and is NULL or a CREATE statement as far as it is on the page."""
+    found = list(islice(columns(record), _SCHEMA_COLUMNS + 1))
+    type_, start, _ = found[-1]
+    create = "CREATE ".encode(encoding)
+    is_sql = is_text(type_) and create.startswith(record[start : start + len(create)])
+    return len(found) == _SCHEMA_COLUMNS and (is_sql or type_ == 0)

@@ -9,12 +9,12 @@ from raft_dissect.cluster.facts import Written
 from raft_dissect.content.names import Names, Sequences
 from raft_dissect.content.rows import changed_rows
 from raft_dissect.content.trees import Tree, Trees
-from raft_dissect.wire import MalformedError
+from raft_dissect.wire import MalformedError, sqlite
 from raft_dissect.wire.btree import INTERIOR_INDEX, LEAF_INDEX, Btree
 from raft_dissect.wire.dqlite import decode_command
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterator, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping
 
     from raft_dissect.cluster import Analysis, Clusters
     from raft_dissect.values import Message, Place
@@ -29,7 +29,7 @@ class Samples:
     """What the clusters of a capture write, by the first messages that hold it."""
 
     def __init__(self, clusters: Clusters[Analysis], with_rows: bool) -> None:
-        """`with_rows` looks for the row that is written most often, which takes longer."""
+        """`with_rows` allows values: the row that is written most often, and any name that pages suggest."""
         self._clusters = clusters
         self._with_rows = with_rows
         self._writes: dict[Analysis, tuple[Writes, Callable[[], Analysis]]] = {}
@@ -72,7 +72,7 @@ class Writes:
             command = decode_command(data)
         except MalformedError:
             return
-        if command.page_numbers:
+        if command.page_numbers and command.page_size in sqlite.PAGE_SIZES:
             self._entries += 1
             database = self._databases.setdefault(command.filename, _Database(self._with_rows))
             database.take(index, command, place)
@@ -90,15 +90,17 @@ class Writes:
 class _Count:
     """What was written of one tree, or of a part of one as long as it is not known where that begins."""
 
-    def __init__(self, place: Place) -> None:
+    def __init__(self, place: Place, top: int) -> None:
         self.place = place
+        self.top = top
         self.entries: set[int] = set()
         self.pages = self.bytes = self.compared = self.changed = 0
         self.kind: Literal["table", "index", "other"] = "other"
         self.names = Names()
         self.rows: Counter[str] = Counter()
 
-    def add(self, other: _Count) -> None:
+    def add(self, other: _Count, top: int) -> None:
+        self.top = min(self.top, top)
         self.place = min(self.place, other.place)
         self.entries |= other.entries
         self.pages += other.pages
@@ -107,86 +109,124 @@ class _Count:
         self.changed += other.changed
         self.kind = other.kind if self.kind == "other" else self.kind
         self.names.add(other.names)
-        self.rows += other.rows
+        self.rows.update(other.rows)
 
 
 class _Database:
+    """Counts each page for the tree that it belongs to when it is written, because SQLite reuses pages."""
+
     def __init__(self, with_rows: bool) -> None:
         self._with_rows = with_rows
         self._trees = Trees()
-        self._sequences = Sequences()
+        self._sequences = Sequences(self._trees, with_values=with_rows)
         self._pages: dict[int, int] = {}  # all bytes of each as one number, to see how many change
         self._btrees: dict[int, Btree] = {}
-        self._counts: dict[int, _Count] = {}
+        self._counts: dict[Tree | int, _Count] = {}
+        """By the name of a tree; by its topmost page if the name can no longer be learned."""
+        self._unnamed: dict[int, _Count] = {}
+        """By the topmost page that was known. Later entries may show its parent or its name."""
 
     def take(self, index: int, command: Command, place: Place) -> None:
         pages = dict(zip(command.page_numbers, command.pages, strict=True))
-        btrees = self._trees.put(pages)
+        trees = self._trees
+        before = {number: (trees.top(number), trees.owner(number)) for number in (*pages, *self._unnamed)}
+        roots, knew_schema = trees.roots, trees.has_first_page
+        btrees = trees.put(pages)
+        # After a change of the schema, any page may belong to another tree.
+        is_altered = knew_schema and trees.roots is not roots and trees.roots != roots
+        for number in list(self._unnamed) if is_altered else self._freed(pages, btrees):
+            self._settle(self._unnamed.pop(number), *before[number])
+        counts = {number: self._count(number, before[number], place) for number in pages}
         for number, page in pages.items():
-            count = self._count(number, place)
-            count.entries.add(index)
-            count.pages += 1
-            count.bytes += len(page)
-            before, now = self._pages.get(number), int.from_bytes(page)
-            self._pages[number] = now
-            if before is not None and before.bit_length() <= 8 * len(page):
-                count.compared += len(page)
-                count.changed += len(page) - (before ^ now).to_bytes(len(page)).count(0)
-            if number in btrees:
-                count.kind = "index" if btrees[number].kind in (INTERIOR_INDEX, LEAF_INDEX) else "table"
-        if any(self._trees.tree(self._trees.top(number)) is None for number in btrees):
-            self._guess(btrees, place)
+            self._add_page(counts[number], index, number, page)
+        for number, tree in btrees.items():
+            counts[number].kind = "index" if tree.kind in (INTERIOR_INDEX, LEAF_INDEX) else "table"
+        if any(trees.owner(number) is None for number in btrees):
+            self._guess(btrees, counts)
         if self._with_rows:
-            self._find_rows(btrees, place)
+            self._find_rows(btrees, counts)
+        self._btrees.update(btrees)
 
     def written(self) -> Iterator[Written]:
         """What was written of each tree; only whoever asks knows the name of the database and all entries."""
         whole: dict[Tree | int, _Count] = {}
-        tops: dict[Tree | int, int] = {}
-        for number, count in self._counts.items():
-            top = self._trees.top(number)  # pages are used again, so only now is it looked up where the tree begins
+        for key, count in self._counts.items():
+            whole.setdefault(key, _Count(count.place, count.top)).add(count, count.top)
+        for number, count in self._unnamed.items():
+            top = self._trees.top(number)
             key = self._trees.tree(top) or count.names.certain or top
-            whole.setdefault(key, _Count(count.place)).add(count)
-            tops[key] = min(top, tops.get(key, top))
-        for key, count in whole.items():
-            tree = key if isinstance(key, Tree) else None
-            is_own = tree is not None and tree.table.startswith("sqlite_")
-            row, times = next(iter(count.rows.most_common(1)), (None, 0)) if not is_own else (None, 0)
-            yield Written(
-                "",
-                None if tree is None else tree.table,
-                None if tree is None else tree.index_name or None,
-                count.kind,
-                tops[key],
-                len(count.entries),
-                0,
-                count.pages,
-                count.bytes,
-                round(count.bytes * count.changed / count.compared) if count.compared else None,
-                row,
-                times,
-                count.place,
-                count.names.likely if tree is None else None,
-            )
+            whole.setdefault(key, _Count(count.place, top)).add(count, top)
+        return (_written(count, key if isinstance(key, Tree) else None) for key, count in whole.items())
 
-    def _count(self, number: int, place: Place) -> _Count:
+    def _freed(self, pages: Iterable[int], btrees: Mapping[int, Btree]) -> list[int]:
+        """The unnamed pages that an entry has freed or emptied, so that their next rows may be of another table."""
+        had_rows = (number for number in pages if number in self._unnamed and len(self._btrees.get(number, ())))
+        return [number for number in had_rows if not len(btrees.get(number, ()))]
+
+    def _settle(self, count: _Count, top: int, owner: Tree | None) -> None:
+        key = owner or count.names.certain or top
+        self._counts.setdefault(key, _Count(count.place, top)).add(count, top)
+
+    def _count(self, number: int, before: tuple[int, Tree | None], place: Place) -> _Count:
+        """The count to which a page is added. One that was just freed still counts for the tree that it was in."""
         top = self._trees.top(number)
-        if top not in self._counts:
-            self._counts[top] = _Count(place)
-        return self._counts[top]
+        owner = self._trees.tree(top)
+        if owner is None and before[1] is not None:
+            top, owner = before
+        if owner is None:
+            return self._unnamed.get(top) or self._unnamed.setdefault(top, _Count(place, top))
+        return self._counts.get(owner) or self._counts.setdefault(owner, _Count(place, top))
 
-    def _guess(self, btrees: Mapping[int, Btree], place: Place) -> None:
+    def _add_page(self, count: _Count, index: int, number: int, page: bytes) -> None:
+        count.entries.add(index)
+        count.pages += 1
+        count.bytes += len(page)
+        before, now = self._pages.get(number), int.from_bytes(page)
+        self._pages[number] = now
+        if before is not None and before.bit_length() <= 8 * len(page):
+            count.compared += len(page)
+            count.changed += len(page) - (before ^ now).to_bytes(len(page)).count(0)
+
+    def _guess(self, btrees: Mapping[int, Btree], counts: Mapping[int, _Count]) -> None:
         """Find names without a schema."""
         for number, name in self._sequences.names(btrees):
-            self._count(number, place).names.count(name)
+            counts[number].names.count(name)
         for number, tree in btrees.items():
-            self._count(number, place).names.look_at(tree)
+            counts[number].names.look_at(tree, self._trees.encoding)
 
-    def _find_rows(self, btrees: Mapping[int, Btree], place: Place) -> None:
-        tables: dict[int, dict[int, Btree]] = {}
+    def _find_rows(self, btrees: Mapping[int, Btree], counts: Mapping[int, _Count]) -> None:
+        tables: dict[_Count, dict[int, Btree]] = {}
         for number, tree in btrees.items():
-            tables.setdefault(self._trees.top(number), {})[number] = tree
-        for top, after in tables.items():
+            if _kind(counts[number], self._trees.owner(number)) == "table":
+                tables.setdefault(counts[number], {})[number] = tree
+        for count, after in tables.items():
             before = {number: self._btrees[number] for number in after if number in self._btrees}
-            self._count(top, place).rows.update(changed_rows(before, after))
-        self._btrees.update(btrees)
+            count.rows.update(changed_rows(before, after, self._trees.encoding))
+
+
+def _kind(count: _Count, tree: Tree | None) -> Literal["table", "index", "other"]:
+    """What a tree is. Its name decides, because a WITHOUT ROWID table has the pages of an index."""
+    if tree is None:
+        return count.kind
+    return "table" if tree.index_name is None else "index"
+
+
+def _written(count: _Count, tree: Tree | None) -> Written:
+    is_internal = tree is not None and tree.table.startswith("sqlite_")
+    row, times = (None, 0) if is_internal else next(iter(count.rows.most_common(1)), (None, 0))
+    return Written(
+        database="",
+        table=None if tree is None else tree.table,
+        index_name=None if tree is None else tree.index_name or None,
+        kind=_kind(count, tree),
+        page=count.top,
+        entries=len(count.entries),
+        of_entries=0,
+        pages=count.pages,
+        bytes=count.bytes,
+        changed_bytes=round(count.bytes * count.changed / count.compared) if count.compared else None,
+        row=row,
+        row_entries=times,
+        place=count.place,
+        likely_table=count.names.likely if tree is None else None,
+    )

@@ -34,6 +34,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.tshark.unwrapping import Unwrapping
     from raft_dissect.streams import Statistics
+    from raft_dissect.streams.payload import LargePayloads
     from raft_dissect.tls.decryption import Decryption
     from raft_dissect.tls.estimates import SealedFacts
     from raft_dissect.tls.estimates.traffic import SealedTraffic
@@ -89,6 +90,7 @@ class Dissection:
         time: RunningTime | None = None,
         period: Period | None = None,
         members: MemberList | None = None,
+        large_payloads: LargePayloads | None = None,
     ) -> None:
         """With `digest_data` each message has the CRC-32 of the data of each of its entries.
 
@@ -99,6 +101,7 @@ class Dissection:
         `watch_sealed` what TLS shows without its keys is known in the
         end, see `sealed`. `time` gives times that run on when the clock of the capture is set back; without it they are
         those of the capture. Of what is before a `period` there is only who is who, and what is after it is not read.
+        `large_payloads` returns the consumer of a payload that is too large to keep.
         `members` is only stored, for the analysis.
         """
         self.members = members
@@ -111,6 +114,7 @@ class Dissection:
             layout=layout,
             keep_payload=keep_payload,
             largest_payload=largest_payload,
+            large_payloads=large_payloads,
             hash_payload=hash_payload,
             digest_data=digest_data,
             samples=0 if self._waits else samples,

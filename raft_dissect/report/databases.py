@@ -43,12 +43,19 @@ def databases_text(
 
 def _row(database: Database) -> tuple[str, ...]:
     if database.size is None:
-        return database.name, "?", "?", _missing(database)
-    state = "whole" if database.is_whole else _missing(database)
-    return database.name, size(database.size), f"{database.n_pages:,}", state
+        unknown = "-" if database.is_deleted else "?"
+        return database.name, unknown, unknown, state(database)
+    return database.name, size(database.size), f"{database.n_pages:,}", state(database)
 
 
-def _missing(database: Database) -> str:
+def state(database: Database) -> str:
+    """Whether a database is whole, or why it is not."""
+    if database.is_whole or database.is_deleted:
+        return "deleted" if database.is_deleted else "whole"
+    if database.is_invalid:
+        return "not an SQLite database: invalid header"
+    if database.n_pages is None and database.page_size is not None:
+        return f"page count unknown: page 1 gives 0; {counted(len(database.pages), 'page')} known"
     if database.n_pages is None:
         return f"lacks page 1, which says how many there are; {len(database.pages):,} are known"
     runs = [str(first) if first == last else f"{first}-{last}" for first, last in database.missing]
@@ -63,7 +70,7 @@ def _lacks(content: Content, missing: tuple[int, int]) -> str:
     entries = f"Entry {last:,} is" if first == last else f"Entries {first:,} to {last:,} are"
     if last == content.last_index:
         return f"{entries} committed, but not whole in the capture; --at an earlier time may have more."
-    if all(database.is_whole for database in content.databases):
+    if all(database.is_whole or database.is_deleted for database in content.databases):
         return f"{entries} not whole in the capture: a database to which nobody has written since is not listed."
     return (
         f"{entries} not whole in the capture, nor is a later snapshot: pages that were not written since are missing, "
@@ -85,6 +92,7 @@ def database_records(
                 "pages": database.n_pages,
                 "bytes": database.size,
                 "whole": database.is_whole,
+                "deleted": database.is_deleted,
                 "missing_pages": database.missing,
                 "missing_entries": content.missing,
                 "last_index": content.last_index,

@@ -79,6 +79,7 @@ class Engine:
     `digest_data` the CRC-32 of the data of each of its entries, or of its snapshot. With `samples` the first messages
     with new entries have their payload in any case, up to so many bytes together. With `clients` it also listens to
     dqlite's clients, see `take_clients`. With `by_position` offsets are positions of TCP, see `position`.
+    `large_payloads` returns the consumer of a payload that is too large to keep.
     Raises ValueError for a layout or a port that does not exist.
     """
 
@@ -94,6 +95,7 @@ class Engine:
         samples: int = 0,
         clients: bool = False,
         by_position: bool = False,
+        large_payloads: payload.LargePayloads | None = None,
     ) -> None:
         if layout is not None and layout not in {known.label for known in LAYOUTS}:
             raise ValueError(f"no layout is called {layout!r}; there are {', '.join(known.label for known in LAYOUTS)}")
@@ -103,7 +105,9 @@ class Engine:
         self._ports = frozenset(ports) if ports is not None else None
         kept = Samples(0)
         largest = (largest_payload or payload.MAX_KEPT) if keep_payload else 0
-        self._options = FramerOptions(layout, largest, hash_payload, digest_data, kept, clients, by_position)
+        self._options = FramerOptions(
+            layout, largest, hash_payload, digest_data, kept, clients, by_position, large_payloads
+        )
         self._events: list[Event] = []
         self._clients: list[ClientEvent] = []
         self._fragments = Fragments(self.statistics.skipped, self._events)

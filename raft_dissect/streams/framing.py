@@ -25,6 +25,7 @@ from raft_dissect.values import Diagnostic, Malformed, Message, StreamClosed, St
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from raft_dissect.streams.payload import LargePayloads
     from raft_dissect.streams.reassembly import Chunk
     from raft_dissect.values import Event, MalformedPart, Place, Stream, StreamEnd
 
@@ -56,6 +57,8 @@ class FramerOptions(NamedTuple):
     """Whether what dqlite's clients say is to be given too."""
     by_position: bool = False
     """Whether offsets are positions of TCP, which are known also where the start of a stream was not seen."""
+    large_payloads: LargePayloads | None = None
+    """Returns the consumer of a payload that is larger than `keep_payload`."""
 
 
 class Framer(FramerState):
@@ -430,7 +433,7 @@ class Framer(FramerState):
         self._buffer.drop(size)
         options = self._options
         keep = options.keep_payload or (message.payload_length or 0) * options.samples.take(message)
-        self.sink = sink_for(message, keep, options.hash_payload, options.digest_data)
+        self.sink = sink_for(message, keep, options.hash_payload, options.digest_data, options.large_payloads)
         self.remaining = min(remaining, _MOST_REMAINING)
         self.state = PAYLOAD
         if not remaining:

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Protocol
 from zlib import crc32
 
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     import hashlib
-    from collections.abc import Sequence
+    from collections.abc import Callable, Sequence
 
     from raft_dissect.values import Message
 
@@ -25,6 +25,20 @@ _PREVIOUS_ENTRY = slice(8, 24)
 """Its index and term in an AppendEntries header."""
 _FIRST_TYPE = 48
 """Offset of the first entry's type in an AppendEntries header: five words and the entry's term."""
+
+
+class PayloadConsumer(Protocol):
+    """Takes a payload that is too large to keep, piece by piece."""
+
+    def feed(self, data: bytes) -> None:
+        """Take the next bytes."""
+
+    def finish(self) -> None:
+        """Called after the last byte, and only if none was missing."""
+
+
+if TYPE_CHECKING:
+    LargePayloads = Callable[[Message], PayloadConsumer | None]
 
 
 class Samples:
@@ -51,15 +65,16 @@ class Samples:
 
 
 class PayloadSink:
-    __slots__ = ("_change", "_changes", "_digests", "_hash", "_kept", "_message", "_offset", "_whole")
+    __slots__ = ("_change", "_changes", "_consumer", "_digests", "_hash", "_kept", "_message", "_offset", "_whole")
 
-    def __init__(self, message: Message, keep: int, hashed: bool, digest: bool) -> None:
+    def __init__(self, message: Message, keep: int, hashed: bool, digest: bool, large: LargePayloads | None) -> None:
         """`keep` is how many bytes the payload may have to be kept."""
         self._message = message
         self._offset = 0
         self._whole = True
         size = message.payload_length or 0
         self._kept = bytearray() if size <= keep else None
+        self._consumer = large(message) if large is not None and size > keep else None
         self._hash = _sha256() if hashed else None
         self._digests = Digests(_sizes(message)) if digest and message.type in _WITH_DATA else None
         self._changes = _changes(message)
@@ -68,6 +83,8 @@ class PayloadSink:
     def feed(self, data: bytes) -> None:
         if self._kept is not None:
             self._kept += data
+        elif self._consumer is not None:
+            self._consumer.feed(data)
         if self._hash is not None:
             self._hash.update(data)
         if self._digests is not None:
@@ -87,7 +104,7 @@ class PayloadSink:
     def skip(self, size: int) -> None:
         """Pass over bytes that the capture does not have."""
         self._whole = False
-        self._kept = None
+        self._kept = self._consumer = None
         self._offset += size
         if self._digests is not None:
             self._digests.skip(size)
@@ -97,6 +114,8 @@ class PayloadSink:
         message = self._message
         if self._whole and self._kept is not None:
             message.payload = bytes(self._kept)
+        if self._consumer is not None:
+            self._consumer.finish()
         if self._whole and self._hash is not None:
             message.payload_sha256 = self._hash.hexdigest()
         if self._digests is not None:
@@ -156,14 +175,16 @@ def _sha256() -> hashlib._Hash:
     return hashlib.sha256()
 
 
-def sink_for(message: Message, keep: int, hashed: bool, digest: bool) -> PayloadSink | None:
+def sink_for(
+    message: Message, keep: int, hashed: bool, digest: bool, large: LargePayloads | None = None
+) -> PayloadSink | None:
     """A sink when there is anything to keep, else None."""
     if not message.payload_length:
         if keep:
             message.payload = b""
         return None
     wanted = keep > 0 or hashed or (digest and message.type in _WITH_DATA) or _has_change(message)
-    return PayloadSink(message, keep, hashed, digest) if wanted else None
+    return PayloadSink(message, keep, hashed, digest, large) if wanted else None
 
 
 def _sizes(message: Message) -> list[int]:

@@ -89,27 +89,32 @@ class Btree:
             raise MalformedError("a cell begins behind its page") from None
 
     def cells(self) -> Iterator[Cell]:
-        """All cells in the order of their keys; raises MalformedError where one leads out of the page."""
-        return map(self._cell, self._places())
+        """All cells in the order of their keys; raises MalformedError if one leaves the page, or they overfill it."""
+        return map(self._cell, self.spans())
 
     def last(self) -> Cell:
         """The cell with the highest key."""
-        return self._cell(self._places()[-1])
+        return self._cell(self._span(self._places()[-1]))
 
     def newest(self) -> Cell:
         """The cell that most probably was written last: new ones are put before all others."""
-        return self._cell(self._content)
+        return self._cell(self._span(self._content))
 
     def _places(self) -> tuple[int, ...]:
         return struct.unpack_from(f">{self._cells}H", self._page, self._head)
 
-    def _cell(self, at: int) -> Cell:
-        key, _, start, stop, end = self._span(at)
+    def _cell(self, span: Span) -> Cell:
+        key, _, start, stop, end = span
         return Cell(key, self._page[start:stop], int.from_bytes(self._page[stop:end]))
 
     def spans(self) -> Iterator[Span]:
         """Where all cells stand, in the order of their keys; raises as `cells` does."""
-        return map(self._span, self._places())
+        room = len(self._page)
+        for span in map(self._span, self._places()):
+            room -= span.end - span.begin
+            if room < 0:  # many pointers to one large cell would make a page cost the square of its size
+                raise MalformedError("cells overlap", span.begin)
+            yield span
 
     def _span(self, begin: int) -> Span:
         page, at, key = self._page, begin, None
@@ -140,9 +145,9 @@ class Btree:
         return local if local <= most else least
 
 
-def values(record: bytes) -> Iterator[Value]:
+def values(record: bytes, encoding: str = "utf-8") -> Iterator[Value]:
     """The columns of a record, up to where what is on the page ends; raises MalformedError for what is none."""
-    return (_value(type_, record[start:end]) for type_, start, end in columns(record) if end <= len(record))
+    return (_value(type_, record[start:end], encoding) for type_, start, end in columns(record) if end <= len(record))
 
 
 def columns(record: bytes) -> Iterator[tuple[int, int, int]]:
@@ -174,7 +179,7 @@ def _size(type_: int) -> int:
     return (type_ - _BLOB) // 2 if type_ >= _BLOB else 8 if type_ == _FLOAT else 0
 
 
-def _value(type_: int, data: bytes) -> Value:
+def _value(type_: int, data: bytes, encoding: str) -> Value:
     if type_ == 0:
         return None
     if type_ < _FLOAT:
@@ -183,7 +188,7 @@ def _value(type_: int, data: bytes) -> Value:
         return float(struct.unpack(">d", data)[0])
     if type_ in (_ZERO, _ONE):
         return type_ - _ZERO
-    return data.decode("utf-8", "backslashreplace") if type_ % 2 else data
+    return data.decode(encoding, "backslashreplace") if type_ % 2 else data
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:

@@ -11,12 +11,16 @@ from raft_dissect.wire.errors import MalformedError
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-_FORMAT = 1
-_HEAD = struct.Struct("<BB6x")
-_FRAMES = struct.Struct("<QIBxHIHxx")
+FORMAT = 1
+HEAD = struct.Struct("<BB6x")
+"""Of a command: format and type."""
+FRAMES = struct.Struct("<QIBxHIHxx")
+"""After the file name of FRAMES: transaction, truncate, is_commit, unused, page count, page size."""
 _COUNT = struct.Struct("<Q")
-_SIZES = struct.Struct("<QQ")
-_SNAPSHOT = struct.Struct("<QQ")
+SIZES = struct.Struct("<QQ")
+"""After the file name of a database in a snapshot: bytes of its main file and of its WAL."""
+SNAPSHOT = struct.Struct("<QQ")
+"""Of a snapshot: format and number of databases."""
 COMMANDS: dict[int, str] = {1: "OPEN", 2: "FRAMES", 3: "UNDO", 4: "CHECKPOINT"}
 
 
@@ -58,20 +62,20 @@ def _encode_text(text: str) -> bytes:
 
 def decode_command(data: bytes) -> Command:
     """Decode the data of a command entry; raises MalformedError when it is not one of dqlite's."""
-    if len(data) < _HEAD.size:
+    if len(data) < HEAD.size:
         raise MalformedError(f"{len(data)} bytes are too short for a dqlite command")
-    format_, type_ = _HEAD.unpack_from(data)
-    if format_ != _FORMAT or type_ not in COMMANDS:
+    format_, type_ = HEAD.unpack_from(data)
+    if format_ != FORMAT or type_ not in COMMANDS:
         raise MalformedError(f"no dqlite command: format {format_}, type {type_}")
     if COMMANDS[type_] == "UNDO":
-        _need(data, _HEAD.size + _COUNT.size)
-        return Command(type_, tx_id=_COUNT.unpack_from(data, _HEAD.size)[0])
-    filename, offset = _text(data, _HEAD.size)
+        _need(data, HEAD.size + _COUNT.size)
+        return Command(type_, tx_id=_COUNT.unpack_from(data, HEAD.size)[0])
+    filename, offset = _text(data, HEAD.size)
     if COMMANDS[type_] != "FRAMES":
         return Command(type_, filename)
-    _need(data, offset + _FRAMES.size)
-    tx_id, truncate, is_commit, _, n_pages, page_size = _FRAMES.unpack_from(data, offset)
-    offset += _FRAMES.size
+    _need(data, offset + FRAMES.size)
+    tx_id, truncate, is_commit, _, n_pages, page_size = FRAMES.unpack_from(data, offset)
+    offset += FRAMES.size
     _need(data, offset + n_pages * (_COUNT.size + page_size))
     numbers = struct.unpack_from(f"<{n_pages}Q", data, offset)
     offset += n_pages * _COUNT.size
@@ -86,30 +90,30 @@ def _need(data: bytes, size: int) -> None:
 
 def encode_command(command: Command) -> bytes:
     """Encode the data of a command entry as dqlite since v1.9.1 does."""
-    head = _HEAD.pack(_FORMAT, command.type)
+    head = HEAD.pack(FORMAT, command.type)
     if COMMANDS[command.type] == "UNDO":
         return head + _COUNT.pack(command.tx_id)
     body = head + _encode_text(command.filename)
     if COMMANDS[command.type] != "FRAMES":
         return body
     n_pages = len(command.page_numbers)
-    frames = _FRAMES.pack(command.tx_id, command.truncate, command.is_commit, 0, n_pages, command.page_size)
+    frames = FRAMES.pack(command.tx_id, command.truncate, command.is_commit, 0, n_pages, command.page_size)
     return body + frames + struct.pack(f"<{n_pages}Q", *command.page_numbers) + b"".join(command.pages)
 
 
 def decode_snapshot(data: bytes) -> tuple[Database, ...]:
     """Decode the payload of a dqlite snapshot; raises MalformedError when it is none or is cut."""
-    _need(data, _SNAPSHOT.size)
-    format_, n_databases = _SNAPSHOT.unpack_from(data)
-    if format_ != _FORMAT:
+    _need(data, SNAPSHOT.size)
+    format_, n_databases = SNAPSHOT.unpack_from(data)
+    if format_ != FORMAT:
         raise MalformedError(f"dqlite snapshot format {format_}, not 1")
     databases = []
-    offset = _SNAPSHOT.size
+    offset = SNAPSHOT.size
     for _ in range(n_databases):
         filename, offset = _text(data, offset)
-        _need(data, offset + _SIZES.size)
-        main_size, wal_size = _SIZES.unpack_from(data, offset)
-        offset += _SIZES.size
+        _need(data, offset + SIZES.size)
+        main_size, wal_size = SIZES.unpack_from(data, offset)
+        offset += SIZES.size
         _need(data, offset + main_size + wal_size)
         wal = offset + main_size
         databases.append(Database(filename, data[offset:wal], data[wal : wal + wal_size]))
@@ -119,8 +123,8 @@ def decode_snapshot(data: bytes) -> tuple[Database, ...]:
 
 def encode_snapshot(databases: Sequence[Database]) -> bytes:
     """Encode the payload of a dqlite snapshot."""
-    parts = [_SNAPSHOT.pack(_FORMAT, len(databases))]
+    parts = [SNAPSHOT.pack(FORMAT, len(databases))]
     for database in databases:
-        sizes = _SIZES.pack(len(database.main), len(database.wal))
+        sizes = SIZES.pack(len(database.main), len(database.wal))
         parts += [_encode_text(database.filename), sizes, database.main, database.wal]
     return b"".join(parts)

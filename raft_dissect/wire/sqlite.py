@@ -1,21 +1,38 @@
-"""What SQLite's files say: the head of a database and the frames of a WAL (sqlite.org/fileformat2.html)."""
+"""The headers of SQLite's database and WAL files (sqlite.org/fileformat2.html)."""
 
 from __future__ import annotations
 
 import struct
+
+PAGE_SIZES = frozenset(1 << bits for bits in range(9, 17))
+"""Bytes that a page can have: a power of two from 512 to 65536."""
+HEADER_SIZE = 100
+"""Bytes of the database header, at the beginning of page 1."""
+WAL_HEADER = struct.Struct(">8xI4x8s8x")
+"""Page size and salts."""
+FRAME_HEADER = struct.Struct(">II8s8x")
+"""Page number, page count if the frame commits and else 0, and salts."""
 
 _MAGIC = b"SQLite format 3\0"
 _SIZE = slice(16, 18)
 _COUNT = slice(28, 32)
 _LARGEST = 65536
 _LOCK_BYTE = 1 << 30
-_WAL_HEAD = struct.Struct(">8xI4x8s8x")
-_FRAME_HEAD = struct.Struct(">II8s8x")
+_LARGEST_ROOT = slice(52, 56)
+_ENCODING = slice(56, 60)
+_UTF_16 = {2: "utf-16-le", 3: "utf-16-be"}
+_EMPTY_LEAF = b"\x0d\0\0\0\0"
+_POINTER_SIZE = 5
 
 
 def begins_database(page: bytes) -> bool:
     """Whether it is the first page of a database."""
-    return page.startswith(_MAGIC) and len(page) == page_size(page)
+    return is_header(page) and len(page) == page_size(page)
+
+
+def is_header(data: bytes) -> bool:
+    """Whether data begins with a database header that has a valid page size."""
+    return data.startswith(_MAGIC) and page_size(data) in PAGE_SIZES
 
 
 def page_size(first: bytes) -> int:
@@ -33,22 +50,16 @@ def lock_page(size: int) -> int:
     return _LOCK_BYTE // size + 1
 
 
-def committed_pages(wal: bytes) -> list[tuple[int, bytes]]:
-    """Numbers and content of the pages that the transactions in a WAL have written, in their order.
+def text_encoding(first: bytes) -> str:
+    """Python's name for the encoding of all texts in the database."""
+    return _UTF_16.get(int.from_bytes(first[_ENCODING]), "utf-8")
 
-    A frame with other salts is left over from an earlier use of the file, and ends what counts.
-    """
-    committed: list[tuple[int, bytes]] = []
-    if len(wal) < _WAL_HEAD.size:
-        return committed
-    size, salts = _WAL_HEAD.unpack_from(wal)
-    written = []
-    for at in range(_WAL_HEAD.size, len(wal) - _FRAME_HEAD.size - size + 1, _FRAME_HEAD.size + size):
-        number, count, own_salts = _FRAME_HEAD.unpack_from(wal, at)
-        if own_salts != salts:
-            break
-        written.append((number, wal[at + _FRAME_HEAD.size : at + _FRAME_HEAD.size + size]))
-        if count:  # only the last frame of a transaction says how large the database is then
-            committed += written
-            written = []
-    return committed
+
+def is_deleted(first: bytes) -> bool:
+    """Whether it is the page that dqlite's `PRAGMA delete_database` writes: a page count of 0 and an empty schema."""
+    return page_count(first) == 0 and first.startswith(_EMPTY_LEAF, HEADER_SIZE)
+
+
+def is_pointer_map(first: bytes, number: int) -> bool:
+    """Whether a page is a pointer map, which only databases with auto-vacuum have."""
+    return any(first[_LARGEST_ROOT]) and (number - 2) % (len(first) // _POINTER_SIZE + 1) == 0

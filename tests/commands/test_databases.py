@@ -105,3 +105,20 @@ def test_half_a_file_is_never_left(tmp_path: Path) -> None:
     with pytest.raises(OSError, match="rest"):
         write_private(str(tmp_path / "file"), parts())
     assert list(tmp_path.iterdir()) == []
+
+
+def test_deleted_database_is_listed_and_not_written(folder: Path) -> None:
+    capture = str(REPLACED.with_name("deleted-database.pcap.xz"))
+    done = run("databases", capture, "--extract", str(folder))
+    assert (done.code, done.err, done.lines[2].split()) == (0, "", ["gone", "-", "-", "deleted"])
+    assert [file.name for file in folder.iterdir()] == ["kept"]
+    assert [record["deleted"] for record in run("databases", capture, "--json").records] == [True, False]
+
+
+def test_name_that_no_file_can_have_does_not_stop_the_others(tmp_path: Path, folder: Path) -> None:
+    (step,) = steps(STATEMENTS[0])
+    done = run("databases", capture_of(tmp_path, [step.frames("a" * 300), step.frames("z")]), "--extract", str(folder))
+    assert done.code == 4
+    assert "aaa" in done.err
+    assert "is not written: File name too long" in done.err
+    assert [file.name for file in folder.iterdir()] == ["z"]

@@ -3,7 +3,9 @@
 from __future__ import annotations
 
 import sqlite3
+import tracemalloc
 from contextlib import closing
+from functools import partial
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -13,13 +15,14 @@ from raft_dissect.api import databases as databases_of
 from raft_dissect.capture import open_capture
 from raft_dissect.content import Content, ContentBuilder, Database
 from raft_dissect.content.indexes import Indexes
+from raft_dissect.content.payloads import MAX_BUFFERED
 from raft_dissect.dissection import Dissection
 from raft_dissect.values import Message, Packet
 from raft_dissect.wire import dqlite
 from tests.support import captures
-from tests.support.build import databases
+from tests.support.build import databases, growth
 from tests.support.build.content import REPLACED, SNAPSHOT, STATEMENTS
-from tests.support.build.databases import CHECKPOINT, UNDO, append, checkpointed, dumps, replicated, steps
+from tests.support.build.databases import CHECKPOINT, FRAMES, UNDO, Step, append, checkpointed, dumps, replicated, steps
 from tests.support.build.scripts import Script
 
 if TYPE_CHECKING:
@@ -30,7 +33,7 @@ if TYPE_CHECKING:
 def contents(packets: Iterable[Packet], is_over: Callable[[int], bool] | None = None) -> Content:
     """What the only cluster of a capture has replicated."""
     builder = ContentBuilder(is_over)
-    for batch in Dissection(packets, keep_payload=True).batches():
+    for batch in Dissection(packets, **builder.reading).batches():
         builder.feed(batch)
     (content,) = builder.contents()
     assert content is not None
@@ -159,6 +162,99 @@ def test_cluster_that_was_made_anew_has_databases_of_its_own() -> None:
     append(script, 2, 1, new[0].frames(), new[1].frames(), commit=1)
     append(script, 2, 3, commit=2)
     assert image(contents(script.packets())) == new[1].image
+
+
+# Deleted and malformed databases
+
+
+def _snapshot(script: Script, index: int, *files: dqlite.Database, follower: int = 2) -> Script:
+    fields = {"term": 1, "last_index": index, "last_term": 1}
+    return script.say(1, follower, "InstallSnapshot", fields, data=dqlite.encode_snapshot(files))
+
+
+def test_database_that_a_later_snapshot_lacks_is_deleted() -> None:
+    (step,) = steps(STATEMENTS[0])
+    script = _snapshot(replicated([step.frames("gone")]), 9, dqlite.Database("kept", step.image, b""))
+    found = contents(script.packets()).databases
+    assert [(database.is_deleted, database.is_whole) for database in found] == [(True, False), (False, True)]
+
+
+def test_snapshot_that_comes_late_does_not_undo_later_entries() -> None:
+    found = steps(*STATEMENTS)
+    script = _snapshot(replicated([found[3].frames()], first=4), 3, dqlite.Database("db", found[2].image, b""))
+    assert image(contents(script.packets())) == found[3].image
+
+
+def test_empty_file_in_a_snapshot_is_no_database() -> None:
+    (step,) = steps(STATEMENTS[0])
+    script = _snapshot(Script(), 9, dqlite.Database("empty", b"", b""), dqlite.Database("db", step.image, b""))
+    assert image(contents(script.packets())) == step.image
+
+
+@pytest.mark.parametrize("size", [0, 2, 513])
+def test_file_with_an_impossible_page_size_is_no_database(size: int) -> None:
+    (step,) = steps(STATEMENTS[0])
+    main = step.image[:16] + size.to_bytes(2) + step.image[18:]
+    database = only(contents(_snapshot(Script(), 9, dqlite.Database("db", main, b"")).packets()))
+    assert (database.is_invalid, database.is_whole, len(database.pages)) == (True, False, 1)
+
+
+def test_impossible_page_sizes_in_a_wal_or_a_command_write_no_pages() -> None:
+    (step,) = steps(STATEMENTS[0])
+    wal = bytes(32) + ((1).to_bytes(4) * 2 + bytes(16)) * 10  # frames of 0 bytes that commit page 1
+    script = _snapshot(Script(), 9, dqlite.Database("db", step.image, wal))
+    assert image(contents(script.packets())) == step.image
+    command = dqlite.encode_command(dqlite.Command(FRAMES, "db", 0, 0, 1, 2, (1, 2, 3, 4), (b"ab",) * 4))
+    assert contents(replicated([command]).packets()).databases == ()
+
+
+def test_page_count_of_zero_leaves_the_size_unknown() -> None:
+    (step,) = steps(STATEMENTS[0])
+    first = step.pages[1][:28] + bytes(4) + step.pages[1][32:]
+    database = only(contents(replicated([Step({**step.pages, 1: first}, b"").frames()]).packets()))
+    assert (database.n_pages, database.is_whole, database.is_deleted) == (None, False, False)
+
+
+# Time and memory
+
+
+@pytest.mark.parametrize("new_terms", [False, True])
+def test_uncommitted_entries_take_linear_time(new_terms: bool) -> None:
+    def work(count: int) -> int:
+        script = Script()
+        for index in range(1, count + 1):
+            term = index if new_terms else 1
+            fields = {"term": term, "prev_log_index": index - 1, "prev_log_term": 1, "leader_commit": 1}
+            script.say(1, 2, "AppendEntries", fields, entries=[(1, 1, bytes(8))])
+        builder = ContentBuilder()
+        batches = Dissection(script.packets(), **builder.reading).batches()
+        return sum(growth.steps(partial(builder.feed, batch)) for batch in batches)
+
+    work(2)  # imports are not counted
+    assert work(400) < 4.3 * work(100)
+
+
+def test_pages_are_held_once_however_often_they_are_sent() -> None:
+    _, step = steps(STATEMENTS[0], f"INSERT INTO t (v) VALUES (randomblob({4 * MAX_BUFFERED}))", page_size=4096)
+    script = append(Script(), 2, 1, step.frames(), commit=1)
+    append(script, 3, 1, step.frames(), commit=1)
+    _snapshot(script, 9, dqlite.Database("db", step.image, b""))
+    found = script.packets()
+    tracemalloc.start()
+    try:
+        content = contents(found)
+        assert tracemalloc.get_traced_memory()[1] < 1.75 * len(step.image)
+    finally:
+        tracemalloc.stop()
+    assert image(content) == step.image
+
+
+def test_large_entry_is_applied_between_small_ones() -> None:
+    found = steps(
+        STATEMENTS[0], f"INSERT INTO t (v) VALUES (randomblob({MAX_BUFFERED}))", STATEMENTS[1], page_size=4096
+    )
+    script = append(Script(), 2, 1, *(step.frames() for step in found), commit=3)
+    assert image(contents(script.packets())) == found[-1].image
 
 
 # What is missing

@@ -15,10 +15,13 @@ from raft_dissect.content.rows import changed_rows
 from raft_dissect.content.trees import Trees
 from raft_dissect.dissection import Dissection
 from raft_dissect.values import Message
+from raft_dissect.wire import MalformedError
 from raft_dissect.wire.btree import LEAF_TABLE, Btree, values
 from raft_dissect.wire.dqlite import Command, encode_command
+from tests.support.build import growth
+from tests.support.build.capture_files import pcap
 from tests.support.build.content import REPLACED, SNAPSHOT, WHO_WRITES
-from tests.support.build.databases import FRAMES, PAGE, pages_of, replicated, steps
+from tests.support.build.databases import FRAMES, PAGE, Step, pages_of, replicated, steps
 from tests.support.drive.command import run
 
 if TYPE_CHECKING:
@@ -96,23 +99,23 @@ def without_schema(*statements: str, since: int) -> tuple[Written, ...]:
 
 
 TABLES = (
-    "CREATE TABLE a (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE)",
-    "CREATE TABLE b (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT)",
+    "CREATE TABLE images (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT UNIQUE)",
+    "CREATE TABLE nodes (id INTEGER PRIMARY KEY AUTOINCREMENT, name TEXT)",
 )
 
 
 def test_table_that_one_entry_names_is_only_probably_that() -> None:
-    found = without_schema(*TABLES, "INSERT INTO a (name) VALUES ('x')", since=2)
+    found = without_schema(*TABLES, "INSERT INTO images (name) VALUES ('x')", since=2)
     assert {(fact.kind, fact.table, fact.likely_table) for fact in found} == {
-        ("table", None, "a"),
-        ("index", None, "a"),
+        ("table", None, "images"),
+        ("index", None, "images"),
         ("table", None, "sqlite_sequence"),
     }
 
 
 def test_tables_that_get_rows_with_the_same_number_are_not_named() -> None:
-    both = "CREATE TRIGGER c AFTER INSERT ON a BEGIN INSERT INTO b (name) VALUES (new.name); END"
-    found = without_schema(*TABLES, both, "INSERT INTO a (name) VALUES ('x')", since=3)
+    both = "CREATE TRIGGER c AFTER INSERT ON images BEGIN INSERT INTO nodes (name) VALUES (new.name); END"
+    found = without_schema(*TABLES, both, "INSERT INTO images (name) VALUES ('x')", since=3)
     assert [(fact.table, fact.likely_table) for fact in found] == [(None, None)] * 4
 
 
@@ -133,6 +136,128 @@ def test_small_entries_do_not_make_a_large_sample() -> None:
     packets = replicated([bytes(8)] * 300).packets()
     events = Dissection(packets, samples=1 << 20)
     assert sum(bool(event.payload) for event in events if isinstance(event, Message)) == 256
+
+
+# Values are not names
+
+
+@pytest.mark.parametrize("options", [(), ("--json",), ("--html", "-"), ("--csv", "writes"), ("--values",)])
+def test_a_table_of_a_text_and_an_integer_does_not_name_others(options: tuple[str, ...]) -> None:
+    out = run("report", str(REPLACED.with_name("value-as-table.pcap.xz")), *options).out
+    assert "test.db" in out
+    assert "sqlite_sequence" not in out
+    assert ("CANARY" in out) == ("--values" in options)  # as the row that is written most often
+
+
+def test_any_name_is_guessed_only_with_values(tmp_path: Path) -> None:
+    found = steps(*(statement.replace("kine", "private") for statement in KINE))[30:]
+    later = [Step({n: page for n, page in step.pages.items() if n != 1}, b"").frames() for step in found]
+    (tmp_path / "made.pcap").write_bytes(pcap(*replicated(later).packets()))
+    assert "private" not in run("report", str(tmp_path / "made.pcap")).out
+    assert "private" in run("report", str(tmp_path / "made.pcap"), "--values").out
+
+
+def test_rows_in_a_page_that_the_schema_has_freed_are_not_names() -> None:
+    """The long view takes overflow pages, which the table `notes` reuses."""
+    rows = ", ".join(f"('table', 'secret', 'secret', {root}, 'CREATE TABLE')" for root in range(2, 40))
+    found = steps(
+        "CREATE TABLE notes (a, b, c, d, e)",
+        f"CREATE VIEW v AS SELECT '{'x' * 3000}'",
+        "DROP VIEW v",
+        f"INSERT INTO notes VALUES {rows}",
+        "CREATE TABLE later (v)",
+    )
+    trees = Trees()
+    for step in found:
+        trees.put(step.pages)
+    assert {tree.table for tree in trees.roots.values()} == {"notes", "later"}
+
+
+def test_rows_in_a_reused_page_are_not_names_when_an_entry_is_missing() -> None:
+    tables = [f"t{number}" for number in range(20)]
+    found = steps(
+        "CREATE TABLE notes (a, b, c, d, e)",
+        *(f"CREATE TABLE {table} (v)" for table in tables),
+        *(f"DROP TABLE {table}" for table in tables),
+        f"INSERT INTO notes SELECT 'table', 'secret', 'secret', value, 'no SQL' FROM json_each('{list(range(400))}')",
+    )
+    trees = Trees()
+    for step in found[:21]:
+        trees.put(step.pages)
+    trees.put({number: page for number, page in found[-1].pages.items() if number > 2})
+    assert "secret" not in {tree.table for tree in trees.roots.values()}
+
+
+# Pages are reused, and have other shapes
+
+
+@pytest.mark.parametrize(
+    ("name", "expected"),
+    [
+        ("dropped-table", {"big": 7, "small": 1}),
+        ("without-rowid", {"kv": 4}),
+        ("utf16", {"people": 4}),
+    ],
+)
+def test_entries_count_for_the_table_that_their_statement_wrote(name: str, expected: dict[str, int]) -> None:
+    (cluster,) = analyze(REPLACED.with_name(f"{name}.pcap.xz")).clusters
+    tables = {fact.table: fact.entries for fact in cluster.writes if fact.kind == "table"}
+    assert tables == {**expected, "sqlite_schema": tables["sqlite_schema"]}
+    assert not any(fact.kind == "index" for fact in cluster.writes)
+
+
+REUSE = ("CREATE TABLE old (v)", "CREATE TABLE kept (v)", *["INSERT INTO old VALUES (1)"] * 3, "DROP TABLE old")
+
+
+def test_a_table_that_vacuum_moves_keeps_its_count() -> None:
+    found = written(*(step.frames() for step in steps(*REUSE, "VACUUM", "INSERT INTO kept VALUES (1)")))
+    assert (found["old", None].entries, found["kept", None].entries) == (5, 3)
+
+
+def test_writes_to_an_unknown_table_do_not_count_for_the_next_one_at_its_page() -> None:
+    found = written(*(step.frames() for step in steps(*REUSE, "CREATE TABLE new AS SELECT 1")[2:]))
+    assert found["new", None].entries == 1
+
+
+@pytest.mark.parametrize("encoding", ["UTF-8", "UTF-16le", "UTF-16be"])
+def test_the_most_written_row_of_a_table_without_rowid_is_named(encoding: str, tmp_path: Path) -> None:
+    table = "CREATE TABLE kv (k TEXT PRIMARY KEY, v) WITHOUT ROWID"
+    rows = "INSERT INTO kv VALUES ('cold', 0), ('hot', 0)", *(f"UPDATE kv SET v = {n} WHERE k = 'hot'" for n in (1, 2))
+    found = steps(f"PRAGMA encoding = '{encoding}'", table, *rows)[1:]
+    (tmp_path / "made.pcap").write_bytes(pcap(*replicated([step.frames() for step in found]).packets()))
+    assert "of the writes to kv change hot" in run("report", str(tmp_path / "made.pcap"), "--values").out
+
+
+def test_a_page_whose_content_begins_with_no_cell_is_counted() -> None:
+    page = bytearray(steps("CREATE TABLE t (k, n)", "INSERT INTO t VALUES ('kine', 1)")[1].pages[2])
+    page[5:7], page[-1] = (PAGE - 1).to_bytes(2), 0x81
+    (fact,) = written(Step({2: bytes(page)}, b"").frames()).values()
+    assert (fact.kind, fact.entries) == ("table", 1)
+
+
+def test_cells_that_overlap_are_malformed() -> None:
+    page = bytearray(steps("CREATE TABLE t (v)", "INSERT INTO t VALUES (zeroblob(300))")[1].pages[2])
+    page[3:5], page[10:12] = (2).to_bytes(2), page[8:10]
+    with pytest.raises(MalformedError):
+        list(Btree(bytes(page), 2).cells())
+
+
+@pytest.mark.parametrize(
+    "statements",
+    [
+        ("INSERT INTO t SELECT 'name' || value, value FROM json_each('{numbers}')", *["UPDATE t SET n = n + 1"] * 2),
+        ("INSERT INTO t VALUES (zeroblob(100 * {size}), 1)",),
+    ],
+    ids=["counters", "overflow chain"],
+)
+def test_work_is_linear_in_the_size_of_entries(statements: tuple[str, ...]) -> None:
+    def work(size: int) -> int:
+        found = steps("CREATE TABLE t (k, n)", *(s.format(size=size, numbers=list(range(size))) for s in statements))
+        commands = [Step({n: page for n, page in step.pages.items() if n != 1}, b"").frames() for step in found[1:]]
+        return growth.steps(lambda: written(*commands))
+
+    work(10)  # imports are not counted
+    assert work(1600) < 4.5 * work(400)
 
 
 # Pages as SQLite itself sees them

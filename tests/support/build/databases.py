@@ -32,27 +32,29 @@ class Step(NamedTuple):
     def frames(self, name: str = "db", transaction: int = 0, commits: int = 1) -> bytes:
         """The command that replicates it."""
         numbers, pages = tuple(self.pages), tuple(self.pages.values())
-        return encode_command(Command(FRAMES, name, transaction, 0, commits, PAGE, numbers, pages))
+        size = len(pages[0]) if pages else PAGE
+        return encode_command(Command(FRAMES, name, transaction, 0, commits, size, numbers, pages))
 
 
-def steps(*statements: str) -> list[Step]:
+def steps(*statements: str, page_size: int = PAGE) -> list[Step]:
     """What SQLite makes of some statements, each of them a transaction."""
     found: list[Step] = []
     with TemporaryDirectory() as folder:
         file = Path(folder, "db")
         with closing(sqlite3.connect(file, isolation_level=None)) as connection:
-            connection.execute(f"PRAGMA page_size = {PAGE}")
+            connection.execute(f"PRAGMA page_size = {page_size}")
             for statement in statements:
-                before = pages_of(found[-1].image) if found else {}
+                before = pages_of(found[-1].image, page_size) if found else {}
                 connection.execute(statement)
                 image = file.read_bytes()
-                changed = {number: page for number, page in pages_of(image).items() if before.get(number) != page}
+                pages = pages_of(image, page_size)
+                changed = {number: page for number, page in pages.items() if before.get(number) != page}
                 found.append(Step(changed, image))
     return found
 
 
-def pages_of(image: bytes) -> dict[int, bytes]:
-    return {at // PAGE + 1: image[at : at + PAGE] for at in range(0, len(image), PAGE)}
+def pages_of(image: bytes, size: int = PAGE) -> dict[int, bytes]:
+    return {at // size + 1: image[at : at + size] for at in range(0, len(image), size)}
 
 
 def checkpointed(main: bytes, wal: bytes) -> bytes:

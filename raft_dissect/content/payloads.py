@@ -1,0 +1,227 @@
+"""Splits snapshots and large entries into pages while they arrive, so that no payload is ever held as a whole.
+
+A reader is a generator: it yields how many bytes it needs next, is sent them, and returns its result.
+"""
+
+from __future__ import annotations
+
+import struct
+from typing import TYPE_CHECKING, Any, NamedTuple
+
+from raft_dissect.wire import MalformedError, dqlite, sqlite, table
+from raft_dissect.wire.configuration import text_of
+
+if TYPE_CHECKING:
+    from collections.abc import Generator, Sequence
+    from typing import TypeVar
+
+    from raft_dissect.values import Message
+
+    T = TypeVar("T")
+    Reader = Generator[int, bytes, T]
+
+MAX_BUFFERED = 1 << 20
+"""Bytes of a payload or an entry that is held as a whole; a larger one is split into pages while it arrives."""
+MAX_NAME = 1 << 16
+"""Bytes of a database's name in a snapshot or a large entry; with a longer one, that counts as missing."""
+MAX_DATABASES = 100_000
+"""Databases in a snapshot; one with more counts as missing."""
+_WORD = 8
+_SKIPPED = 1 << 16
+"""Bytes that are skipped at a time."""
+
+
+class SnapshotFile(NamedTuple):
+    """One database of a snapshot."""
+
+    name: str
+    pages: dict[int, bytes]
+    """By their numbers, with the committed pages of its WAL."""
+    is_valid: bool
+    """Whether its main file is empty or begins with SQLite's header."""
+
+
+class PagePool:
+    """Remembers the last page seen at each position, so that equal pages share their memory.
+
+    A leader sends the same pages to each follower, and again in each snapshot.
+    """
+
+    def __init__(self) -> None:
+        self._pages: dict[str, dict[int, bytes]] = {}
+
+    def share(self, name: str, number: int, page: bytes) -> bytes:
+        """Return the page, or an equal one that is in memory already."""
+        pages = self._pages.setdefault(name, {})
+        if pages.get(number) != page:
+            pages[number] = page
+        return pages[number]
+
+
+class PayloadStream:
+    """Feeds a reader with the payload of one message, which arrives in pieces of any size."""
+
+    def __init__(self, reader: Reader[Any], message: Message, results: dict[Message, Any]) -> None:
+        self._reader: Reader[Any] | None = reader
+        self._message = message
+        self._results = results
+        self._result: Any = None
+        self._buffer = bytearray()
+        self._needed = next(reader)
+
+    def feed(self, data: bytes) -> None:
+        """Take the next bytes."""
+        if self._reader is None:
+            return
+        buffer = self._buffer
+        buffer += data
+        try:
+            while len(buffer) >= self._needed:
+                piece = bytes(buffer[: self._needed])
+                del buffer[: self._needed]
+                self._needed = self._reader.send(piece)
+        except StopIteration as end:
+            self._reader, self._result = None, end.value
+        except MalformedError:
+            self._reader = None
+
+    def finish(self) -> None:
+        """Publish the reader's result, which is None if the payload is malformed or too short."""
+        self._results[self._message] = self._result
+
+
+class Payloads:
+    """Gives the entries and snapshots of messages, whether their payload was kept or streamed through `open`."""
+
+    def __init__(self) -> None:
+        self.pool = PagePool()
+        self._streamed: dict[Message, Any] = {}
+
+    def open(self, message: Message) -> PayloadStream | None:
+        """Return a consumer for a payload that is too large to keep; see `large_payloads` of `Dissection`."""
+        if message.type == table.INSTALL_SNAPSHOT:
+            return PayloadStream(_snapshot(self.pool), message, self._streamed)
+        if message.type == table.APPEND_ENTRIES and message.entries:
+            return PayloadStream(
+                _entries([entry.size for entry in message.entries], self.pool), message, self._streamed
+            )
+        return None
+
+    def __contains__(self, message: Message) -> bool:
+        """Whether the whole payload of a message was streamed."""
+        return message in self._streamed
+
+    def entries(self, message: Message) -> Sequence[bytes | dqlite.Command]:
+        """The data of each entry of an AppendEntries, decoded if it is large; none if the payload is not whole."""
+        if not message.payload:
+            return self._streamed.pop(message, None) or ()
+        entries, at = [], 0
+        for entry in message.entries:
+            entries.append(message.payload[at : at + entry.size])
+            at += entry.size
+        return entries
+
+    def snapshot(self, message: Message) -> Sequence[SnapshotFile] | None:
+        """The databases of an InstallSnapshot; None if its payload is not whole, or not one of dqlite."""
+        if message.payload and (stream := self.open(message)):
+            stream.feed(message.payload)
+            stream.finish()
+        return self._streamed.pop(message, None)  # type: ignore[no-any-return]  # the result of `_snapshot`
+
+
+def _entries(sizes: Sequence[int], pool: PagePool) -> Reader[list[bytes | dqlite.Command]]:
+    entries: list[bytes | dqlite.Command] = []
+    for size in sizes:
+        entry = (yield size) if size <= MAX_BUFFERED else (yield from _frames(size, pool))
+        entries.append(entry)
+    return entries
+
+
+def _frames(size: int, pool: PagePool) -> Reader[bytes | dqlite.Command]:
+    """Read a large entry. Only FRAMES can be large; of anything else, the first word is returned."""
+    head = yield dqlite.HEAD.size
+    left = size - len(head)
+    format_, type_ = dqlite.HEAD.unpack(head)
+    if format_ == dqlite.FORMAT and dqlite.COMMANDS.get(type_) == "FRAMES":
+        name, name_size = yield from _name()
+        tx_id, truncate, is_commit, _, count, page_size = dqlite.FRAMES.unpack((yield dqlite.FRAMES.size))
+        left -= name_size + dqlite.FRAMES.size
+        if page_size in sqlite.PAGE_SIZES and count * (_WORD + page_size) <= left:
+            numbers = struct.unpack(f"<{count}Q", (yield count * _WORD))
+            pages = yield from _pages(name, numbers, page_size, pool)
+            yield from _skip(left - count * (_WORD + page_size))
+            in_order = tuple(pages[number] for number in numbers)
+            return dqlite.Command(type_, name, tx_id, truncate, is_commit, page_size, numbers, in_order)
+    yield from _skip(left)
+    return head
+
+
+def _snapshot(pool: PagePool) -> Reader[list[SnapshotFile]]:
+    format_, count = dqlite.SNAPSHOT.unpack((yield dqlite.SNAPSHOT.size))
+    if format_ != dqlite.FORMAT or count > MAX_DATABASES:
+        raise MalformedError("not a snapshot of dqlite")
+    files = []
+    for _ in range(count):
+        name, _ = yield from _name()
+        main_size, wal_size = dqlite.SIZES.unpack((yield dqlite.SIZES.size))
+        file = yield from _main_file(name, main_size, pool)
+        file.pages.update((yield from _wal(name, wal_size, pool)))
+        files.append(file)
+    return files
+
+
+def _main_file(name: str, size: int, pool: PagePool) -> Reader[SnapshotFile]:
+    header = yield min(size, sqlite.HEADER_SIZE)
+    if not sqlite.is_header(header) or size < sqlite.page_size(header):
+        yield from _skip(size - len(header))
+        return SnapshotFile(name, {}, is_valid=not size)
+    page_size = sqlite.page_size(header)
+    first = header + (yield page_size - len(header))
+    pages = yield from _pages(name, range(2, size // page_size + 1), page_size, pool)
+    yield from _skip(size % page_size)
+    pages[1] = first
+    return SnapshotFile(name, pages, is_valid=True)
+
+
+def _wal(name: str, size: int, pool: PagePool) -> Reader[dict[int, bytes]]:
+    """Read the pages that the transactions in a WAL have committed."""
+    committed: dict[int, bytes] = {}
+    if size >= sqlite.WAL_HEADER.size:
+        page_size, salts = sqlite.WAL_HEADER.unpack((yield sqlite.WAL_HEADER.size))
+        size -= sqlite.WAL_HEADER.size
+        written = {}
+        while page_size in sqlite.PAGE_SIZES and size >= sqlite.FRAME_HEADER.size + page_size:
+            number, commits, frame_salts = sqlite.FRAME_HEADER.unpack((yield sqlite.FRAME_HEADER.size))
+            page = yield page_size
+            size -= sqlite.FRAME_HEADER.size + page_size
+            if frame_salts != salts:
+                break  # left over from an earlier use of the file
+            written[number] = pool.share(name, number, page)
+            if commits:
+                committed.update(written)
+                written.clear()
+    yield from _skip(size)
+    return committed
+
+
+def _pages(name: str, numbers: Sequence[int], size: int, pool: PagePool) -> Reader[dict[int, bytes]]:
+    pages = {}
+    for number in numbers:
+        page = yield size
+        pages[number] = pool.share(name, number, page)
+    return pages
+
+
+def _name() -> Reader[tuple[str, int]]:
+    """Read a padded text, and return it with its size in the data."""
+    text = bytearray((yield _WORD))
+    while 0 not in text[-_WORD:]:
+        if len(text) > MAX_NAME:
+            raise MalformedError("a name has no end")
+        text += yield _WORD
+    return text_of(bytes(text[: text.index(0)])), len(text)
+
+
+def _skip(size: int) -> Reader[None]:
+    while size > 0:
+        size -= len((yield min(size, _SKIPPED)))
