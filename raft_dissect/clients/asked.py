@@ -11,7 +11,7 @@ from raft_dissect.wire.client_table import REQUEST_NUMBERS
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from raft_dissect.clients.normal import Sql
+    from raft_dissect.clients.sql import Sql
     from raft_dissect.values.clients import ClientMessage
 
 _WITH_NUMBER = (REQUEST_NUMBERS["EXEC"], REQUEST_NUMBERS["QUERY"])
@@ -50,7 +50,7 @@ def _decoded(type_: int, schema: int, start: bytes) -> Asked:
         return Asked()
 
 
-_remembered = lru_cache(maxsize=4096)(_decoded)
+_remembered = lru_cache(maxsize=2048)(_decoded)
 
 
 def _asked(fields: dict[str, int | str]) -> Asked:

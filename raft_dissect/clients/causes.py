@@ -9,7 +9,7 @@ from raft_dissect.clients.writes import Writes
 from raft_dissect.wire.client_table import REQUEST_NUMBERS
 
 if TYPE_CHECKING:
-    from raft_dissect.clients.statements import Statement
+    from raft_dissect.clients.statements import Statement, Transaction
     from raft_dissect.values.batches import MessageBatch
 
 _PREPARE = REQUEST_NUMBERS["PREPARE"]
@@ -29,12 +29,36 @@ class Causes:
 
     def explain(self, statement: Statement) -> Statement:
         """The statement with its entries, and with who kept it from writing."""
-        self._locks.note(statement)
+        statement = self._outside_rolled_back(statement)
         if statement.failure is not None and statement.failure.is_busy:
-            return statement._replace(locked_by=self._locks.holder(statement))
+            statement = statement._replace(locked_by=self._locks.holder(statement))
+        else:
+            statement = self._locks.with_wait(self._with_entries(statement))
+        self._locks.note(statement)
+        return statement
+
+    def _with_entries(self, statement: Statement) -> Statement:
         most = _most_entries(statement)
         write = self._writes.of(statement, most) if most else None
         return statement if write is None else statement._replace(write=write)
+
+    def _outside_rolled_back(self, statement: Statement) -> Statement:
+        """The statement without its transaction, if an earlier error turns out to have rolled that back."""
+        transaction = statement.transaction
+        if transaction is None or transaction.failed is None or statement.begun <= transaction.failed:
+            return statement
+        if transaction.ended != transaction.failed and self._commits_by_itself(statement, transaction):
+            transaction.end, transaction.ended = "rolled_back", transaction.failed
+        if transaction.ended != transaction.failed:
+            return statement
+        transaction.statements -= 1
+        return statement._replace(transaction=None)
+
+    def _commits_by_itself(self, statement: Statement, transaction: Transaction) -> bool:
+        """Whether a write became a Raft entry, which it cannot inside a transaction."""
+        if transaction.end in ("committed", "rolled_back") or statement.outcome != "done":
+            return False  # the server has accepted a COMMIT or ROLLBACK, so the transaction was still open
+        return statement.understood is not None and statement.understood.writes and self._writes.has_entry(statement)
 
 
 def _most_entries(statement: Statement) -> int:

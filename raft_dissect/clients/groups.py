@@ -5,6 +5,7 @@ What a COMMIT takes and replicates is for the changes of its transaction, so it 
 
 from __future__ import annotations
 
+from itertools import accumulate
 from typing import TYPE_CHECKING
 
 from raft_dissect.clients.locks import Conflicts
@@ -18,8 +19,8 @@ _MOST = 100_000
 """Groups that are told apart unless somebody asks for fewer."""
 _MOST_CHANGES = 1000
 """Changes of one transaction among which its COMMIT is divided."""
-_LONGEST = 100_000
-"""Characters of a text by which statements are told apart."""
+MAX_GROUP_TEXT = 32 << 20
+"""Characters of the texts of all groups together; past it, the groups that took least time are added up as one."""
 _MOST_OPEN = 1000
 """Transactions with changes that are remembered until their end, which of a lost connection never comes."""
 
@@ -90,12 +91,15 @@ class Groups:
         """When there are `most` groups, the half that took least time is added up as one without a text."""
         self._most = most
         self._groups: dict[str | None, Group] = {}
+        self._text_size = 0
         self._changing: dict[Transaction, list[str | None]] = {}
         """What changed something in the transactions that are open."""
         self.writes = 0
         """Changes of which is known where their time went."""
         self.waits = Waits(0.0, 0.0, 0.0)
         """That of all of them together."""
+        self.lock_wait_seconds = 0.0
+        """The part of `waits.execution` in which they were queued behind other writers."""
         self.longest: Transaction | None = None
         """The transaction that was open for longest, of those that were begun and ended in the capture."""
         self.conflicts = Conflicts()
@@ -104,7 +108,7 @@ class Groups:
         sql = _in_common(statement)
         self._group(sql).add(statement)
         if statement.waits is not None:
-            self._note_waits(1, statement.waits)
+            self._note_waits(1, statement.waits, statement.lock_wait_seconds or 0.0)
         self._share(statement, self._causes(statement) or [sql])
         self.conflicts.add(statement)
         if statement.ends_transaction:
@@ -114,12 +118,13 @@ class Groups:
         """Add what others have added up."""
         for sql, group in other._groups.items():
             self._group(sql).merge(group)
-        self._note_waits(other.writes, other.waits)
+        self._note_waits(other.writes, other.waits, other.lock_wait_seconds)
         self.conflicts.merge(other.conflicts)
         self._note_transaction(other.longest)
 
-    def _note_waits(self, writes: int, waits: Waits) -> None:
+    def _note_waits(self, writes: int, waits: Waits, lock_wait_seconds: float) -> None:
         self.writes += writes
+        self.lock_wait_seconds += lock_wait_seconds
         self.waits = Waits(*(whole + part for whole, part in zip(self.waits, waits, strict=True)))
 
     def _note_transaction(self, transaction: Transaction | None) -> None:
@@ -132,21 +137,25 @@ class Groups:
     def _group(self, sql: str | None) -> Group:
         group = self._groups.get(sql)
         if group is None:
-            if len(self._groups) >= self._most:
+            if len(self._groups) >= self._most or self._text_size >= MAX_GROUP_TEXT:
                 self._make_room()
             group = self._groups.setdefault(sql, Group(sql))
+            self._text_size += len(sql or "")
         return group
 
     def _make_room(self) -> None:
         """Add up what takes least: what is new may take more time than what took least until now."""
         groups = self.by_time()
-        kept = {group.sql: group for group in groups[: self._most // 2]}
+        sizes = accumulate(len(group.sql or "") for group in groups[: self._most // 2])
+        n_kept = sum(size <= MAX_GROUP_TEXT // 2 for size in sizes)
+        kept = {group.sql: group for group in groups[:n_kept]}
         rest = kept.setdefault(None, self._groups.get(None, Group(None)))
         rest.is_rest = True
-        for group in groups[self._most // 2 :]:
+        for group in groups[n_kept:]:
             if group is not rest:
                 rest.merge(group)
         self._groups = kept
+        self._text_size = sum(len(sql or "") for sql in kept)
 
     def _causes(self, statement: Statement) -> list[str | None]:
         """The changes for which a statement ends their transaction; none of any other statement."""
@@ -181,4 +190,4 @@ class Groups:
 
 def _in_common(statement: Statement) -> str | None:
     """The text of a statement without its values; None when it is not known."""
-    return statement.understood.normal[:_LONGEST] if statement.understood is not None else None
+    return statement.understood.normal if statement.understood is not None else None

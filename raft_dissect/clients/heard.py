@@ -56,9 +56,17 @@ class Heard:
             else:
                 statement = self._clients.feed(event)
                 if statement is not None:
-                    self._answered.add(statement.ended or statement.begun, statement)
+                    self._answered.add(statement.ended or statement.begun, statement, _size(statement))
 
     def _until(self, now_ns: int | None) -> Iterator[Statement | ClientGap]:
         for statement in self._answered.until(now_ns):
-            self._asked.add(statement.begun, self._causes.explain(statement))
+            self._asked.add(statement.begun, self._causes.explain(statement), _size(statement))
         yield from self._asked.until(now_ns)
+
+
+def _size(statement: Statement) -> int:
+    """Bytes of the parts of a statement that can be large."""
+    size = len(statement.request.body) + (len(statement.failure.message) if statement.failure is not None else 0)
+    for row in statement.first_rows:
+        size += sum(len(value) for _, value in row if isinstance(value, (str, bytes)))
+    return size

@@ -1,136 +1,146 @@
-"""What a text of SQL says without its values: its normal form, and the kinds of its statements.
+"""The normal form of an SQL text, which has no values, and the kinds of its statements.
 
-It takes linear time whatever the text is. Texts come back again and again, whole or with other values, so the last ones
-are remembered.
+It takes linear time. Clients repeat their texts, verbatim or with other literals, so recent results are cached.
 """
 
 from __future__ import annotations
 
 import re
 from functools import lru_cache
-from typing import NamedTuple
 
-_PARTS = re.compile(
-    r"""['"`\[\d?:@$\#/-](?:
-        (?P<value>(?<=')[^']*(?:''[^']*)*(?:'|\Z)
-            |(?<=\d)(?<![\w$].)(?:[\w.]|(?<=[eE])[+-])*
-            |(?<=[?:@$\#])(?<![\w$].)[\w:]*)
-        |(?P<name>(?<=")[^"]*(?:""[^"]*)*(?:"|\Z)|(?<=`)[^`]*(?:`|\Z)|(?<=\[)[^\]]*(?:\]|\Z))
-        |(?<=-)-[^\n]*
-        |(?<=/)\*[^*]*(?:\*(?!/)[^*]*)*(?:\*/|\Z)
-    )""",
-    re.VERBOSE,
-)
-"""Values, names in quotes and comments, found by their first character, because searching for that is fast."""
-_BLOBS = re.compile(r"\b[xX]\?")
-_CONSTANTS = re.compile(r"([(,=<>] ?)(?:[-+] ?\?|(?:NULL|TRUE|FALSE)\b)", re.IGNORECASE)
-"""Values that are not one token alone, or that look like names."""
-_LISTS = re.compile(r"\?(?: ?, ?\?)+")
-_ROWS = re.compile(r"(\(\?(?:, \.\.\.)?\))(?: ?, ?\(\?(?:, \.\.\.)?\))+")
+from raft_dissect.clients.sql import Sql, TokenKind, mask_literals, tokenize
 
-_QUOTED = re.compile(r'"[^"]*(?:""[^"]*)*(?:"|\Z)')
-_LAST = re.compile(r"(\w+|\S) ?\Z")
-_NEXT = re.compile(r" ?(\w+|\S)")
-_NAMED = "FROM|INTO|TABLE|INDEX|REFERENCES|SELECT|DISTINCT|BY|SET"
-_LIST_OF = re.compile(rf"\b(?:({_NAMED})|VALUES|WHERE|ON|HAVING|IN|LIMIT|RETURNING|DEFAULT|CHECK)\b", re.IGNORECASE)
-_BEFORE_NAMES = frozenset(
-    (
-        *_NAMED.split("|"),
-        *["JOIN", "UPDATE", "VIEW", "TRIGGER", "AS", "EXISTS", "COLUMN", "ADD", "RENAME", "TO", "SAVEPOINT", "RELEASE"],
-    )
-)
-_BEFORE_COMPARED = frozenset(("WHERE", "AND", "OR", "ON", "NOT", "HAVING", "WHEN"))
-_COMPARISONS = frozenset(("=", "<", ">", "!", "IS", "IN", "LIKE", "GLOB", "BETWEEN", "NOT"))
-_NEAR = 64
-"""Characters before a name that are looked at."""
+MAX_NORMAL = 100_000
+"""Characters of a normal form. A longer one is truncated and ends with `...`; lists of values count as one value."""
+MAX_STATEMENTS = 100_000
+"""Statements of one text whose kinds are recorded. Past it, each further statement replaces the last one."""
+_MAX_CACHED = 4096
+"""Characters of a text whose result is cached."""
+_REPEATED = re.compile(r"(, ?(?:(?:0|''|\?)(?=,)|\([-0'?, xXNUL]+\)))\1{2,1000}")
+"""Equal items or rows of a list, after masking. The repeat is bounded because each iteration takes memory."""
 
 _CHANGES = frozenset(("INSERT", "UPDATE", "DELETE", "REPLACE"))
 _SCHEMA = frozenset(("CREATE", "DROP", "ALTER", "REINDEX", "ANALYZE", "VACUUM"))
-_LONGEST = 65536
-"""Characters of a text that is remembered."""
-
-
-class Sql(NamedTuple):
-    """What a text says without its values."""
-
-    normal: str
-    """The text with `?` for each value, `...` for the rest of a list of values, and one blank between tokens."""
-    statements: tuple[tuple[str, ...], ...]
-    """The first words of each statement, in capitals: enough to tell what it does to a transaction."""
-    changes_rows: bool
-    """Whether it inserts, updates or deletes."""
-    writes: bool
-    """Whether it does that, or changes the schema: then nobody else can write to the database meanwhile."""
+_STORED_PRAGMAS = frozenset(("APPLICATION_ID", "SCHEMA_VERSION", "USER_VERSION"))
+_FIRST_WORDS = 3
+_BEFORE_CONSTANT = frozenset(("(", ",", "=", "==", "!=", "<", "<=", "<>", ">", ">="))
+_MORE = ", ..."
+_ROWS = ("(?)", f"(?{_MORE})")
 
 
 def understand(text: str) -> Sql:
-    """Read a text of one or several statements, or what there is of one."""
-    return _remembered(text) if len(text) <= _LONGEST else _understand(text)
+    """Analyze a text of one or several statements, which may be truncated or invalid."""
+    return _cached_by_text(text) if len(text) <= _MAX_CACHED else _by_shape(text)
 
 
-def _understand(text: str) -> Sql:
-    shape = " ".join(_PARTS.sub(_part, text).split()).strip(" ;")
-    has_blobs = "x'" in text or "X'" in text
-    return (_remembered_shape if len(shape) <= _LONGEST else _understand_shape)(shape, has_blobs)
+def _by_shape(text: str) -> Sql:
+    shape = _REPEATED.sub(r"\1\1", mask_literals(text))
+    return _cached_by_shape(shape) if len(shape) <= _MAX_CACHED else _analyze(shape)
 
 
-def _understand_shape(normal: str, has_blobs: bool) -> Sql:
-    """The rest, which is the same for all texts that differ in plain values alone."""
-    if '"' in normal:
-        normal = _without_quoted_values(normal)
-    if has_blobs:
-        normal = _BLOBS.sub("?", normal)
-    normal = _CONSTANTS.sub(r"\1?", normal)
-    normal = _ROWS.sub(r"\1, ...", _LISTS.sub("?, ...", normal))
-    statements = tuple(tuple(words) for part in _statements(normal) if (words := part.upper().split(None, 3)[:3]))
-    changes = any(words[0] in _CHANGES for words in statements)
-    with_changes = any(words[0] == "WITH" for words in statements) and not _CHANGES.isdisjoint(normal.upper().split())
-    changes = changes or with_changes
-    return Sql(normal, statements, changes, changes or any(words[0] in _SCHEMA for words in statements))
+def _analyze(text: str) -> Sql:
+    form, outline = _NormalForm(), _Outline()
+    position = 0
+    for kind, start, end in tokenize(text):
+        if kind is not TokenKind.COMMENT:
+            token = "?" if kind is TokenKind.VALUE else text[start:end]
+            form.add(token, is_spaced=start > position)
+            outline.add(token.upper())
+            position = end
+    statements = tuple(outline.statements)
+    return Sql(form.text(), statements, outline.changes_rows, outline.changes_rows or any(map(_alters, statements)))
 
 
-_remembered = lru_cache(maxsize=4096)(_understand)
-_remembered_shape = lru_cache(maxsize=4096)(_understand_shape)
+_cached_by_text = lru_cache(maxsize=2048)(_by_shape)
+_cached_by_shape = lru_cache(maxsize=2048)(_analyze)
 
 
-def _part(found: re.Match[str]) -> str:
-    if found.lastgroup == "name":
-        return found[0]
-    return "?" if found.lastgroup == "value" else " "
+def _alters(words: tuple[str, ...]) -> bool:
+    """Whether a statement changes the schema or the database header."""
+    if words[0] == "PRAGMA":
+        return len(words) == _FIRST_WORDS and words[1] in _STORED_PRAGMAS
+    return words[0] in _SCHEMA
 
 
-def _statements(normal: str) -> list[str]:
-    """The single statements; a trigger, in which there are others, ends the list."""
-    parts = normal.split(";")
-    for number, part in enumerate(parts):
-        if part.upper().split(None, 4)[:1] == ["CREATE"] and "TRIGGER" in part.upper().split(None, 4)[:4]:
-            return parts[: number + 1]
-    return parts
+class _NormalForm:
+    """Joins tokens, and folds lists of values as they arrive."""
 
+    def __init__(self) -> None:
+        self._tokens: list[str] = []
+        self._blanks: list[str] = []  # before each token
 
-def _without_quoted_values(text: str) -> str:
-    """The text without values in double quotes: SQLite takes such a text for a value where it is no name."""
-    parts: list[str] = []
-    end, is_list_of_names = 0, False
-    for found in _QUOTED.finditer(text):
-        between = text[end : found.start()]
-        for word in _LIST_OF.finditer(between):
-            is_list_of_names = word[1] is not None
-        end = found.end()
-        before = _LAST.search(text[max(0, found.start() - _NEAR) : found.start()])
-        after = _NEXT.match(text, end)
-        is_name = _is_name(before[1].upper() if before else "", after[1].upper() if after else "", is_list_of_names)
-        parts += (between, found[0] if is_name else "?")
-    return "".join((*parts, text[end:]))
+    def add(self, token: str, *, is_spaced: bool) -> None:
+        tokens = self._tokens
+        if len(tokens) > MAX_NORMAL:
+            return
+        blank = " " if is_spaced else ""
+        if token == "?" and self._ends_with(_BEFORE_CONSTANT, ("-", "+")):
+            blank = self._remove(1)
+        elif token.upper() == "NULL" and self._ends_with(_BEFORE_CONSTANT):
+            token = "?"
+        elif token == ")" and (row := self._open_row()):
+            token, blank = f"{''.join(row)})", self._remove(len(row))
+        if token == "?" and self._ends_with(("?",)):
+            return
+        if not self._folds(token):
+            tokens.append(token)
+            self._blanks.append(blank)
 
+    def text(self) -> str:
+        text = "".join(map(str.__add__, self._blanks, self._tokens)).strip(" ;")
+        return text if len(text) <= MAX_NORMAL else f"{text[: MAX_NORMAL - 3]}..."
 
-def _is_name(before: str, after: str, is_list_of_names: bool) -> bool:
-    """Whether a text in double quotes between two tokens must be a name."""
-    if "." in (before, after) or before in _BEFORE_NAMES:
+    def _folds(self, token: str) -> bool:
+        """Replace the comma before a further value or row by `, ...`, and return whether that was done."""
+        items = ("?",) if token == "?" else _ROWS
+        if token not in items:
+            return False
+        if self._ends_with(items, (",",)):
+            self._tokens[-1], self._blanks[-1] = _MORE, ""
+        elif self._ends_with(items, (_MORE,), (",",)):
+            self._remove(1)
+        else:
+            return False
         return True
-    return is_list_of_names if before in (",", "(") else before in _BEFORE_COMPARED and after in _COMPARISONS
+
+    def _open_row(self) -> list[str] | None:
+        """The last tokens, if they are a parenthesis with nothing but values after it."""
+        return next((row for row in (["(", "?"], ["(", "?", _MORE]) if self._tokens[-len(row) :] == row), None)
+
+    def _ends_with(self, *choices: frozenset[str] | tuple[str, ...]) -> bool:
+        last = self._tokens[-len(choices) :]
+        return len(last) == len(choices) and all(token in choice for token, choice in zip(last, choices, strict=True))
+
+    def _remove(self, count: int) -> str:
+        """Remove the last tokens, and return the blank before them."""
+        blank = self._blanks[-count]
+        del self._tokens[-count:], self._blanks[-count:]
+        return blank
 
 
-def without_values(message: str) -> str:
-    """A message of SQLite without what it quotes from a statement."""
-    return re.sub(r"\"[^\n]*\"|'[^\n]*'", '"?"', message)
+class _Outline:
+    """Splits tokens into statements. The body of a trigger belongs to its CREATE TRIGGER."""
+
+    def __init__(self) -> None:
+        self.statements: list[tuple[str, ...]] = []
+        self.changes_rows = False
+        self._words: list[str] = []
+        self._last = ""
+        self._in_trigger = False
+
+    def add(self, token: str) -> None:
+        words, last = self._words, self._last
+        self._last = token
+        if len(words) < _FIRST_WORDS and token != ";":
+            words.append(token)
+            self._in_trigger = self._in_trigger or (token == "TRIGGER" and words[0] == "CREATE")
+            if len(words) == 1:
+                del self.statements[MAX_STATEMENTS - 1 :]
+                self.statements.append(())
+            self.statements[-1] = tuple(words)
+        if self._in_trigger:
+            self._in_trigger = (last, token) != (";", "END")
+        elif token == ";":
+            words.clear()
+        elif token in _CHANGES and (len(words) == 1 or (words[0] == "WITH" and last == ")")):
+            self.changes_rows = True

@@ -8,9 +8,8 @@ from __future__ import annotations
 
 import re
 from enum import Enum
+from io import StringIO
 from typing import TYPE_CHECKING, NamedTuple
-
-from raft_dissect.clients.normal import Sql  # noqa: F401 - this result class was released in this module
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -45,6 +44,19 @@ class Token(NamedTuple):
         return self.kind is TokenKind.VALUE or self.kind is TokenKind.COMMENT
 
 
+class Sql(NamedTuple):
+    """An SQL text without its values, as `normal.understand` builds it from the tokens."""
+
+    normal: str
+    """The text with `?` for each value, `...` for the rest of a list of values, and one blank between tokens."""
+    statements: tuple[tuple[str, ...], ...]
+    """The first three tokens of each statement, in capitals: enough to know its effect on a transaction."""
+    changes_rows: bool
+    """Whether it inserts, updates or deletes."""
+    writes: bool
+    """Whether it needs the write lock: it changes rows, the schema or the database header."""
+
+
 def _words(text: str) -> frozenset[str]:
     return frozenset(text.split())
 
@@ -70,8 +82,8 @@ _TOKEN = re.compile(
     rf"""[ \t\n\f\r]*+(?:
         (?P<string>[xX]?(?:'[^']*+'?)++)
         |(?P<number>(?>0[xX][\da-fA-F_]+|(?:\d[\d_]*\.?|\.\d)[\d_]*(?:[eE][+-]?\d+)?)(?!{_LETTER}|\.))
-        |(?P<parameter>\?\d*|[:@$\#](?:{_LETTER}|:)++(?:\([^)]*\)?)?)
-        |(?P<word>(?!\d){_LETTER}+)
+        |(?P<parameter>\?\d*|[:@$\#](?:{_LETTER}|:)++(?!\())
+        |(?P<word>(?![\d$]){_LETTER}+)
         |(?P<comment>--[^\n]*|/\*.*?(?:\*/|\Z))
         |(?P<operator>->>?|\|\||<[<=>]|>[>=]|[=!]=|[-+*/%&|~<>=(),;]|\.(?!\d))
         |(?P<quoted>(?:"[^"]*+"?)++)
@@ -82,6 +94,17 @@ _TOKEN = re.compile(
 )
 _QUOTING = re.compile(r"""'[^']*+'|"[^"]*+"|`[^`]*+`|\[[^\]]*+\]|--[^\n]*|/\*.*?(?:\*/|\Z)|(['"`\[])""", re.DOTALL)
 """Whatever can contain a quote. The group matches a quote that is never closed."""
+_MASKED = re.compile(
+    rf"""['"`\[\d/-](?:
+        (?<=')[^']*+(?P<string>')?
+        |(?P<number>(?<=[ (,=<>]\d)\d*+(?:\.\d++)?(?!{_LETTER}|\.))
+        |(?<=")[^"]*+"?|(?<=`)[^`]*+`?|(?<=\[)[^\]]*+\]?
+        |(?P<comment>(?<=-)-[^\n]*|(?<=/)\*.*?(?:\*/|\Z))
+    )""",
+    re.VERBOSE | re.DOTALL | re.ASCII,
+)
+"""Plain literals, comments, and quoted names, which hide them. Searching by the first character is fast."""
+_MASKS = {"string": "''", "number": "0", "comment": "/**/"}
 _LONGEST_KEYWORD = max(map(len, KEYWORDS))
 
 _BEFORE_NAME = _words(
@@ -126,6 +149,20 @@ def tokenize(text: str) -> Iterator[Token]:
         yield Token(kind, start, position)
 
 
+def mask_literals(text: str) -> str:
+    """Return a text with the same kinds of tokens and the same public ones, in which plain literals are all alike.
+
+    This is much faster than `tokenize`, and makes a cache key. It does not remove everything that is private.
+    """
+    masked, position = StringIO(), 0  # `re.sub` would hold a list of all pieces
+    for found in _MASKED.finditer(text):
+        if found.lastgroup:
+            masked.write(text[position : found.start()] + _MASKS[found.lastgroup])
+            position = found.end()
+    masked.write(text[position:])
+    return masked.getvalue()
+
+
 def _symbol(found: re.Match[str]) -> str:
     """The symbol by which the grammar knows a token."""
     form = found.lastgroup
@@ -151,7 +188,7 @@ class _Context:
         self._verb = ""
         self._depth = 0
         """Open parentheses. The following depths are -1 outside of their clauses."""
-        self._columns_depth = self._assignments_depth = self._rows_depth = -1
+        self._columns_depth = self._assignments_depth = self._rows_depth = self._raise_depth = -1
         self._expects_columns = self._is_virtual = self._in_arguments = False
 
     def is_stray(self, symbol: str, end: int) -> bool:
@@ -195,12 +232,16 @@ class _Context:
         self._depth += 1
         if self._verb == "PRAGMA" or self._is_virtual:
             self._in_arguments = True
+        elif self._last == "RAISE":
+            self._raise_depth = self._depth
         elif self._expects_columns and self._last != "AS":
             self._columns_depth = self._depth
 
     def _close(self) -> None:
         if self._depth == self._columns_depth:
             self._columns_depth = -1
+        if self._depth == self._raise_depth:
+            self._raise_depth = -1
         self._depth = max(0, self._depth - 1)
         if self._depth < self._rows_depth - 1:
             self._rows_depth = -1
@@ -231,7 +272,7 @@ class _Context:
         """Whether an identifier without double quotes stands where SQLite or its author may mean a string."""
         if self._verb in ("ATTACH", "VACUUM"):
             return self._last not in ("AS", "VACUUM")
-        if self._last == _STRING or (self._last == "," and self._before_last in _CONFLICT_ACTIONS):  # RAISE(FAIL, x)
+        if self._last == _STRING or self._depth == self._raise_depth:
             return True
         # A row of VALUES has no columns to refer to, except those of a trigger.
         return self._depth == self._rows_depth and self._last != "." and self._peek(end) not in ("(", ".")

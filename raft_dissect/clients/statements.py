@@ -5,18 +5,15 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.clients.normal import without_values
-from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER
+from raft_dissect.clients.errors import without_values
+from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER, primary_code
+from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
-    from raft_dissect.clients.normal import Sql
+    from raft_dissect.clients.sql import Sql
     from raft_dissect.values import Place, Stream
     from raft_dissect.values.clients import ClientMessage
     from raft_dissect.wire.client_codec import Value
-
-_PRIMARY = 0xFF
-"""The lower byte of SQLite's extended codes; dqlite's own codes are above 1000 and are no such numbers."""
-_OWN = range(1001, 1100)
 
 
 class Failure(NamedTuple):
@@ -25,19 +22,21 @@ class Failure(NamedTuple):
     code: int
     """SQLite's, extended or not, or dqlite's own from 1001 on; see `FAILURES` in the wire table."""
     message: str
-    """As the server wrote it; it may quote the statement."""
+    """As the server wrote it; it may hold values."""
+    normal: str | None = None
+    """The normal form of the statement, if it is known: names in it may be shown in the message too."""
 
     @property
     def is_busy(self) -> bool:
         """Whether the database was locked by somebody else."""
-        return self.code not in _OWN and self.code & _PRIMARY == BUSY
+        return primary_code(self.code) == BUSY
 
     @property
     def text(self) -> str:
-        """The message without what it quotes, or the meaning of the code where the message says something else."""
+        """The message without values, or the meaning of the code where the message is misleading or unknown."""
         if self.code in (NOT_LEADER, LEADERSHIP_LOST):  # SQLite has no words for these: "disk I/O error"
             return FAILURES[self.code]
-        return without_values(self.message) or FAILURES.get(self.code, f"code {self.code}")
+        return without_values(self.code, self.message, self.normal)
 
 
 TransactionEnd = Literal["committed", "rolled_back", "leadership_lost", "connection_closed"]
@@ -51,6 +50,7 @@ class Transaction:
         "database",
         "end",
         "ended",
+        "failed",
         "is_unread",
         "number",
         "savepoint",
@@ -72,6 +72,8 @@ class Transaction:
         self.ended: Place | None = None
         """The response that ended it; None as long as it is open."""
         self.end: TransactionEnd | None = None
+        self.failed: Place | None = None
+        """Its last error after which SQLite may have rolled it back; only later statements show whether it did."""
         self.statements = 0
         """How many it had, those that began and ended it included."""
         self.is_unread = False
@@ -88,12 +90,12 @@ class Transaction:
 
 
 class Holder(NamedTuple):
-    """Who held the lock that a statement did not get."""
+    """Who held the write lock that a statement waited for, or did not get."""
 
     stream: Stream
     """From that client to the server."""
     since: Place
-    """The request with which it began to write."""
+    """The request with which it began to write, or the end of its own wait for the lock."""
     until: Place | None
     """The response that ended that; None when it still went on at the end of what is known."""
     transaction: Transaction | None
@@ -106,8 +108,8 @@ class Holder(NamedTuple):
     """Whether both are known to use the same database: others on the server have locks of their own."""
 
     def seconds(self, until: Place) -> float:
-        """How long it had held the lock at a place."""
-        return (until.time_ns - self.since.time_ns) / 1e9
+        """How long it had held the lock by a place."""
+        return (min(until, self.until or until).time_ns - self.since.time_ns) / 1e9
 
 
 class Write(NamedTuple):
@@ -170,7 +172,9 @@ class Statement(NamedTuple):
     write: Write | None = None
     """What it made the leader replicate, where the capture has that. Of a transaction the COMMIT does."""
     locked_by: Holder | None = None
-    """Who was writing, where it found the database locked."""
+    """Who held the write lock, if it failed for that reason or waited for the lock; of several, who held it longest."""
+    unblocked: Place | None = None
+    """The response that released the lock, if it waited for one. dqlite 1.18.2 and later can queue writers."""
 
     @property
     def stream(self) -> Stream:
@@ -198,7 +202,15 @@ class Statement(NamedTuple):
         return Waits(*((after - before) / 1e9 for before, after in pairwise(times)))
 
     @property
+    def lock_wait_seconds(self) -> float | None:
+        """How long it was queued behind other writers, which is part of `waits.execution`; None if it was not."""
+        return None if self.unblocked is None else (self.unblocked.time_ns - self.begun.time_ns) / 1e9
+
+    @property
     def parameters(self) -> tuple[Value, ...]:
-        """The values for its parameters."""
-        values: tuple[Value, ...] = self.request.fields.get("parameters", ())
+        """The values for its parameters; none if they are malformed or truncated."""
+        try:
+            values: tuple[Value, ...] = self.request.fields.get("parameters", ())
+        except MalformedError:
+            return ()
         return values

@@ -69,7 +69,9 @@ class _Leader:
             return
         self._stored[follower] = last_index
         first = next(iter(self.entries), last_index)
-        for index in range(max(before + 1, first), min(last_index, self.last_index) + 1):
+        start, stop = max(before + 1, first), min(last_index, self.last_index) + 1
+        is_sparse = stop - start > len(self.entries)  # indexes can jump by any amount
+        for index in [at for at in self.entries if start <= at < stop] if is_sparse else range(start, stop):
             entry = self.entries.get(index)
             if entry is not None:
                 insort(entry.stored, place)  # the streams of followers are not heard at the same pace
@@ -135,6 +137,16 @@ class Writes:
             return None
         stored = leader.decided(entries[-1], ended_ns)
         return Write(len(entries), sum(entry.size for entry in entries), entries[0].sent, stored)
+
+    def has_entry(self, statement: Statement) -> bool:
+        """Whether `of` would find an entry for a statement; the entry stays unclaimed."""
+        server = statement.stream.destination
+        leader = self._leader_at(str(server), server.host)
+        if leader is None or statement.ended is None:
+            return False
+        entries = leader.claim(statement.request.place.time_ns, statement.ended.time_ns, 1)
+        leader.unclaimed.extendleft(entries)
+        return bool(entries)
 
     def _sent(self, message: Message) -> None:
         leader = self._senders.get(message.stream)

@@ -70,7 +70,8 @@ def _print_each(options: argparse.Namespace, run: Run, statements: Iterable[Stat
         run.names, run.clock, run.style, run.width, several=len(run.files) > 1, values=options.values
     )
     head = csv_line(records.names) if options.csv else None if options.json else lines.head()
-    with Printer(_BLOCK if run.reads_files else 1) as printer:
+    is_unbounded = options.values and options.json  # such a line holds whole values
+    with Printer(_BLOCK if run.reads_files and not is_unbounded else 1) as printer:
         for item in statements:
             if head is not None:
                 printer.print(head)

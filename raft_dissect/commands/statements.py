@@ -9,6 +9,7 @@ from raft_dissect.commands.choice import listed, times
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.words import other_connections
 from raft_dissect.util.units import counted
+from raft_dissect.values import Diagnostic
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -38,8 +39,14 @@ class Statements:
         for batch in run.batches():
             for _, event in batch.others:
                 self._records.learn(event)  # which servers there are, so that they can be asked for
+                if isinstance(event, Diagnostic) and event.kind == "limit":
+                    self._report_limit(event)
             yield from filter(self._wants, clients.feed(batch, run.dissection.take_clients(), run.end_ns))
         yield from filter(self._wants, clients.close(run.dissection.take_clients()))
+
+    def _report_limit(self, limit: Diagnostic) -> None:
+        ends = "" if limit.stream is None else f" ({limit.stream.source} > {limit.stream.destination})"
+        self._run.remark(f"{self._run.files[limit.place.file]}: frame {limit.place.frame}{ends}: {limit.detail}")
 
     def _wants(self, item: Statement | ClientGap) -> bool:
         place = item.begun if isinstance(item, Statement) else item.place

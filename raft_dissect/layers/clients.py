@@ -39,11 +39,16 @@ def _values(some: Iterable[object]) -> tuple[Value, ...]:
     return tuple(map(_value, some))
 
 
+def _rows(rows: Iterable[Iterable[object]]) -> tuple[tuple[Value, ...], ...]:
+    return tuple(map(_values, rows))
+
+
 _TUPLES: dict[str, Callable[[Any], tuple[Any, ...]]] = {
     "list": tuple,
     "parameters": _values,
     "parameters32": _values,
-    "rows": lambda rows: tuple(map(_values, rows)),
+    "rows": _rows,
+    "rows_before_error": _rows,
 }
 """How to take each kind of list: as a list, Scapy would make a set of packets of it."""
 

@@ -8,13 +8,15 @@ from raft_dissect.streams.directions import CLIENT, OPENING, OTHER, FramerState
 from raft_dissect.streams.exchanges import ClientConnection
 from raft_dissect.streams.framing import Framer
 from raft_dissect.streams.speakers import Speaker
+from raft_dissect.values import Diagnostic
+from raft_dissect.wire.client_table import MAX_BODY
 from raft_dissect.wire.table import DQLITE_HANDSHAKE
 
 if TYPE_CHECKING:
     from raft_dissect.streams.framing import FramerOptions
     from raft_dissect.streams.reassembly import Chunk
     from raft_dissect.values import Event, Place, Stream, StreamEnd
-    from raft_dissect.values.clients import ClientEvent
+    from raft_dissect.values.clients import ClientEvent, ClientMessage
 
 _PROTOCOL = DQLITE_HANDSHAKE[0].size
 _MUCH = 64 * 1024
@@ -53,6 +55,8 @@ class ClientFramer(Framer):
             self._hear()
         if self._speaker is not None and not was_opening:
             self._speaker.data(chunk)
+            if self._speaker.oversized is not None:
+                self._report_oversized(self._speaker, self._speaker.oversized)
             if self.kind == "unknown":
                 self._recognise()
         return is_odd
@@ -85,6 +89,15 @@ class ClientFramer(Framer):
             super().end(place, reason)
         if self._speaker is not None:
             self._speaker.connection.end(place, reason)
+
+    def _report_oversized(self, speaker: Speaker, message: ClientMessage) -> None:
+        speaker.oversized = None
+        if speaker.connection.client is None:
+            return  # it may be another protocol
+        what = "request" if speaker.connection.client is speaker else "response"
+        length = len(message.body) + message.missing
+        detail = f"a client {what} of {length:,} bytes is over the limit of {MAX_BODY >> 20} MiB: the rest is not read"
+        self._events.append(Diagnostic("limit", message.first, self.stream, None, message.missing, detail))
 
     def _ignore(self) -> None:
         """It is no Raft; what was read to find that out may be the beginning of what a client or a server says."""

@@ -7,6 +7,7 @@ the order of the packets, whichever direction is delivered first.
 from __future__ import annotations
 
 from collections import deque
+from itertools import islice
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams.speakers import Speaker, is_request, is_response
@@ -29,6 +30,8 @@ _ANSWERS = {request.number: RESPONSE_NUMBERS[request.answer] for request in REQU
 _INTERRUPT = REQUEST_NUMBERS["INTERRUPT"]
 _MORE_ROWS = ROWS_GO_ON.to_bytes(8, "little")
 _MOST_GAPS = 10
+MAX_SKEW = 32
+"""Messages by which one direction may be ahead of the other while it is not known which side is the client."""
 
 
 class ClientConnection:
@@ -58,7 +61,7 @@ class ClientConnection:
             request = requests[0]
             response = server.take_heard()
             if request.ended < begun:
-                is_last = response.type != ROWS or not response.body.endswith(_MORE_ROWS)
+                is_last = response.type != ROWS or not (response.tail or response.body).endswith(_MORE_ROWS)
                 self._tell(client.take_heard() if is_last else request, response, is_last)
 
     def _pass_over(self, client: Speaker, response: ClientMessage) -> None:
@@ -104,8 +107,11 @@ def _proves(first: ClientMessage, second: ClientMessage) -> bool:
 def _who_asks(speaker: Speaker) -> Speaker | None:
     """The client, if the last message of a speaker and those of its peer around it show who that is."""
     message = speaker.heard[-1]
-    before = next((other for other in reversed(speaker.peer.heard) if other.ended < message.begun), None)
-    if before is not None and _proves(before, message):
+    around = list(islice(reversed(speaker.peer.heard), MAX_SKEW))
+    before = next((other for other in around if other.ended < message.begun), None)
+    # Each message is tried with its first successor only, because decoding a large one again would be quadratic.
+    is_next = before is not None and (len(speaker.heard) == 1 or speaker.heard[-2].begun <= before.ended)
+    if before is not None and is_next and _proves(before, message):
         return speaker.peer
-    after = next((other for other in speaker.peer.heard if other.begun > message.ended), None)
+    after = next((other for other in reversed(around) if other.begun > message.ended), None)
     return speaker if after is not None and _proves(message, after) else None

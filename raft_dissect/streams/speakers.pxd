@@ -5,7 +5,7 @@ import cython
 from raft_dissect.values.clients cimport ClientMessage
 
 cdef Py_ssize_t _HEAD, _WORD
-cdef long long _COST, _MAX_BODY
+cdef long long _COST
 
 
 cdef class Speaker:
@@ -14,6 +14,7 @@ cdef class Speaker:
     cdef public Speaker peer
     cdef public object heard
     cdef public long long heard_bytes
+    cdef public ClientMessage oversized
     cdef bint _in_step
     cdef bytes _head
     cdef long long _begun

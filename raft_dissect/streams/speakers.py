@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.values.clients import ClientMessage
 from raft_dissect.wire.client_codec import HEAD, decode_request, decode_response
-from raft_dissect.wire.client_table import CLIENT_HEAD_LENGTH, REQUEST_NUMBERS, RESPONSE_NUMBERS
+from raft_dissect.wire.client_table import CLIENT_HEAD_LENGTH, MAX_BODY, REQUEST_NUMBERS, RESPONSE_NUMBERS
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
@@ -23,8 +23,6 @@ if TYPE_CHECKING:
 
 _TYPES = frozenset(REQUEST_NUMBERS.values()) | frozenset(RESPONSE_NUMBERS.values())
 _SCHEMAS = (0, 1)
-_MAX_BODY = 16 * 1024 * 1024
-"""Bytes of a body that are kept; only the files of a database are larger."""
 _HEAD = CLIENT_HEAD_LENGTH
 _WORD = 8
 _unpack_head = HEAD.unpack_from
@@ -48,6 +46,7 @@ class Speaker:
         "connection",
         "heard",
         "heard_bytes",
+        "oversized",
         "peer",
         "stream",
     )
@@ -59,6 +58,8 @@ class Speaker:
         self.heard: deque[ClientMessage] = deque()
         """Whole messages that are not paired yet."""
         self.heard_bytes = 0
+        self.oversized: ClientMessage | None = None
+        """The last message that was truncated at `MAX_BODY`, until somebody has reported it."""
         self._in_step = False  # whether the next byte is known to begin a message
         self._head = b""  # of the next message, as long as its end is missing
         self._begun = 0  # number of the packet with its first byte
@@ -114,6 +115,7 @@ class Speaker:
         message.missing += self._remaining  # nothing behind the hole can be found
         self._remaining -= size
         message.missing -= self._remaining
+        message.tail = b""
         if not self._remaining:
             self._complete(message.ended, place)
 
@@ -164,17 +166,21 @@ class Speaker:
     def _keep(self, part: bytes) -> None:
         message = self._message
         assert message is not None
-        if message.missing or self._size + len(part) > _MAX_BODY:
-            message.missing += len(part)
-        else:
-            self._parts.append(part)
-            self._size += len(part)
+        kept = b"" if message.missing else part[: MAX_BODY - self._size]
+        if kept:
+            self._parts.append(kept)
+            self._size += len(kept)
+        if len(kept) < len(part):
+            message.missing += len(part) - len(kept)
+            message.tail = (message.tail + part[-_WORD:])[-_WORD:]
 
     def _complete(self, order: int, place: Place) -> None:
         message = self._message
         assert message is not None
         message.body = b"".join(self._parts)
         message.place, message.ended = place, order
+        if message.missing and self._size == MAX_BODY:
+            self.oversized = message
         self._drop()
         self._whole(message)
 

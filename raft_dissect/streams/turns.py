@@ -19,6 +19,17 @@ _LONG_WAIT = 100_000_000
 _TYPE_AT, _CODE_AT = 4, 8
 """Where in a response its type stands, and in a FAILURE the code."""
 _FAILURE, _BUSY = 0, 5
+_BUSY_WORDS = 4
+"""Words of the code and the message of SQLITE_BUSY."""
+
+
+def _is_busy(data: bytes, at: int) -> bool:
+    """Whether a FAILURE says that the database is locked. That of a query can begin with the number of columns."""
+    words = int.from_bytes(data[at : at + _TYPE_AT], "little")
+    if words <= _BUSY_WORDS:
+        return data[at + _CODE_AT] == _BUSY
+    end = at + _CODE_AT + 8 * words
+    return end <= len(data) and data.startswith(b"database is locked", end - 8 * (_BUSY_WORDS - 1))
 
 
 class Turns:
@@ -50,7 +61,7 @@ class Turns:
             return
         peer.speaks = False
         is_long = direction.last_ns - peer.last_ns >= self._long_wait
-        if is_long or (len(data) > at + _CODE_AT and data[at + _TYPE_AT] == _FAILURE and data[at + _CODE_AT] == _BUSY):
+        if is_long or (len(data) > at + _CODE_AT and data[at + _TYPE_AT] == _FAILURE and _is_busy(data, at)):
             self._answered(direction, peer, is_long)
 
     def _answered(self, direction: Direction, peer: Direction, is_long: bool) -> None:

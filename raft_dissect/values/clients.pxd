@@ -15,4 +15,5 @@ cdef class ClientMessage:
     cdef public int schema
     cdef public bytes body
     cdef public long long missing
+    cdef public bytes tail
     cdef public dict _fields

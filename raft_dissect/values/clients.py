@@ -31,6 +31,7 @@ class ClientMessage:
         "position",
         "schema",
         "stream",
+        "tail",
         "type",
     )
 
@@ -52,6 +53,8 @@ class ClientMessage:
         """What there is of the body, up to the first missing byte."""
         self.missing = 0
         """Bytes of the body that the capture does not have, and those behind them that are of no use."""
+        self.tail = b""
+        """If bytes are `missing`: the last 8 bytes of the body, as far as the capture has them."""
         self._fields: dict[str, Any] | None = None
 
     @property

@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.wire.client_rows import column_types
 from raft_dissect.wire.client_table import (
+    FAILURE,
     REQUEST_NUMBERS,
     REQUESTS,
     RESPONSES,
@@ -27,6 +28,9 @@ if TYPE_CHECKING:
     Reader = Callable[[bytes, int, Fields], tuple[Any, int]]
 
 HEAD = struct.Struct("<IBBH")
+MAX_ITEMS = 250_000
+"""Values or list items of one message that are decoded; a message with more is malformed. SQLite accepts at most as
+many parameters, and dqlite sends rows in responses of about 4 KiB."""
 _WORD = 8
 _UINTS = {size: struct.Struct(code) for size, code in ((1, "<B"), (4, "<I"), (8, "<Q"))}
 _U64 = _UINTS[8]
@@ -94,6 +98,9 @@ def decode_cut(is_request: bool, type_: int, schema: int, body: bytes) -> Fields
             if field.kind == "text" and at < len(body):
                 fields[field.name] = body[at:].rstrip(b"\0").decode("utf-8", _ERRORS)
             break
+    else:
+        if not is_request and type_ == FAILURE and at <= len(body):
+            return {}  # more follows the text, so it was no message, but the name of a column
     return fields
 
 
@@ -155,6 +162,7 @@ def _read_blob(body: bytes, at: int, _: Fields) -> tuple[bytes, int]:
 def _read_list(body: bytes, at: int, field: Field) -> tuple[tuple[Any, ...], int]:
     (count,) = _U64.unpack_from(body, at)
     at += _WORD
+    _check_count(count)
     items: list[Any] = []
     for _ in range(count):
         item: Fields = {}
@@ -175,6 +183,7 @@ def _read_value(body: bytes, at: int, type_: int) -> tuple[Value, int]:
 
 def _read_parameters(body: bytes, at: int, count_size: int) -> tuple[tuple[Value, ...], int]:
     (count,) = _UINTS[count_size].unpack_from(body, at)
+    _check_count(count)
     types = body[at + count_size : at + count_size + count]
     if len(types) < count or not VALUE_TYPES.keys() >= set(types):
         raise ValueError("no types of parameters")
@@ -186,11 +195,23 @@ def _read_parameters(body: bytes, at: int, count_size: int) -> tuple[tuple[Value
     return tuple(values), at
 
 
-def _read_rows(body: bytes, at: int, found: Fields) -> tuple[tuple[tuple[Value, ...], ...], int]:
+def _check_count(count: int) -> None:
+    if count > MAX_ITEMS:
+        raise ValueError("too many items")
+
+
+def _error_offset(body: bytes) -> int:
+    """Where the code of a FAILURE begins: only the last word of its message has a NUL, and the code has several."""
+    return body.rindex(0, 0, len(body) - _WORD) // _WORD * _WORD
+
+
+def _read_rows(body: bytes, at: int, found: Fields, end: int = -1) -> tuple[tuple[tuple[Value, ...], ...], int]:
+    """Read rows up to offset `end`, or else up to their end mark."""
     n_columns = len(found["columns"])
     head = -(-n_columns // (2 * _WORD)) * _WORD
-    rows = []
-    while _U64.unpack_from(body, at)[0] not in ROWS_ENDS:
+    rows: list[tuple[Value, ...]] = []
+    while at != end and _U64.unpack_from(body, at)[0] not in ROWS_ENDS:
+        _check_count((len(rows) + 1) * n_columns)
         types = column_types(body[at : at + head], n_columns)
         at += head
         row = []
@@ -207,6 +228,7 @@ _READERS: dict[str, Reader] = {
     "parameters": lambda body, at, _: _read_parameters(body, at, 1),
     "parameters32": lambda body, at, _: _read_parameters(body, at, 4),
     "rows": _read_rows,
+    "rows_before_error": lambda body, at, found: _read_rows(body, at, found, _error_offset(body)),
 }
 
 
@@ -255,7 +277,7 @@ def _written(field: Field, fields: Mapping[str, Any]) -> bytes:
     if field.kind in ("parameters", "parameters32"):
         head = _UINTS[1 if field.kind == "parameters" else 4].pack(len(value)) + bytes(one.type for one in value)
         return pad(head) + b"".join(map(_written_value, value))
-    if field.kind == "rows":
+    if field.kind in ("rows", "rows_before_error"):
         return b"".join(_written_types(row) + b"".join(map(_written_value, row)) for row in value)
     items = (item if len(field.items) > 1 else {field.items[0].name: item} for item in value)
     return _U64.pack(len(value)) + b"".join(_written(part, item) for item in items for part in field.items)

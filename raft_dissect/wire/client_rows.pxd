@@ -11,6 +11,7 @@ cdef int _TEXT, _ISO_8601, _BLOB
 
 @cython.locals(
     rows=Py_ssize_t, n_columns="unsigned long long", at=Py_ssize_t, head=Py_ssize_t, types=tuple, type_=int,
+    end=object,
 )
 cdef tuple _count(bytes body)
 

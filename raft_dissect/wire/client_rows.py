@@ -11,6 +11,8 @@ from raft_dissect.wire.errors import MalformedError
 
 COMPILED = not __file__.endswith(".py")
 
+MAX_COLUMNS = 32767
+"""Columns of a row, which is the most that any build of SQLite allows; a response with more is malformed."""
 _WORD = 8
 _TEXT, _ISO_8601, _BLOB = 3, 10, 4
 """The types of values that are of variable size."""
@@ -22,38 +24,50 @@ def rows_in(body: bytes) -> tuple[int, bool]:
 
     Raises MalformedError when the body contradicts itself.
     """
-    try:
-        return _count(body)
-    except (ValueError, IndexError, struct.error):
-        raise MalformedError(f"{len(body)} bytes are no rows") from None
-
-
-def _count(body: bytes) -> tuple[int, bool]:
-    rows = 0
-    n_columns = _word(body, 0)
-    at = _WORD
-    for _ in range(n_columns):
-        at = _behind_text(body, at)
-    head = (n_columns + 2 * _WORD - 1) // (2 * _WORD) * _WORD
-    end = _word(body, at)
-    while end not in ROWS_ENDS:
-        types = column_types(body[at : at + head], n_columns)
-        at += head
-        for type_ in types:
-            if type_ in (_TEXT, _ISO_8601):
-                at = _behind_text(body, at)
-            elif type_ == _BLOB:
-                at = _behind_blob(body, at)
-            else:
-                at += _WORD
-        rows += 1
-        end = _word(body, at)
+    rows, end = _count(body)
+    if end not in ROWS_ENDS:
+        raise MalformedError(f"{len(body)} bytes are no rows")
     return rows, end == ROWS_GO_ON
 
 
-@lru_cache(maxsize=4096)
+def whole_rows_in(body: bytes) -> int:
+    """How many rows the beginning of a ROWS response has, not counting the one in which it ends."""
+    return _count(body)[0]
+
+
+def _count(body: bytes) -> tuple[int, int]:
+    """The number of whole rows, and the last word that was read after one: their end mark if the body is whole."""
+    rows = 0
+    end = 0
+    try:
+        n_columns = _word(body, 0)
+        at = _WORD
+        for _ in range(n_columns):
+            at = _behind_text(body, at)
+        head = (n_columns + 2 * _WORD - 1) // (2 * _WORD) * _WORD
+        end = _word(body, at)
+        while end not in ROWS_ENDS:
+            types = column_types(body[at : at + head], n_columns)
+            at += head
+            for type_ in types:
+                if type_ in (_TEXT, _ISO_8601):
+                    at = _behind_text(body, at)
+                elif type_ == _BLOB:
+                    at = _behind_blob(body, at)
+                else:
+                    at += _WORD
+            end = _word(body, at)
+            rows += 1
+    except (ValueError, IndexError, struct.error):
+        pass
+    return rows, end
+
+
+@lru_cache(maxsize=256)
 def column_types(head: bytes, n_columns: int) -> tuple[int, ...]:
     """The type of each column of a row, from the words before its values; raises ValueError when these are none."""
+    if n_columns > MAX_COLUMNS:
+        raise ValueError("too many columns")
     types = tuple(head[column // 2] >> 4 * (column % 2) & 15 for column in range(n_columns))
     if not types or not VALUE_TYPES.keys() >= set(types):
         raise ValueError("no types of columns")

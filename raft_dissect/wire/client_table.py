@@ -11,7 +11,9 @@ bytes:
 - `parameters`: their number in 1 byte, a byte with the type of each, then the values; `parameters32` has 4 bytes for
   their number;
 - `rows`: for each row 4 bits with the type of each column, the first one in the lower half of a byte, then the values;
-  there are as many columns as the list before it has names. They end where the next word is one of `ROWS_ENDS`.
+  there are as many columns as the list before it has names. They end where the next word is one of `ROWS_ENDS`;
+- `rows_before_error`: the same without an end mark. They end at the error code, which is the last word with a NUL
+  before the last word of the body.
 """
 
 from __future__ import annotations
@@ -64,6 +66,9 @@ VALUE_TYPES: dict[int, str] = {
 }
 """Types of parameters and of columns. `text`, `blob` and `ISO 8601` are of variable size, all others have 8 bytes."""
 
+MAX_BODY = 16 << 20
+"""Bytes of a request or response that are read; a diagnostic reports a longer one. The protocol has no such limit."""
+
 ROWS_DONE, ROWS_GO_ON = 0xFFFFFFFFFFFFFFFF, 0xEEEEEEEEEEEEEEEE
 ROWS_ENDS: dict[int, str] = {ROWS_DONE: "done", ROWS_GO_ON: "more rows follow in another response"}
 
@@ -83,6 +88,15 @@ FAILURES: dict[int, str] = {
 }
 """What codes of FAILURE mean: those of SQLite, and dqlite's own from 1001 on."""
 BUSY, NOT_LEADER, LEADERSHIP_LOST = 5, 10250, 10506
+CONSTRAINT_TRIGGER = 1811
+"""The code of RAISE() in a trigger, whose message is any text."""
+_OWN_CODES = range(1001, 1024)
+
+
+def primary_code(code: int) -> int:
+    """SQLite's primary result code, which is the low byte of an extended one. dqlite's own codes are unchanged."""
+    return code if code in _OWN_CODES else code & 0xFF
+
 
 _DATABASE = Field("database", 8, "number of the database on this connection, from DB")
 _OF_STATEMENT = (
@@ -160,6 +174,7 @@ REQUESTS: tuple[ClientMessageType, ...] = (
 _CODE = Field("code", 8, "SQLite's code, or dqlite's own from 1001 on")
 _MESSAGE = Field("message", 0, "what is wrong", "text")
 _SERVER_ITEMS = (_ID, _ADDRESS)
+_COLUMNS = Field("columns", 0, "the name of each", "list", items=(Field("column", 0, "name of a column", "text"),))
 
 RESPONSES: tuple[ClientMessageType, ...] = (
     ClientMessageType(
@@ -169,6 +184,8 @@ RESPONSES: tuple[ClientMessageType, ...] = (
         (
             ClientForm((_CODE, _MESSAGE)),
             ClientForm((Field("stray", 8, "left from an answer that was begun (dqlite 1.11.1)"), _CODE, _MESSAGE)),
+            # A query that fails while it runs: dqlite appends the error to the response that it had begun.
+            ClientForm((_COLUMNS, Field("rows", 0, "those before the error", "rows_before_error"), _CODE, _MESSAGE)),
         ),
     ),
     ClientMessageType(
@@ -228,13 +245,7 @@ RESPONSES: tuple[ClientMessageType, ...] = (
         (
             ClientForm(
                 (
-                    Field(
-                        "columns",
-                        0,
-                        "the name of each",
-                        "list",
-                        items=(Field("column", 0, "name of a column", "text"),),
-                    ),
+                    _COLUMNS,
                     Field("rows", 0, "their values", "rows"),
                     Field("end", 8, "0xff in all bytes: that was all; 0xee: another response with rows follows"),
                 )

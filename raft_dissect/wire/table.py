@@ -24,6 +24,7 @@ Kind = Literal[
     "parameters",
     "parameters32",
     "rows",
+    "rows_before_error",
     "list",
 ]
 """What the bytes of a field are.

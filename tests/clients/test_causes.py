@@ -135,3 +135,15 @@ def test_the_time_of_a_commit_counts_for_its_changes(tmp_path: Path) -> None:
         group["statement"]: group["seconds"] for group in json.loads(run("sql", "--top", "--json", str(path)).out)
     }
     assert groups == {"UPDATE t SET v = ?": 0.002, "BEGIN": 0.001, "SELECT ?": 0.001, "COMMIT": 0.0}
+
+
+def test_an_index_that_jumps_is_not_counted_through() -> None:
+    """Counting up to it would never end."""
+    raft = []
+    for at, index in ((1, 4), (2, 2**60)):
+        fields = {"term": 1, "prev_log_index": index, "prev_log_term": 1}
+        entries = [(1, table.COMMAND, bytes(8))]
+        raft += says(at, LEADER, FOLLOWERS[0], type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
+    done = {"term": 1, "last_log_index": 2**60 + 1}
+    raft += says(3, FOLLOWERS[0], LEADER, type_=table.APPEND_ENTRIES_RESULT, fields=done)
+    assert _heard(timed(*raft)) == []

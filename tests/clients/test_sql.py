@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 import tracemalloc
+from random import Random
 
 import pytest
 
-from raft_dissect.clients.sql import TokenKind, tokenize
+from raft_dissect.clients.sql import TokenKind, mask_literals, tokenize
 
 
 def _public(text: str) -> str:
@@ -71,7 +72,7 @@ def test_whatever_may_be_a_value_is_private(text: str) -> None:
         'SELECT "n"."n", `n`, [n], n(n) AS "n" FROM "n" JOIN "n" USING ("n")',
         'INSERT OR IGNORE INTO "n"."n" ("n", "n") VALUES (n(1), n.n) ON CONFLICT (n) DO UPDATE SET "n" = 1, "n" = 2',
         'UPDATE OR FAIL "n" SET "n" = (SELECT n FROM n), "n" = n',
-        'CREATE TABLE IF NOT EXISTS "n" ("n" n DEFAULT 1, "n" n(10), "n")',
+        'CREATE TABLE IF NOT EXISTS "n" ("n" n DEFAULT 1 UNIQUE ON CONFLICT FAIL, n, "n" n(10), "n")',
         "INSERT INTO t VALUES ((SELECT n FROM n WHERE n = 1))",
         "PRAGMA n.n = 1; SELECT n",
     ],
@@ -91,3 +92,23 @@ def test_a_long_token_takes_no_memory(start: str, piece: str) -> None:
         assert tracemalloc.get_traced_memory()[1] < 20_000
     finally:
         tracemalloc.stop()
+
+
+def test_masking_literals_changes_no_public_token() -> None:
+    pieces = [
+        *"'\"`[]()-/*,.;=$:?xe1 \n",
+        "--",
+        "/*",
+        "*/",
+        "'s'",
+        " 25",
+        "1.5",
+        "SELECT ",
+        "VALUES",
+        "PRAGMA ",
+        "FROM ",
+    ]
+    chance = Random(1)
+    for _ in range(5000):
+        text = "".join(chance.choices(pieces, k=chance.randrange(1, 12)))
+        assert _public(mask_literals(text)) == _public(text), text

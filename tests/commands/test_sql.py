@@ -9,8 +9,11 @@ from typing import TYPE_CHECKING
 
 import pytest
 
+from raft_dissect.report.clients.text import fitted
+from raft_dissect.wire.client_codec import Value, encode_request, encode_response
+from raft_dissect.wire.client_table import MAX_BODY
 from tests.support.build.capture_files import pcap
-from tests.support.build.clients import KINDS, LOCKED, LOST, LXD, Talk, said
+from tests.support.build.clients import CLIENTS, DONE, KINDS, LOCKED, LOST, LXD, MORE, Talk, said
 from tests.support.drive.command import run, run_on_terminal
 from tests.support.rig.dqlite_client import ROWS, ROWS_END, _Body
 
@@ -115,8 +118,6 @@ def test_a_long_statement_with_a_comparison_is_cut_at_its_end(tmp_path: Path) ->
 
 @pytest.mark.parametrize("form", [[], ["--json"], ["--csv"], ["--top"], ["--top", "--json"], ["--top", "--csv"]])
 def test_content_is_shown_only_where_it_is_asked_for(tmp_path: Path, form: list[str]) -> None:
-    from raft_dissect.wire.client_codec import Value
-
     talk = Talk().execute("UPDATE t SET a = 'secret' WHERE b = ?", parameters=(Value(3, "secret"),))
     talk.fail("INSERT INTO t VALUES ('secret')", 1, 'no such thing as "secret"')
     path = _capture(tmp_path, talk)
@@ -169,3 +170,70 @@ def test_missing_bytes_are_told(tmp_path: Path) -> None:
     assert (
         sum("bytes are missing, 10.0.0.1:40000 > 10.0.0.2:9001: statements may be, too" in line for line in lines) == 1
     )
+
+
+@pytest.mark.parametrize("name", ["error-messages", "double-quotes"])
+@pytest.mark.parametrize("form", [[], ["--json"], ["--csv"], ["--top"]])
+def test_values_that_a_real_server_was_sent_or_quoted_are_hidden(name: str, form: list[str]) -> None:
+    out = run("sql", *form, str(CLIENTS / f"{name}.pcap.xz")).out
+    assert "INSERT INTO t" in out
+    assert "CANARY" not in out
+    assert "7002002" not in out
+
+
+def test_values_shows_the_message_as_it_was_sent() -> None:
+    *_, raised = run("sql", "--json", "--values", str(CLIENTS / "error-messages.pcap.xz")).records
+    assert raised["message"] == "CANARY-raised"
+
+
+def test_the_error_of_a_query_follows_its_column_names() -> None:
+    records = run("sql", "--json", str(CLIENTS / "query-fails.pcap.xz")).records
+    errors = {record["frame"]: (record["code"], record["error"]) for record in records}
+    assert (errors[106], errors[114]) == ((2067, "UNIQUE constraint failed: t.v"), (1, "malformed JSON"))
+
+
+def _query(sql: str) -> Talk:
+    return Talk().send(encode_request("QUERY_SQL", {"database": 0, "sql": sql}))
+
+
+def test_malformed_parameters_are_left_out(tmp_path: Path) -> None:
+    request = bytearray(encode_request("EXEC_SQL", {"database": 0, "sql": "SELECT ?", "parameters": (Value(1, 7),)}))
+    request[-15] = 99  # the type of the parameter
+    talk = Talk().execute("BEGIN").send(bytes(request))
+    path = _capture(tmp_path, talk.answer(encode_response("FAILURE", {"code": 1, "message": "bind parameters"})))
+    assert run("sql", "--values", path).lines[-1].endswith("bind parameters: SELECT ?")
+    assert run("sql", "--values", "--json", path).records[-1]["parameters"] == []
+
+
+def test_floats_that_json_lacks_are_objects(tmp_path: Path) -> None:
+    row = tuple(Value(2, float(text)) for text in ("-inf", "nan", "1.5"))
+    talk = _query("SELECT a, b, c FROM t").answer(
+        encode_response("ROWS", {"columns": "abc", "rows": [row], "end": DONE})
+    )
+    (record,) = run("sql", "--values", "--json", _capture(tmp_path, talk)).records
+    assert record["first_rows"] == [[{"float": "-Infinity"}, {"float": "NaN"}, 1.5]]
+
+
+def test_a_request_over_the_size_limit_is_reported(tmp_path: Path) -> None:
+    request = encode_request("EXEC_SQL", {"database": 0, "sql": f"INSERT INTO t VALUES ('{'x' * MAX_BODY}')"})
+    talk = Talk().send(request, (60_000,)).answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": 1}))
+    done = run("sql", "--json", _capture(tmp_path, talk.execute("COMMIT")))
+    assert f"a client request of {len(request) - 8:,} bytes is over the limit of 16 MiB" in done.err
+    found = [(record["statement"], record["truncated"]) for record in done.records]
+    assert found == [("INSERT INTO t VALUES (?", True), ("COMMIT", False)]
+
+
+def test_rows_are_counted_across_a_response_over_the_size_limit(tmp_path: Path) -> None:
+    small, large = (Value(1, 1),), (Value(4, bytes(MAX_BODY)),)
+    talk = _query("SELECT a FROM t")
+    talk.answer(encode_response("ROWS", {"columns": "a", "rows": [small, large], "end": MORE}), 60_000)
+    talk.answer(encode_response("ROWS", {"columns": "a", "rows": [small], "end": DONE}))
+    done = run("sql", "--json", _capture(tmp_path, talk))
+    assert "a client response of" in done.err
+    assert [record["rows"] for record in done.records] == [3]
+
+
+def test_many_selects_without_a_table_are_fitted_in_linear_time() -> None:
+    """A search for FROM from each SELECT would take minutes."""
+    selects = " UNION SELECT ?" * 70_000
+    assert fitted(f"SELECT a, b, c FROM t{selects}", 80) == f"SELECT ... FROM t{selects}"

@@ -137,3 +137,17 @@ def test_waits_are_noticed_whatever_way_packets_come() -> None:
     first, second = ([(wait.asked, wait.answered) for wait in engine.turns.waits] for engine in (one_by_one, in_block))
     assert first == second
     assert first
+
+
+@pytest.mark.parametrize(
+    ("columns", "code", "message", "locked"), [(5, 1, "malformed JSON", 0), (1, 5, "database is locked", 1)]
+)
+def test_a_failed_query_is_locked_by_its_code_not_its_columns(
+    columns: int, code: int, message: str, locked: int
+) -> None:
+    talk = Talk(connection=Connection(A, LEADER)).execute("BEGIN")
+    talk.send(encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT 1"}))
+    talk.answer(encode_response("FAILURE", {"columns": "c" * columns, "rows": (), "code": code, "message": message}))
+    engine = Engine()
+    engine.feed_block(block(talk.packets()))
+    assert engine.turns.locked.total() == locked

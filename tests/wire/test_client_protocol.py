@@ -106,7 +106,7 @@ def test_a_part_of_a_message_is_refused_or_another_message(name: str, body: byte
     for end in range(len(body)):
         with suppress(MalformedError):
             (decode_request if is_request else decode_response)(BY_NAME[name].number, 0, body[:end])
-        if "stray" not in fields:
+        if next(iter(fields), "") == "code" or name != "FAILURE":  # the other forms of FAILURE are known by their end
             for key, value in decode_cut(is_request, BY_NAME[name].number, 0, body[:end]).items():
                 assert value == fields.get(key, value) or str(fields[key]).startswith(value)
 

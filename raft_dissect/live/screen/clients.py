@@ -93,4 +93,5 @@ class ClientHistory:
             all_.waits,
             tuple(sorted(all_.conflicts.known(), key=lambda conflict: conflict.last, reverse=True)),
             self._gaps[None] + sum(self._gaps[server] for server in servers),
+            all_.lock_wait_seconds,
         )

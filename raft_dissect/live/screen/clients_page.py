@@ -115,7 +115,8 @@ def client_lines(
     if not clients.statements:
         yield from (*told, *map(Text, wrapped(of + (f"No statement{since}" if since else _NOTHING), width, "", "")))
         return
-    told += [Text(line) for why in where_time_went(clients.changes, clients.waits) for line in wrapped(why, width, "")]
+    whys = where_time_went(clients.changes, clients.waits, clients.lock_wait_seconds)
+    told += [Text(line) for why in whys for line in wrapped(why, width, "")]
     locks = list(_locks(clients.conflicts, now_ns, clock, width, None if height is None else _LOCKS))
     yield _heading(f"{of}{in_all(clients.statements, clients.seconds, clients.failures)}{since}", width)
     most = None if height is None else max(height - len(told) - len(locks) - 3, _LEAST)

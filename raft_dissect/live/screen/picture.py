@@ -173,6 +173,8 @@ class ClientsPicture(NamedTuple):
     """Who kept others from writing, the latest first."""
     gaps: int = 0
     """How often bytes are missing in the capture that may be theirs."""
+    lock_wait_seconds: float = 0.0
+    """The part of `waits.execution` in which changes were queued behind other writers."""
 
 
 class Picture(NamedTuple):

@@ -8,6 +8,7 @@ from __future__ import annotations
 import csv
 import json
 from io import StringIO
+from math import isfinite
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.report.records import place_record
@@ -50,7 +51,7 @@ STATEMENT: dict[str, Key] = {
         lambda one: one.failure.code if one.failure is not None else None,
     ),
     "error": Key(
-        "of a failure: what the server says, without what it quotes",
+        "of a failure: the server's message without values, or the meaning of the code if the message may be one",
         lambda one: one.failure.text if one.failure is not None else None,
     ),
     "transaction": Key(
@@ -77,7 +78,7 @@ STATEMENT: dict[str, Key] = {
         "until the client was answered", lambda one: one.waits.leader if one.waits is not None else None
     ),
     "locked_by": Key(
-        "where the database was locked: the client that was writing",
+        "the client that held the write lock, if the statement failed for that reason or waited for it",
         lambda one: str(one.locked_by.stream.source) if one.locked_by is not None else None,
     ),
     "locked_by_is_certain": Key(
@@ -91,6 +92,13 @@ STATEMENT: dict[str, Key] = {
     "locked_seconds": Key(
         "how long it had been writing then", lambda one: one.locked_by.seconds(one.ended) if one.locked_by else None
     ),
+    "lock_wait_seconds": Key(
+        "of `seconds` and `execution_seconds`: queued behind other writers", lambda one: one.lock_wait_seconds
+    ),
+    "truncated": Key(
+        "whether only the beginning of the request was read: it is over the size limit, or bytes are missing",
+        lambda one: one.request.missing > 0,
+    ),
 }
 """Behind the packet that began the request: `frame`, `file` where there are several, `time` and `time_ns`."""
 
@@ -98,6 +106,7 @@ VALUES: dict[str, Key] = {
     "text": Key("the text as it was sent", lambda one: one.sql),
     "parameters": Key("the values for its parameters", lambda one: list(map(plain, one.parameters))),
     "first_rows": Key("the values of its first rows", lambda one: [list(map(plain, row)) for row in one.first_rows]),
+    "message": Key("of a failure: the message as it was sent", lambda one: one.failure and one.failure.message),
 }
 """What there is with `--values` in addition."""
 
@@ -120,7 +129,9 @@ GROUP: dict[str, Key] = {
 
 
 def plain(value: Value) -> Any:
-    """A value for JSON; a blob is an object with its bytes in hexadecimal."""
+    """A value for JSON. A blob is `{"blob": hex}`, and a float that JSON lacks is like `{"float": "-Infinity"}`."""
+    if isinstance(value.value, float) and not isfinite(value.value):
+        return {"float": json.dumps(value.value)}
     return {"blob": value.value.hex()} if isinstance(value.value, bytes) else value.value
 
 

@@ -6,7 +6,6 @@ import re
 from functools import lru_cache
 from typing import TYPE_CHECKING
 
-from raft_dissect.report.clients.keys import plain
 from raft_dissect.report.text.terminal import cut, shortened, table, wrapped
 from raft_dissect.util.units import counted, duration, size
 
@@ -20,6 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.report.words import ServerNames
     from raft_dissect.values import Endpoint, Place, Stream
     from raft_dissect.values.clients import ClientGap
+    from raft_dissect.wire.client_codec import Value
 
 _ROOMY = 120
 """Columns from which on there is room for database, transaction and microseconds."""
@@ -30,15 +30,19 @@ _LINE = f"{_START} {{:<{_CLIENT}}} {{:<{_DATABASE}}} {{:>5}} {{:>7}} {{:<17}} {{
 """Frame, time, client, database, transaction, how long, what that mostly went to, and result."""
 _NARROW_START = "{:>7} {:<12}"
 _NARROW_LINE = f"{{0:>7}} {{1:<12}} {{2:<{_NARROW_CLIENT}}} {{5:>7}} {{7:<10}} "
-_SELECTED = re.compile(r"\b(SELECT(?: DISTINCT)?) (?!\.\.\. ).{4,}? FROM\b", re.IGNORECASE)
+_SELECTED = re.compile(r"\b(SELECT(?: DISTINCT)?) (?!\.\.\. ).{4,}? FROM\b", re.IGNORECASE | re.DOTALL)
+_TO_LAST_FROM = re.compile(r".* FROM\b", re.IGNORECASE | re.DOTALL)
 _INSERTED = re.compile(r"\b(INTO \S+) ?\([^()]{4,}\)", re.IGNORECASE)
 _SLOW_SECONDS = 0.02
 """What takes less is not slow, whatever part of the time it is."""
 _LONGEST = {
     "execution": "SQLite, or for what was executed before it",
+    "lock": "the write lock, on average",
     "followers": "followers: for their disks, or the way to them",
     "leader": "the leader's own disk",
 }
+_MAX_SHOWN = 2000
+"""Words, values, or characters of a value that a line is built from; `visible` shows no more characters than that."""
 _UNKNOWN = "(prepared before the capture)"
 
 
@@ -65,7 +69,7 @@ class StatementLines:
         self._line = _LINE if self._roomy else _NARROW_LINE
         self._clients: dict[Stream, str] = {}
         self._database = lru_cache(maxsize=1024)(lambda name: cut(name, _DATABASE))
-        self._fitted = lru_cache(maxsize=1024)(_fitted_and_cut)  # the same texts come back again and again
+        self._fitted = lru_cache(maxsize=256)(_fitted_and_cut)  # clients repeat their statements
 
     def head(self) -> str:
         titles = self._line.format("frame", "time", "client", "database", "tx", "took", "mostly", "result")
@@ -111,6 +115,8 @@ class StatementLines:
             return cut(_with_values(statement), width)
         understood = statement.understood
         text = understood.normal if understood is not None else _UNKNOWN
+        if statement.unblocked is not None:
+            return cut(self._waited(statement, text, width), width)
         if statement.failure is None:
             return cut(text + _open_for(statement), width) if statement.ends_transaction else self._fitted(text, width)
         holder = self._holder(statement)
@@ -118,6 +124,13 @@ class StatementLines:
         if holder and width is not None and len(said) > width:
             said = f"{holder}: {text}"  # the result before it says `locked`
         return cut(said, width)
+
+    def _waited(self, statement: Statement, text: str, width: int | None) -> str:
+        """The text of a statement that waited for the lock, with its holder and, if there is room, the transaction."""
+        error = "" if statement.failure is None else f"{statement.failure.text}; "
+        start = f"{error}waited for a lock held {self._holder(statement)}"
+        full = f"{start} ({_writing(statement)}): {text}"
+        return full if width is None or len(full) <= width else f"{start}: {text}"
 
     def _holder(self, statement: Statement) -> str:
         """Who kept a statement from writing, and for how long."""
@@ -141,7 +154,9 @@ def fitted(sql: str, width: int | None) -> str:
     """A statement in its normal form; a long one without names of columns, so that tables and conditions are seen."""
     if width is None or len(sql) <= width:
         return sql
-    return _INSERTED.sub(r"\1 (...)", _SELECTED.sub(r"\1 ... FROM", sql))
+    # Each SELECT after the last FROM would search to the end of the text in vain, which is quadratic.
+    end = found.end() if (found := _TO_LAST_FROM.match(sql)) else 0
+    return _INSERTED.sub(r"\1 (...)", _SELECTED.sub(r"\1 ... FROM", sql[:end]) + sql[end:])
 
 
 def _open_for(statement: Statement) -> str:
@@ -155,22 +170,25 @@ def _fitted_and_cut(sql: str, width: int | None) -> str:
 
 
 def _with_values(statement: Statement) -> str:
-    text = " ".join((statement.sql or _UNKNOWN).split())
+    parts = (statement.sql or _UNKNOWN).split(None, _MAX_SHOWN)[:_MAX_SHOWN]
     if statement.parameters:
-        text += f" <- {', '.join(_literal(plain(value)) for value in statement.parameters)}"
-    for row in statement.first_rows:
-        text += f" -> {', '.join(_literal(plain(value)) for value in row)}"
+        parts.append(f"<- {', '.join(map(_literal, statement.parameters[:_MAX_SHOWN]))}")
+    parts += (f"-> {', '.join(map(_literal, row[:_MAX_SHOWN]))}" for row in statement.first_rows)
+    text = " ".join(parts)
     return f"{statement.failure.message}: {text}" if statement.failure is not None else text
 
 
-def _literal(value: object) -> str:
-    if isinstance(value, dict):
-        return f"x'{value['blob']}'"
-    return "NULL" if value is None else repr(value) if isinstance(value, str) else str(value)
+def _literal(value: Value) -> str:
+    content = value.value
+    if isinstance(content, bytes):
+        return f"x'{content[:_MAX_SHOWN].hex()}'"
+    return "NULL" if content is None else repr(content[:_MAX_SHOWN]) if isinstance(content, str) else str(content)
 
 
 def _mostly(statement: Statement) -> str:
     """What most of the time of a change went to."""
+    if statement.lock_wait_seconds is not None:
+        return f"{duration(statement.lock_wait_seconds)} lock"
     waits = statement.waits
     return f"{duration(max(waits))} {waits.longest}" if waits is not None else ""
 
@@ -190,7 +208,7 @@ def _result(statement: Statement) -> str:
 def waited_for(groups: Groups, names: ServerNames, width: int | None) -> list[str]:
     """What clients have waited for, as far as the capture shows it: sentences, a line or more for each."""
     sentences = [
-        *where_time_went(groups.writes, groups.waits),
+        *where_time_went(groups.writes, groups.waits, groups.lock_wait_seconds),
         *_who_locked(groups, names),
         *_longest_transaction(groups, names),
     ]
@@ -227,19 +245,21 @@ def _longest_transaction(groups: Groups, names: ServerNames) -> Iterator[str]:
         )
 
 
-def where_time_went(changes: int, waits: Waits) -> Iterator[str]:
-    """What so many changes have waited for together."""
+def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Iterator[str]:
+    """What so many changes have waited for together; `lock_wait_seconds` is part of `waits.execution`."""
     if not changes:
         return
+    seconds = {**waits._asdict(), "execution": max(waits.execution - lock_wait_seconds, 0.0), "lock": lock_wait_seconds}
     parts = (
-        f"{duration(waits.execution)} until the leader sent them",
+        *((f"{duration(lock_wait_seconds)} waiting for the write lock",) if lock_wait_seconds else ()),
+        f"{duration(seconds['execution'])} until the leader sent them",
         f"{duration(waits.followers)} for followers to store them",
         f"{duration(waits.leader)} for the leader",
     )
     yield f"{counted(changes, 'change')} took {duration(sum(waits))}: {', '.join(parts)}"
-    longest = max(waits) / changes
-    if max(waits) > sum(waits) / 2 and longest >= _SLOW_SECONDS:
-        yield f"Each waits {duration(longest)} for {_LONGEST[waits.longest]}"
+    longest = max(seconds, key=seconds.__getitem__)
+    if seconds[longest] > sum(waits) / 2 and seconds[longest] / changes >= _SLOW_SECONDS:
+        yield f"Each waits {duration(seconds[longest] / changes)} for {_LONGEST[longest]}"
 
 
 def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | None) -> list[str]:

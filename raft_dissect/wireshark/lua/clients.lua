@@ -102,9 +102,17 @@ function DQLITE.load()
     return at, beginning(table.concat(shown, ", "), LONGEST)
   end
 
-  local function rows(s, at, found)
+  -- Where the code of a FAILURE begins: only the last word of its message has a NUL, and the code has several.
+  local function error_offset(s)
+    local at = #s - 8
+    while at > 0 and byte(s, at) ~= 0 do at = at - 1 end
+    return padded(at) - 8
+  end
+
+  -- Rows up to the offset `last`, or else up to their end mark.
+  local function rows(s, at, found, last)
     local n = 0
-    while true do
+    while at ~= last do
       local stands = sub(s, at + 1, at + 8)
       if stands == DONE or stands == MORE then break end
       local stop, shown = row(s, at, found.n)
@@ -145,6 +153,8 @@ function DQLITE.load()
         end
       elseif field.kind == "rows" then
         stop = rows(s, at, found)
+      elseif field.kind == "rows_before_error" then
+        stop = rows(s, at, found, error_offset(s))
       else
         stop = parameters(s, at, found, field.kind == "parameters" and 1 or 4)
       end
@@ -268,7 +278,7 @@ function DQLITE.load()
     end
     local words = message and message.name or "type " .. kind
     local more = found and (found["dqlite.sql"] or found["dqlite.message"] or found["dqlite.address"] or found["dqlite.filename"])
-    if found and found.rows then more = count(found.rows) .. " rows" end
+    if found and found.rows and not more then more = count(found.rows) .. " rows" end
     if more then words = words .. " " .. printable(sub(more, 1, LONGEST)) end
     if not found then words = words .. " [malformed]" end
     item:set_text("dqlite " .. words)

@@ -40,6 +40,12 @@ MESSAGES: list[tuple[str, bytes, dict[str, Any]]] = [
     ("WEIGHT", ID, {"weight": 7}),
     ("FAILURE", (5).to_bytes(8, "little") + TEXT, {"code": 5, "message": "main.db"}),
     ("FAILURE", TWO + (1002).to_bytes(8, "little") + TEXT, {"stray": 2, "code": 1002, "message": "main.db"}),
+    (
+        "FAILURE",
+        ONE + TEXT + ONE + ID + TWO + b"8 chars." + ZERO,
+        {"columns": ("main.db",), "rows": ((Value(1, 7),),), "code": 2, "message": "8 chars."},
+    ),
+    ("FAILURE", ONE + TEXT + TWO + TEXT, {"columns": ("main.db",), "rows": (), "code": 2, "message": "main.db"}),
     ("SERVER", ID + TEXT, {"id": 7, "address": "main.db"}),
     ("WELCOME", ID, {"heartbeat_timeout": 7}),
     ("SERVERS", ONE + ID + TEXT + TWO, {"servers": ({"id": 7, "address": "main.db", "role": 2},)}),

@@ -1,0 +1,150 @@
+"""The transaction of one connection, as far as its statements and their errors show it."""
+
+from __future__ import annotations
+
+from itertools import takewhile
+from typing import TYPE_CHECKING
+
+from raft_dissect.clients.statements import Transaction
+from raft_dissect.wire.client_table import LEADERSHIP_LOST, NOT_LEADER, REQUEST_NUMBERS, primary_code
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from raft_dissect.clients.statements import Failure, Statement, TransactionEnd
+    from raft_dissect.values import Place
+
+    Words = tuple[str, ...]
+
+_PREPARE, _EXEC_SQL = REQUEST_NUMBERS["PREPARE"], REQUEST_NUMBERS["EXEC_SQL"]
+_CONTROL = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"))
+_LOCKING = (("IMMEDIATE",), ("EXCLUSIVE",))
+_NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT = 7, 9, 10, 13, 19
+_MAY_ROLL_BACK = frozenset((_NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT))
+"""Errors after which SQLite may roll back by itself (sqlite.org/lang_transaction.html). A constraint does if the schema
+says ON CONFLICT ROLLBACK or RAISE(ROLLBACK), which the statement does not show."""
+_CONFLICTS = frozenset((_CONSTRAINT, 275, 1299, 1555, 2067, 2579))
+"""Codes to which OR ROLLBACK applies: CHECK, NOT NULL, PRIMARY KEY, UNIQUE and ROWID."""
+_NONE_IS_OPEN = ("cannot commit - no transaction is active", "cannot rollback - no transaction is active")
+_ONE_IS_OPEN = "cannot start a transaction within a transaction"
+
+
+class TransactionTracker:
+    """Follows BEGIN, COMMIT and their relatives on one connection."""
+
+    __slots__ = ("_numbers", "_open")
+
+    def __init__(self, numbers: Iterator[int]) -> None:
+        """`numbers` is shared by all connections of a capture."""
+        self._numbers = numbers
+        self._open: Transaction | None = None
+
+    def follow(self, statement: Statement) -> Transaction | None:
+        """Apply the next statement, and return the transaction that it began, continued or ended."""
+        if self._open is not None and self._open.ended is not None:
+            self._open = None  # a Raft entry has shown that it was rolled back
+        statements = _statements(statement)
+        if statement.failure is not None:
+            transaction = self._fail(statement, statement.failure, statements)
+        else:
+            transaction = self._execute(statement, statements if statement.outcome == "done" else ())
+        if transaction is not None:
+            transaction.statements += 1
+            transaction.is_unread = transaction.is_unread or statement.sql is None
+            if transaction.wrote is None and _took_write_lock(statement):
+                transaction.wrote = statement.request.place
+        return transaction
+
+    def close(self, place: Place) -> None:
+        """The server rolls back what a connection leaves open."""
+        if self._open is not None and self._open.ended is None:
+            self._end("connection_closed", place)
+
+    def _execute(self, statement: Statement, statements: Sequence[Words]) -> Transaction | None:
+        transaction = self._open
+        for words in statements:
+            if words[0] in _CONTROL:
+                transaction = self._control(words, statement) or transaction
+        return transaction
+
+    def _fail(self, statement: Statement, failure: Failure, statements: Sequence[Words]) -> Transaction | None:
+        """Apply a text that failed. The error does not say which of its statements did: assume the first that can."""
+        if failure.code in (NOT_LEADER, LEADERSHIP_LOST):
+            return self._end("leadership_lost", statement.ended)
+        if failure.message in _NONE_IS_OPEN:
+            self._forget()
+            return None
+        if failure.message == _ONE_IS_OPEN:
+            self._open = self._open or self._begin(statement, None)
+            return self._open
+        before = takewhile(lambda words: _succeeds(words, failure), statements[:-1])
+        transaction = self._execute(statement, list(before))
+        if self._open is not None and statements and _rolls_back(statement, failure, statements):
+            self._end("rolled_back", statement.ended)
+        elif self._open is not None and primary_code(failure.code) in _MAY_ROLL_BACK:
+            self._open.failed = statement.ended
+        return transaction
+
+    def _control(self, words: Words, statement: Statement) -> Transaction | None:
+        """Apply a statement of transaction control, and return the transaction that it begins or ends."""
+        verb, name = words[0], words[-1].strip('"`[]')
+        if verb == "BEGIN" or (verb == "SAVEPOINT" and self._open is None):
+            self._forget()
+            self._open = self._begin(statement, statement.begun)
+            if verb == "SAVEPOINT":
+                self._open.savepoint = name
+            elif words[1:2] in _LOCKING:
+                self._open.wrote = statement.request.place
+            return self._open
+        if verb in ("COMMIT", "END") or (verb == "ROLLBACK" and "TO" not in words):
+            self._open = self._open or self._begin(statement, None)  # it began before the capture
+            return self._end("rolled_back" if verb == "ROLLBACK" else "committed", statement.ended)
+        if verb == "RELEASE" and self._open is not None and self._open.savepoint == name:
+            return self._end("committed", statement.ended)
+        return None
+
+    def _begin(self, statement: Statement, place: Place | None) -> Transaction:
+        return Transaction(next(self._numbers), statement.stream, statement.database, place)
+
+    def _end(self, end: TransactionEnd, place: Place | None) -> Transaction | None:
+        transaction, self._open = self._open, None
+        if transaction is not None:
+            transaction.end, transaction.ended = end, place
+        return transaction
+
+    def _forget(self) -> None:
+        """The server has shown that no transaction is open: an error rolled it back, or its end was not captured."""
+        if self._open is not None and self._open.failed is not None:
+            self._end("rolled_back", self._open.failed)
+        self._open = None
+
+
+def _statements(statement: Statement) -> Sequence[Words]:
+    """The statements that a request runs: only EXEC_SQL goes past the first."""
+    if statement.understood is None or statement.request.type == _PREPARE:
+        return ()
+    statements = statement.understood.statements
+    return statements if statement.request.type == _EXEC_SQL else statements[:1]
+
+
+def _succeeds(words: Words, failure: Failure) -> bool:
+    """Whether a statement cannot be the cause of an error."""
+    if words[0] == "BEGIN":
+        return not (failure.is_busy and words[1:2] in _LOCKING)
+    return words[0] in _CONTROL and not failure.message.startswith(("no such savepoint", "FOREIGN KEY"))
+
+
+def _rolls_back(statement: Statement, failure: Failure, statements: Sequence[Words]) -> bool:
+    """Whether an error has certainly rolled back the transaction."""
+    if failure.code == _INTERRUPT:
+        return statement.understood is not None and statement.understood.writes
+    candidates = [words for words in statements if words[0] not in _CONTROL]
+    has_clause = bool(candidates) and all(words[1:] == ("OR", "ROLLBACK") for words in candidates)
+    return has_clause and failure.code in _CONFLICTS
+
+
+def _took_write_lock(statement: Statement) -> bool:
+    """A write that violates a constraint is undone, but its transaction keeps the lock."""
+    failure = statement.failure
+    ran = statement.outcome == "done" if failure is None else primary_code(failure.code) == _CONSTRAINT
+    return ran and statement.understood is not None and statement.understood.writes
