@@ -71,4 +71,4 @@ def _most_entries(statement: Statement) -> int:
         return int(commits and (transaction.wrote is not None or transaction.is_unread or transaction.begun is None))
     if sql is None:
         return int(statement.rows is None)
-    return sum(words[0] not in _READING for words in sql.statements)
+    return sum(words[0] not in _READING for words in statement.parts)

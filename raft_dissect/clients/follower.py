@@ -153,11 +153,11 @@ class _Session:
             rows=rows if response is not None and response.type == ROWS else None,
             changes=changes,
             failure=failure,
-            transaction=None,
+            transaction=self.transactions.open,
             first_rows=kept,
         )
         transaction = self.transactions.follow(statement)
-        return statement if transaction is None else statement._replace(transaction=transaction)
+        return statement if transaction is statement.transaction else statement._replace(transaction=transaction)
 
 
 def _fields(message: ClientMessage) -> dict[str, Any]:

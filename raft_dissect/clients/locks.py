@@ -86,13 +86,13 @@ class Locks:
     def note(self, statement: Statement) -> None:
         """Take a statement, in the order in which they were answered."""
         understood, transaction = statement.understood, statement.transaction
-        if statement.ended is None or understood is None:
+        if statement.ended is None or understood is None or (transaction is None and not understood.writes):
             return
         since, sql = statement.unblocked or statement.request.place, understood.normal[:MAX_HOLDER_TEXT]
         if transaction is not None and transaction.wrote == statement.request.place:
             holder = Holder(statement.stream, since, None, transaction, sql, statement.database)
             self._transactions.append((transaction, holder))
-        elif transaction is None and understood.writes and statement.outcome == "done":
+        elif transaction is None and statement.outcome == "done":
             self._changes.append(Holder(statement.stream, since, statement.ended, None, sql, statement.database))
 
     def holder(self, statement: Statement) -> Holder | None:

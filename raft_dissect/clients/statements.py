@@ -6,7 +6,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.clients.errors import without_values
-from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER, primary_code
+from raft_dissect.wire.client_table import BUSY, FAILURES, LEADERSHIP_LOST, NOT_LEADER, REQUEST_NUMBERS, primary_code
 from raft_dissect.wire.errors import MalformedError
 
 if TYPE_CHECKING:
@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place, Stream
     from raft_dissect.values.clients import ClientMessage
     from raft_dissect.wire.client_codec import Value
+
+_PREPARE, _EXEC_SQL = REQUEST_NUMBERS["PREPARE"], REQUEST_NUMBERS["EXEC_SQL"]
 
 
 class Failure(NamedTuple):
@@ -185,6 +187,13 @@ class Statement(NamedTuple):
     def seconds(self) -> float | None:
         """From the first packet of the request to the last one of the response."""
         return None if self.ended is None else (self.ended.time_ns - self.begun.time_ns) / 1e9
+
+    @property
+    def parts(self) -> tuple[tuple[str, ...], ...]:
+        """Those of `understood.statements` that the request runs: only EXEC_SQL goes past the first."""
+        if self.understood is None or self.request.type == _PREPARE:
+            return ()
+        return self.understood.statements if self.request.type == _EXEC_SQL else self.understood.statements[:1]
 
     @property
     def ends_transaction(self) -> bool:

@@ -6,7 +6,7 @@ from itertools import takewhile
 from typing import TYPE_CHECKING
 
 from raft_dissect.clients.statements import Transaction
-from raft_dissect.wire.client_table import LEADERSHIP_LOST, NOT_LEADER, REQUEST_NUMBERS, primary_code
+from raft_dissect.wire.client_table import LEADERSHIP_LOST, NOT_LEADER, primary_code
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -16,7 +16,6 @@ if TYPE_CHECKING:
 
     Words = tuple[str, ...]
 
-_PREPARE, _EXEC_SQL = REQUEST_NUMBERS["PREPARE"], REQUEST_NUMBERS["EXEC_SQL"]
 _CONTROL = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"))
 _LOCKING = (("IMMEDIATE",), ("EXCLUSIVE",))
 _NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT = 7, 9, 10, 13, 19
@@ -32,18 +31,19 @@ _ONE_IS_OPEN = "cannot start a transaction within a transaction"
 class TransactionTracker:
     """Follows BEGIN, COMMIT and their relatives on one connection."""
 
-    __slots__ = ("_numbers", "_open")
+    __slots__ = ("_numbers", "open")
 
     def __init__(self, numbers: Iterator[int]) -> None:
         """`numbers` is shared by all connections of a capture."""
         self._numbers = numbers
-        self._open: Transaction | None = None
+        self.open: Transaction | None = None
+        """The transaction that the next statement continues, unless it begins another."""
 
     def follow(self, statement: Statement) -> Transaction | None:
         """Apply the next statement, and return the transaction that it began, continued or ended."""
-        if self._open is not None and self._open.ended is not None:
-            self._open = None  # a Raft entry has shown that it was rolled back
-        statements = _statements(statement)
+        if self.open is not None and self.open.ended is not None:
+            self.open = None  # a Raft entry has shown that it was rolled back
+        statements = statement.parts
         if statement.failure is not None:
             transaction = self._fail(statement, statement.failure, statements)
         else:
@@ -57,11 +57,11 @@ class TransactionTracker:
 
     def close(self, place: Place) -> None:
         """The server rolls back what a connection leaves open."""
-        if self._open is not None and self._open.ended is None:
+        if self.open is not None and self.open.ended is None:
             self._end("connection_closed", place)
 
     def _execute(self, statement: Statement, statements: Sequence[Words]) -> Transaction | None:
-        transaction = self._open
+        transaction = self.open
         for words in statements:
             if words[0] in _CONTROL:
                 transaction = self._control(words, statement) or transaction
@@ -75,31 +75,31 @@ class TransactionTracker:
             self._forget()
             return None
         if failure.message == _ONE_IS_OPEN:
-            self._open = self._open or self._begin(statement, None)
-            return self._open
+            self.open = self.open or self._begin(statement, None)
+            return self.open
         before = takewhile(lambda words: _succeeds(words, failure), statements[:-1])
         transaction = self._execute(statement, list(before))
-        if self._open is not None and statements and _rolls_back(statement, failure, statements):
+        if self.open is not None and statements and _rolls_back(statement, failure, statements):
             self._end("rolled_back", statement.ended)
-        elif self._open is not None and primary_code(failure.code) in _MAY_ROLL_BACK:
-            self._open.failed = statement.ended
+        elif self.open is not None and primary_code(failure.code) in _MAY_ROLL_BACK:
+            self.open.failed = statement.ended
         return transaction
 
     def _control(self, words: Words, statement: Statement) -> Transaction | None:
         """Apply a statement of transaction control, and return the transaction that it begins or ends."""
         verb, name = words[0], words[-1].strip('"`[]')
-        if verb == "BEGIN" or (verb == "SAVEPOINT" and self._open is None):
+        if verb == "BEGIN" or (verb == "SAVEPOINT" and self.open is None):
             self._forget()
-            self._open = self._begin(statement, statement.begun)
+            self.open = self._begin(statement, statement.begun)
             if verb == "SAVEPOINT":
-                self._open.savepoint = name
+                self.open.savepoint = name
             elif words[1:2] in _LOCKING:
-                self._open.wrote = statement.request.place
-            return self._open
+                self.open.wrote = statement.request.place
+            return self.open
         if verb in ("COMMIT", "END") or (verb == "ROLLBACK" and "TO" not in words):
-            self._open = self._open or self._begin(statement, None)  # it began before the capture
+            self.open = self.open or self._begin(statement, None)  # it began before the capture
             return self._end("rolled_back" if verb == "ROLLBACK" else "committed", statement.ended)
-        if verb == "RELEASE" and self._open is not None and self._open.savepoint == name:
+        if verb == "RELEASE" and self.open is not None and self.open.savepoint == name:
             return self._end("committed", statement.ended)
         return None
 
@@ -107,24 +107,16 @@ class TransactionTracker:
         return Transaction(next(self._numbers), statement.stream, statement.database, place)
 
     def _end(self, end: TransactionEnd, place: Place | None) -> Transaction | None:
-        transaction, self._open = self._open, None
+        transaction, self.open = self.open, None
         if transaction is not None:
             transaction.end, transaction.ended = end, place
         return transaction
 
     def _forget(self) -> None:
         """The server has shown that no transaction is open: an error rolled it back, or its end was not captured."""
-        if self._open is not None and self._open.failed is not None:
-            self._end("rolled_back", self._open.failed)
-        self._open = None
-
-
-def _statements(statement: Statement) -> Sequence[Words]:
-    """The statements that a request runs: only EXEC_SQL goes past the first."""
-    if statement.understood is None or statement.request.type == _PREPARE:
-        return ()
-    statements = statement.understood.statements
-    return statements if statement.request.type == _EXEC_SQL else statements[:1]
+        if self.open is not None and self.open.failed is not None:
+            self._end("rolled_back", self.open.failed)
+        self.open = None
 
 
 def _succeeds(words: Words, failure: Failure) -> bool:

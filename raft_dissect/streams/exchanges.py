@@ -30,6 +30,7 @@ _ANSWERS = {request.number: RESPONSE_NUMBERS[request.answer] for request in REQU
 _INTERRUPT = REQUEST_NUMBERS["INTERRUPT"]
 _MORE_ROWS = ROWS_GO_ON.to_bytes(8, "little")
 _MOST_GAPS = 10
+"""Gaps that are remembered of a connection until it is known to be a client's."""
 MAX_SKEW = 32
 """Messages by which one direction may be ahead of the other while it is not known which side is the client."""
 

@@ -12,7 +12,7 @@ from raft_dissect.live.screen.picture import ClientsPicture
 from raft_dissect.report.times import Clock
 from raft_dissect.values import Endpoint, Place, Stream
 from tests.support import captures
-from tests.support.build.clients import LOCKED, LOST, LXD
+from tests.support.build.clients import CLIENTS, LOCKED, LOST, LXD
 from tests.support.build.transformations import by_time
 from tests.support.drive.screens import Shown, shown, within
 
@@ -54,6 +54,24 @@ def test_what_takes_most_time_and_who_held_the_lock_fit_the_smallest_terminal() 
         assert "messages:" in view.text
 
     look(what, LOCKED)
+
+
+def test_no_value_is_shown() -> None:
+    async def what(view: Shown) -> None:
+        await view.press("enter")
+        assert "UPDATE t SET a=coalesce(a,?)" in view.text
+        assert "CANARY" not in view.text
+
+    look(what, str(CLIENTS / "double-quotes.pcap.xz"))
+
+
+def test_a_lock_wait_is_shown_with_its_holder() -> None:
+    async def what(view: Shown) -> None:
+        text = " ".join(view.text.split())
+        assert "1.53 s waiting for the write lock" in text
+        assert "127.0.0.99:52857 1.53 s INSERT INTO t" in text
+
+    look(what, str(CLIENTS / "waits-for-lock.pcap.xz"))
 
 
 def test_long_texts_are_cut_and_shown_whole_when_asked_for() -> None:

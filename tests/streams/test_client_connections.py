@@ -13,6 +13,7 @@ from raft_dissect.values.clients import ClientClosed, ClientExchange, ClientGap
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 from raft_dissect.wire.table import HTTP_UPGRADE_RESPONSE
 from tests.support.build.clients import DONE, LXD, MORE, Talk, heard, names, told
+from tests.support.build.growth import steps
 from tests.support.build.packets import SECOND, capture
 from tests.support.captures import run
 from tests.support.paths import PCAPS
@@ -178,3 +179,16 @@ def test_a_client_may_come_through_an_http_upgrade() -> None:
     talk.send(b"GET /internal/database HTTP/1.1\r\nHost: a\r\nUpgrade: dqlite\r\n\r\n").answer(HTTP_UPGRADE_RESPONSE)
     talk.send((1).to_bytes(8, "little")).send(LEADER).answer(SERVER).execute("BEGIN")
     assert names(heard(talk.packets())) == [("LEADER", "SERVER"), ("EXEC_SQL", "RESULT")]
+
+
+def test_messages_that_show_no_client_take_linear_time() -> None:
+    """Both sides send responses, so the connection is never recognized, and its messages wait."""
+
+    def work(count: int) -> int:
+        talk = Talk(opened=False)
+        for _ in range(count):
+            talk.send(SERVER).answer(SERVER)
+        packets = talk.packets()
+        return steps(lambda: heard(packets))
+
+    assert work(400) < 4.3 * work(100)
