@@ -158,19 +158,14 @@ def test_any_name_is_guessed_only_with_values(tmp_path: Path) -> None:
 
 
 def test_rows_in_a_page_that_the_schema_has_freed_are_not_names() -> None:
-    """The long view takes overflow pages, which the table `notes` reuses."""
-    rows = ", ".join(f"('table', 'secret', 'secret', {root}, 'CREATE TABLE')" for root in range(2, 40))
+    """The long view takes an overflow page, which becomes the root of `notes`."""
     found = steps(
-        "CREATE TABLE notes (a, b, c, d, e)",
-        f"CREATE VIEW v AS SELECT '{'x' * 3000}'",
+        f"CREATE VIEW v AS SELECT '{'x' * 600}'",
         "DROP VIEW v",
-        f"INSERT INTO notes VALUES {rows}",
-        "CREATE TABLE later (v)",
+        "CREATE TABLE notes (a, b, c, d, e)",
+        "INSERT INTO notes VALUES ('table', 'secret', 'secret', 2, 'CREATE TABLE')",
     )
-    trees = Trees()
-    for step in found:
-        trees.put(step.pages)
-    assert {tree.table for tree in trees.roots.values()} == {"notes", "later"}
+    assert {table for table, _ in written(*(step.frames() for step in found))} - {"?"} == {"sqlite_schema", "notes"}
 
 
 def test_rows_in_a_reused_page_are_not_names_when_an_entry_is_missing() -> None:
@@ -215,7 +210,8 @@ def test_a_table_that_vacuum_moves_keeps_its_count() -> None:
 
 
 def test_writes_to_an_unknown_table_do_not_count_for_the_next_one_at_its_page() -> None:
-    found = written(*(step.frames() for step in steps(*REUSE, "CREATE TABLE new AS SELECT 1")[2:]))
+    *inserts, drop, create = steps(*REUSE, "CREATE TABLE new AS SELECT 1")[2:]
+    found = written(*(Step({2: step.pages[2]}, b"").frames() for step in inserts), drop.frames(), create.frames())
     assert found["new", None].entries == 1
 
 
