@@ -8,6 +8,7 @@ page 1 are read as the schema, and of them only type, pseudonyms and root page o
 from __future__ import annotations
 
 import struct
+from itertools import islice
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.content.trees import SCHEMA, Trees
@@ -19,7 +20,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.anonymous.identifiers import Identifiers
 
-_PAGE_SIZES = frozenset(1 << bits for bits in range(9, 17))
 _PAGE_NUMBERS = 1 << 32
 _COMMAND_PADDING = slice(2, 8)
 _NAME_AT = 8
@@ -28,7 +28,16 @@ _FILE_HEADER = struct.Struct(">16s2s6s4xI68x")
 _MAGIC, _FORMAT = b"SQLite format 3\0", bytes([2, 2, 0, 64, 32, 32])
 _PAGE_HEADER = struct.Struct(">B2xHHx")
 _LINK = 4
+_NO_LINK = bytes(_LINK)
 _EMPTY_RECORD = b"\x01"
+_BLANK_CELLS = {
+    btree.LEAF_TABLE: b"\x01\0" + _EMPTY_RECORD,
+    btree.LEAF_INDEX: b"\x01" + _EMPTY_RECORD,
+    btree.INTERIOR_TABLE: _NO_LINK + b"\0",
+    btree.INTERIOR_INDEX: _NO_LINK + b"\x01" + _EMPTY_RECORD,
+}
+"""By page type, a cell with row id 0 and a record without columns, as far as it has either."""
+_ROOT_COLUMN = 3
 _FILLER = ord(".")
 
 
@@ -45,7 +54,7 @@ class Commands:
             command = decode_command(data)
         except MalformedError:
             return
-        if command.page_size not in _PAGE_SIZES or not 0 < max(command.page_numbers, default=0) < _PAGE_NUMBERS:
+        if command.page_size not in sqlite.PAGE_SIZES or not 0 < max(command.page_numbers, default=0) < _PAGE_NUMBERS:
             return
         name = data[_NAME_AT : data.index(0, _NAME_AT)]  # the decoded text is longer where the bytes are not UTF-8
         if len(encode_command(command._replace(filename="x" * len(name)))) == len(data):
@@ -93,15 +102,14 @@ class _Database:
     def skeletons(self, command: Command) -> tuple[bytes, ...]:
         """Return the skeletons of a command's pages; commands must come in the order of the log."""
         pages = list(zip(command.page_numbers, command.pages, strict=True))
-        self._trees.put(dict(pages))
-        return tuple(self._skeleton(number, page) for number, page in pages)
+        trees = self._trees.put(dict(pages))
+        return tuple(self._skeleton(number, page, trees.get(number)) for number, page in pages)
 
-    def _skeleton(self, number: int, page: bytes) -> bytes:
+    def _skeleton(self, number: int, page: bytes, tree: btree.Btree | None) -> bytes:
         try:
-            out, free = self._btree(number, page)
-        except MalformedError:  # an overflow page begins with the number of the next one
-            out = bytearray(self._link(int.from_bytes(page[:_LINK])).ljust(len(page), b"\0"))
-            free = list(range(_FILE_HEADER.size + _PAGE_HEADER.size, len(page)))
+            out, free = self._other(page) if tree is None else self._btree(number, page, tree)
+        except MalformedError:
+            out, free = self._other(page)
         before, skeleton_before = self._last.get(number, (b"", b""))
         if len(before) == len(page):
             _fill(out, free, skeleton_before, _distance(before, page))
@@ -111,35 +119,41 @@ class _Database:
     def _link(self, number: int) -> bytes:
         return (number if number in self._written else 0).to_bytes(_LINK)
 
-    def _btree(self, number: int, page: bytes) -> tuple[bytearray, list[int]]:
-        """Return the skeleton of a b-tree page and the offsets of its unused bytes."""
-        tree = btree.Btree(page, number)
-        right = b""
-        if tree.is_interior:
-            *children, right = [self._link(child) for child in tree.children() if child in self._written] or [bytes(4)]
-            key = b"\0" if tree.kind == btree.INTERIOR_TABLE else b"\x01" + _EMPTY_RECORD
-            cells = [_Cell(child + key) for child in children]
-        else:
-            overflows = [cell.overflow for cell in tree.cells() if cell.overflow and cell.overflow in self._written]
-            cells = [_overflowing(tree.kind, len(page), self._link(first)) for first in overflows]
-            if tree.kind == btree.LEAF_TABLE and self._trees.top(number) == SCHEMA:
-                cells = [*self._schema_rows(tree), *cells]
-        return _laid_out(_file_header(page) if number == SCHEMA else b"", tree.kind, right, cells, len(page))
+    def _other(self, page: bytes) -> tuple[bytearray, list[int]]:
+        """The same as `_btree` for any other page. An overflow page begins with the number of the next one."""
+        out = bytearray(self._link(int.from_bytes(page[:_LINK])).ljust(len(page), b"\0"))
+        return out, list(range(_FILE_HEADER.size + _PAGE_HEADER.size, len(page)))
 
-    def _schema_rows(self, tree: btree.Btree) -> Iterator[_Cell]:
-        for row, cell in enumerate(tree.cells(), 1):
-            raw = [cell.record[start:end] for _, start, end in btree.columns(cell.record)]
-            match list(btree.values(cell.record)):
-                case ["table" | "index" as kind, str(), str(), int(root), *_] if root in self._written:
-                    texts = [kind.encode(), *map(self._identifiers.pseudonym, raw[1:3])]
-                    record = _schema_record(texts, root)
-                    yield _Cell(_varint(len(record)) + _varint(row) + record)
+    def _btree(self, number: int, page: bytes, tree: btree.Btree) -> tuple[bytearray, list[int]]:
+        """Return the skeleton of a b-tree page and the offsets of its unused bytes."""
+        *children, right = [self._link(child) for child in tree.children() if child in self._written] or [_NO_LINK]
+        blank = _BLANK_CELLS[tree.kind]
+        cells = [_Cell(child + blank[_LINK:]) for child in children]
+        if tree.kind == btree.LEAF_TABLE and self._trees.top(number) == SCHEMA:
+            cells += self._schema_rows(tree)
+        overflows = (cell.overflow for cell in tree.cells() if cell.overflow and cell.overflow in self._written)
+        cells += (_overflowing(tree.kind, len(page), self._link(first)) for first in overflows)
+        if len(tree) and not cells:  # the report takes an empty page for a freed one
+            cells = [_Cell(blank)]
+        prefix = _file_header(page) if number == SCHEMA else b""
+        return _laid_out(prefix, tree.kind, right if tree.is_interior else b"", cells, len(page))
+
+    def _schema_rows(self, page: btree.Btree) -> Iterator[_Cell]:
+        for row, cell in enumerate(page.cells(), 1):
+            root = next(islice(btree.values(cell.record), _ROOT_COLUMN, None), None)
+            if isinstance(root, int) and root in self._written and (tree := self._trees.roots.get(root)):
+                kind = b"table" if tree.index_name is None else b"index"
+                names = (
+                    self._identifiers.pseudonym(name.encode()) for name in (tree.index_name or tree.table, tree.table)
+                )
+                record = _schema_record([kind, *names], root)
+                yield _Cell(_varint(len(record)) + _varint(row) + record)
 
 
 def _file_header(page: bytes) -> bytes:
     if not sqlite.begins_database(page):
         return bytes(_FILE_HEADER.size)
-    size = (1 if len(page) == max(_PAGE_SIZES) else len(page)).to_bytes(2)
+    size = (1 if len(page) == max(sqlite.PAGE_SIZES) else len(page)).to_bytes(2)
     return _FILE_HEADER.pack(_MAGIC, size, _FORMAT, sqlite.page_count(page))
 
 
@@ -152,8 +166,10 @@ def _schema_record(texts: list[bytes], root: int) -> bytes:
 def _overflowing(kind: int, page_size: int, link: bytes) -> _Cell:
     """The smallest cell that continues on an overflow page (sqlite.org/fileformat2.html, section 1.6)."""
     local = (page_size - 12) * 32 // 255 - 23
+    child = _NO_LINK if kind == btree.INTERIOR_INDEX else b""
     row_id = b"\0" if kind == btree.LEAF_TABLE else b""
-    return _Cell(_varint(local + page_size - _LINK) + row_id + _EMPTY_RECORD, local - len(_EMPTY_RECORD), link)
+    head = child + _varint(local + page_size - _LINK) + row_id + _EMPTY_RECORD
+    return _Cell(head, local - len(_EMPTY_RECORD), link)
 
 
 def _laid_out(prefix: bytes, kind: int, right: bytes, cells: list[_Cell], size: int) -> tuple[bytearray, list[int]]:

@@ -9,7 +9,7 @@ from raft_dissect.clients.sql import TokenKind, tokenize
 if TYPE_CHECKING:
     from raft_dissect.anonymous.identifiers import Identifiers
 
-_TYPES = frozenset(b"BLOB DATETIME INTEGER REAL TEXT".split())
+_BUILT_IN_NAMES = frozenset(b"BLOB DATETIME INTEGER REAL ROWID TEXT".split())
 _FUNCTIONS = frozenset(
     b"""ABS AVG CHANGES COALESCE COUNT DATE DATETIME GROUP_CONCAT HEX IFNULL INSTR JULIANDAY LAST_INSERT_ROWID LENGTH
     LOWER MAX MIN NULLIF PRINTF QUOTE RANDOM RANDOMBLOB ROUND STRFTIME SUBSTR SUM TIME TOTAL TRIM TYPEOF UNIXEPOCH UPPER
@@ -37,7 +37,7 @@ def statement(text: bytes, identifiers: Identifiers) -> bytes:
 def _name(token: bytes, identifiers: Identifiers, *, is_called: bool) -> bytes:
     if token[0] in _QUOTES and len(token) > 1:
         return token[:1] + identifiers.pseudonym(token[1:-1]) + (b"]" if token.startswith(b"[") else token[:1])
-    is_built_in = token in _TYPES or (is_called and token.upper() in _FUNCTIONS)
+    is_built_in = token in _BUILT_IN_NAMES or (is_called and token.upper() in _FUNCTIONS)
     return token if is_built_in else identifiers.pseudonym(token)
 
 

@@ -28,6 +28,7 @@ if TYPE_CHECKING:
     from _pytest.mark import ParameterSet
 
 CLIENTS = ROOT / "tests/data/clients/lxd.pcap"
+ODD_SCHEMAS = [ROOT / f"tests/data/content/{name}.pcap.xz" for name in ("dropped-table", "utf16", "without-rowid")]
 FILES = [
     PCAPS / "s1-hostnames-cowsql-0.22.1.pcap",
     PCAPS / "s4-ipv6-cowsql-0.22.1.pcap",
@@ -123,16 +124,17 @@ def carried(file: Path) -> Iterator[bytes]:
             yield segment.data
 
 
-@pytest.mark.parametrize("file", one_worker([PCAPS / "dq1-dqlite-1.18.6.pcap", WHO_WRITES]))
+@pytest.mark.parametrize("file", one_worker([PCAPS / "dq1-dqlite-1.18.6.pcap", WHO_WRITES, *ODD_SCHEMAS]))
 def test_writes_are_told_of_tables_with_other_names(file: Path, anonymized: Callable[[Path], Path]) -> None:
     before, after = (json.loads(report(one))["clusters"][0].pop("writes") for one in (file, anonymized(file)))
     assert len(before) > 1
     for old, new in zip(before, after, strict=True):
-        assert old.pop("changed_bytes") == pytest.approx(new.pop("changed_bytes"), rel=0.05)  # which is an estimate
+        assert (old.pop("changed_bytes") or 0) == pytest.approx(new.pop("changed_bytes") or 0, rel=0.05)
         names = [(one.pop("database"), one.pop("table")) for one in (old, new)]
+        assert (old.pop("index") is None) == (new.pop("index") is None)
         assert old == new
         assert names[0][0] != names[1][0]
-        assert (names[0][1] == names[1][1]) == names[0][1].startswith("sqlite_")
+        assert (names[0][1] == names[1][1]) == (names[0][1] is None or names[0][1].startswith("sqlite_"))
 
 
 @pytest.mark.parametrize("file", one_worker([CLIENTS]))

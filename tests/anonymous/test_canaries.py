@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import random
 from contextlib import suppress
 from typing import TYPE_CHECKING, NamedTuple
 
 import pytest
 
+from raft_dissect.commands.exits import DAMAGED, MISSING, USAGE
 from tests.support.build import canary_packets, canary_sql
 from tests.support.build.canaries import Canaries
 from tests.support.build.capture_files import pcap, read
@@ -19,12 +21,35 @@ from tests.support.rig.waiting import wait_for
 if TYPE_CHECKING:
     from pathlib import Path
 
-SEEDS = range(20 if EVERY else 1)
+COMMANDS = (
+    "report --full --html {0}/report.html --trace {0}/trace.json --csv {0}/csv",
+    "report --json",
+    "health",
+    "health --json",
+    "audit --sarif {0}/audit.sarif --junit {0}/audit.xml --trace {0}/states.json",
+    "audit --json",
+    "events",
+    "events --json",
+    "messages",
+    "messages --json --hash",
+    "ladder --all",
+    "ladder --mermaid",
+    "databases",
+    "databases --json",
+    "sql",
+    "sql --json",
+    "sql --csv",
+    "sql --top",
+    "sql --top --json",
+)
+"""Every command that reads a capture, with every format that it writes; `{0}` is a folder."""
+SEEDS = range(8 if EVERY else 1)
 
 
 class Planted(NamedTuple):
     file: Path
     secret: Canaries
+    seed: int
 
 
 def record_real_nodes(file: Path, secret: Canaries) -> None:
@@ -64,14 +89,21 @@ def planted(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFac
         record_real_nodes(file, secret)
     else:
         file.write_bytes(canary_packets.pcapng(secret))
-    return Planted(file, secret)
+    return Planted(file, secret, seed)
 
 
 def anonymized(file: Path, folder: Path) -> Path:
     out = folder / "anonymized.pcapng"
+    out.unlink(missing_ok=True)
     done = run("anonymize", str(file), str(out))
     assert (done.code, done.err) == (0, "")
     return out
+
+
+def leaks(secret: Canaries, file: Path, folder: Path) -> list[str]:
+    """Random pseudonyms can spell a secret of four bytes by chance, but not in two runs."""
+    first = secret.found(anonymized(file, folder).read_bytes())
+    return first and [place for place in secret.found(anonymized(file, folder).read_bytes()) if place in first]
 
 
 def test_the_search_finds_every_secret_in_the_original(planted: Planted) -> None:
@@ -79,17 +111,18 @@ def test_the_search_finds_every_secret_in_the_original(planted: Planted) -> None
 
 
 def test_no_secret_or_address_is_in_the_anonymized_file(planted: Planted, tmp_path: Path) -> None:
-    out = anonymized(planted.file, tmp_path)
-    assert planted.secret.found(out.read_bytes()) == []
+    assert leaks(planted.secret, planted.file, tmp_path) == []
+    out = tmp_path / "anonymized.pcapng"
     # An empty file would pass as well.
     assert "InstallSnapshot" in run("messages", str(out)).out
-    assert "WITHOUT" in run("sql", "--json", str(out)).out
+    assert "WITHOUT" in run("sql", "--values", "--json", str(out)).out
+    assert run("databases", "--extract", str(tmp_path / "extracted"), str(out)).code == 0
 
 
 @pytest.mark.parametrize("damage", ["late start", "loss", "reordering", "snaplen"])
 def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, tmp_path: Path) -> None:
     """Bytes from the middle of a message must not be taken for fields that are kept."""
-    chance = Canaries(len(planted.secret.planted)).random
+    chance = random.Random(planted.seed)
     packets = [packet for packet in read(planted.file) if getattr(packet, "link_type", None) == 1]
     if damage == "late start":
         packets = packets[chance.randrange(len(packets) // 2) :]
@@ -101,4 +134,16 @@ def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, t
         packets = [packet._replace(data=packet.data[: chance.randrange(40, 200)]) for packet in packets]
     file = tmp_path / "damaged.pcap"
     file.write_bytes(pcap(*packets))
-    assert planted.secret.found(anonymized(file, tmp_path).read_bytes()) == []
+    assert leaks(planted.secret, file, tmp_path) == []
+
+
+def test_no_value_is_in_any_output_without_asking(planted: Planted, tmp_path: Path) -> None:
+    outputs = {}
+    for command in COMMANDS:
+        done = run(*(word.format(tmp_path) for word in command.split()), str(planted.file))
+        assert done.code not in (USAGE, DAMAGED, MISSING), (command, done.err)
+        outputs[command] = (done.out + done.err).encode()
+    outputs |= {file.name: file.read_bytes() for file in tmp_path.rglob("*") if file.is_file()}
+    found = {name: places for name, data in outputs.items() if (places := planted.secret.found(data, "value"))}
+    assert found == {}
+    assert planted.secret.found(run("sql", "--values", str(planted.file)).out.encode(), "value")

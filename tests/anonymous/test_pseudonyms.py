@@ -36,7 +36,7 @@ def test_addresses_keep_length_order_and_network() -> None:
         (b"db\xff1:9000", rb"[a-z]{3}\d:9000"),
         (b"@/run/p@$$", rb"[a-z]{10}"),
         (b"[2001:0DB8::1]:9000", rb"\[\d{4}:\d[a-z]{2}\d::\d\]:9000"),
-        (b"[::192.0.2.1]:9000", rb"x{13}:9000"),
+        (b"[::192.0.2.1]:9000", rb"(x{13}|\[::(?!192.0.2.1)[\d.]{9}\]):9000"),
     ],
 )
 def test_unusual_address_is_replaced_by_one_of_its_length(address: bytes, pattern: bytes) -> None:

@@ -6,7 +6,7 @@ import sqlite3
 import struct
 from contextlib import closing
 from ipaddress import ip_address
-from itertools import chain
+from itertools import accumulate, chain
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
@@ -270,21 +270,23 @@ def _raft(secret: Canaries, writes: list[canary_sql.Statement]) -> Iterator[byte
         (table.CHANGE, secret.blob("change that is no configuration", 24)),
         *((table.COMMAND, command) for command in commands),
     ]
-    stream = wire.encode_handshake("raft", 1, "db:90001")[:-7] + secret.blob("handshake padding", 7)
+    sent = [wire.encode_handshake("raft", 1, "db:90001")[:-7] + secret.blob("handshake padding", 7)]
     for index, (type_, data) in enumerate(entries):
         header = struct.pack("<6QB3sI", 2, index, 2, index, 1, 2, type_, b"\1\2\3", len(data))
-        stream += _message(table.APPEND_ENTRIES, header + secret.blob("trailer", 8), data)
-    stream += _message(table.APPEND_ENTRIES, struct.pack("<5Q", 2, 1, 2, 1, 0) + secret.blob("long trailer", 24))
+        sent.append(_message(table.APPEND_ENTRIES, header + secret.blob("trailer", 8), data))
+    sent.append(_message(table.APPEND_ENTRIES, struct.pack("<5Q", 2, 1, 2, 1, 0) + secret.blob("long trailer", 24)))
     head = struct.pack("<5Q", 2, 50, 2, 1, len(configuration)) + configuration + struct.pack("<Q", len(snapshot))
-    stream += _message(table.INSTALL_SNAPSHOT, head + secret.blob("snapshot trailer", 8), snapshot)
+    sent.append(_message(table.INSTALL_SNAPSHOT, head + secret.blob("snapshot trailer", 8), snapshot))
     result = struct.pack("<3Q", 2, 0, 1)
-    stream += _message(table.APPEND_ENTRIES_RESULT, result + bytes(4) + secret.blob("reserved field", 4), version=2)
-    stream += _message(table.APPEND_ENTRIES_RESULT, result + bytes(8) + secret.blob("field of a later release"))
-    stream += _message(table.APPEND_ENTRIES_RESULT, result + b"\0" + secret.blob("unknown features", 7))
-    stream += _message(table.REQUEST_VOTE, struct.pack("<4Q", 2, 1, 1, 1) + b"\0" + secret.blob("unknown flags", 7))
-    stream += _message(table.TIMEOUT_NOW, secret.blob("no message", 24), reserved=secret.blob("preamble", 5))
-    stream += _message(7, secret.blob("reserved message", 32), secret.blob("its payload"))
-    yield from connection.whole(stream, sizes=[secret.random.randint(700, 1448) for _ in range(7)])
+    sent.append(_message(table.APPEND_ENTRIES_RESULT, result + bytes(4) + secret.blob("reserved field", 4), version=2))
+    sent.append(_message(table.APPEND_ENTRIES_RESULT, result + bytes(8) + secret.blob("field of a later release")))
+    sent.append(_message(table.APPEND_ENTRIES_RESULT, result + b"\0" + secret.blob("unknown features", 7)))
+    sent.append(_message(table.REQUEST_VOTE, struct.pack("<4Q", 2, 1, 1, 1) + b"\0" + secret.blob("unknown flags", 7)))
+    sent.append(_message(table.TIMEOUT_NOW, secret.blob("no message", 24), reserved=secret.blob("preamble", 5)))
+    sent.append(_message(7, secret.blob("reserved message", 32), secret.blob("its payload")))
+    yield from connection.opening()
+    for data, offset in zip(sent, accumulate(map(len, sent), initial=0), strict=False):
+        yield from connection.segments(data, (secret.random.randint(700, 1448),), offset)
 
 
 def _value(value: float | str | bytes) -> Value:
