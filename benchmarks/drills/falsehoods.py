@@ -29,7 +29,7 @@ def falsehoods(scene: Scene, output: Output) -> list[str]:
         reasons = (*_in_state(scene, health), *_in_leader(scene, health), *_in_members(scene, health))
         found += [f"health: {reason}" for reason in reasons]
     for event in output.events:
-        is_finding = event["event"] == "finding"
+        is_finding = event["event"] in ("finding_begun", "finding_ended")
         reasons = _in_finding(scene, event, latest_cause(scene, event)) if is_finding else false_event(scene, event)
         found += [f"events: {reason}" for reason in reasons]
     return list(dict.fromkeys(found))

@@ -12,6 +12,7 @@ from raft_dissect.cluster.leadership.leaders import Leaders
 from raft_dissect.cluster.leadership.terms import Terms
 from raft_dissect.cluster.leadership.timeouts import election_timeout, pace_of, runs_dqlite
 from raft_dissect.cluster.leadership.transfers import Transfers
+from raft_dissect.cluster.network.evidence import Evidence
 from raft_dissect.cluster.network.paths import Paths
 from raft_dissect.cluster.network.reach import Reach
 from raft_dissect.cluster.network.traffic import Flow, Flows
@@ -24,16 +25,17 @@ from raft_dissect.cluster.replication.tracker import Replication
 from raft_dissect.cluster.servers.compatibility import incompatibilities
 from raft_dissect.cluster.servers.duplicates import Doubles
 from raft_dissect.cluster.servers.registry import Servers
-from raft_dissect.cluster.state.absences import Absences, Left, left_by
-from raft_dissect.cluster.state.majority import judged_by_majority
+from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.server_states import Present
 from raft_dissect.cluster.state.visibility import Visibility
 from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.thresholds import UNANSWERED_NS
 from raft_dissect.values import (
     Diagnostic,
     HostNotice,
     Message,
     Place,
+    ProcessEvent,
     StreamClosed,
     StreamOpened,
     TransportEvent,
@@ -44,7 +46,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
-    from raft_dissect.cluster.facts import Leaderless, LeaderUnknownCause, PathFact, ServerName
+    from raft_dissect.cluster.facts import LeaderUnknownCause, PathFact, ServerName
     from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.cluster.tracking import Hook, Tracker
@@ -83,8 +85,7 @@ class Analysis:
         self._hooks = _hooks(
             self.elections, self.replication, self.transfers, self.terms, self.leaders, self.membership
         )
-        self._leaderless: LeaderlessTimes[tuple[LeaderUnknownCause | None, Left | None]] = LeaderlessTimes(self.leaders)
-        self._absences = Absences()
+        self._leaderless: LeaderlessTimes[LeaderUnknownCause | None] = LeaderlessTimes(self.leaders)
         self._present = Present(self)
         self._steady = Steady(self)
         self._ways: dict[Stream, tuple[Server, Server, Flow]] = {}  # of open streams whose ends are known for good
@@ -110,10 +111,15 @@ class Analysis:
         """Take one event and give it to every tracker, also where nothing new can be in it."""
         if isinstance(event, HostNotice):
             self.reach.notice(event)
-            return
-        if isinstance(event, Diagnostic) and event.message is None:
+        elif isinstance(event, ProcessEvent):
+            self.asked += 1
+            self.reach.process(event)
+        elif isinstance(event, Diagnostic) and event.message is None:
             self._missing(event)
-            return
+        else:
+            self._of_stream(event)
+
+    def _of_stream(self, event: Event) -> None:
         self.asked += 1
         self._steady.end()
         if isinstance(event, Message):
@@ -240,7 +246,7 @@ class Analysis:
         elections = self.elections.elections(end, self.paths, since_ns)
         traffic = self.flows.traffic(counted=counted)
         progresses = self.replication.progresses()
-        rejections, answers_since_ns = self._rejections(since_ns)
+        rejections = self._rejections(since_ns)
         servers = self.servers.facts(since_ns)
         configurations = self.membership.history.facts(since_ns)
         changed_ns = None if since_ns is None else self._changed_ns(end_ns)
@@ -251,16 +257,14 @@ class Analysis:
         timeout = election_timeout(pace_of(progresses), self.elections.waits, is_dqlite=is_dqlite)
         unread = [*self.unread.facts(end_ns)]
         visibility = Visibility(servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread)
-
-        def judge(gap: Leaderless) -> tuple[LeaderUnknownCause | None, Left | None]:
-            return visibility.cause(gap), left_by(leaderships, elections, gap)
-
         until = None if is_led else end
-        gaps = self._leaderless.facts(reigns, elections, until, judge, visibility.depends, changed_ns, unreached)
+        gaps = self._leaderless.facts(
+            reigns, elections, until, visibility.cause, visibility.depends, changed_ns, unreached
+        )
         facts = ClusterFacts(
             servers,
             leaderships,
-            tuple([gap for gap, (cause, _) in gaps if cause is None]),
+            tuple([gap for gap, cause in gaps if cause is None]),
             elections,
             self.terms.changes(since_ns),
             rejections,
@@ -278,15 +282,27 @@ class Analysis:
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),
             unseen_leaders=unseen,
-            leader_unknown=tuple(LeaderUnknown(*gap[:2], cause) for gap, (cause, _) in gaps if cause is not None),
+            leader_unknown=tuple(LeaderUnknown(*gap[:2], cause) for gap, cause in gaps if cause is not None),
             election_timeout_seconds=timeout.seconds,
             election_timeout_bounds=(timeout.at_least, timeout.at_most),
             two_hosts=self.doubles.facts() if counted else (),
             address_changes=self.membership.history.address_changes(),
         )
-        left = [left for _, (cause, left) in gaps if cause is None]
-        missing = self._absences.facts(facts, left, answers_since_ns)
-        return judged_by_majority(facts._replace(absences=missing), gaps[-1][0] if gaps else None)
+        return concluded(facts, self.evidence(end_ns), gaps[-1][0] if gaps else None, since_ns)
+
+    def evidence(self, end_ns: int) -> Evidence:
+        """Return the observations of this cluster up to a time, in nanoseconds since the epoch."""
+        return Evidence(self.paths.observations, self.paths.topology(), Place(end_ns, 0), self._is_bulk)
+
+    def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
+        """Whether a leader is sending a follower one long message, or waits for it to install a snapshot."""
+        links = [link for link in self.paths.topology().links[sender] if link[:2] == (sender, receiver)]
+        sent_ns = max((found.sent.last_ns for link in links for found in link.connections.open), default=0)
+        return any(
+            progress.pending or sent_ns - progress.last_ns > UNANSWERED_NS
+            for progress in self.replication.progresses()
+            if (progress.leader.name, progress.follower.name) == (sender, receiver)
+        )
 
     def _changed_ns(self, end_ns: int) -> int:
         """Before this time elections and leaderships are as they were when the facts were asked for last."""
@@ -295,24 +311,17 @@ class Analysis:
         # Up to where it began, a leadership that goes on changes nothing.
         return min(election_ns, end_ns if leadership is None else leadership.first.time_ns + 1)
 
-    def _rejections(self, since_ns: int | None) -> tuple[tuple[Rejection, ...], int]:
-        """The rejections in the order of the capture, under the names that servers have in the end.
-
-        With them comes the time since which they are all there, in nanoseconds since the epoch.
-        """
+    def _rejections(self, since_ns: int | None) -> tuple[Rejection, ...]:
+        """The rejections in the order of the capture, under the names that servers have in the end."""
         found: list[tuple[Server, Server, Rejection]] = []
-        whole_ns = 0
         for kept in (self.elections.rejections, self.replication.rejections):
-            last = lately(kept, _time_of, since_ns, _REJECTIONS)
-            found += last
-            if len(last) < len(kept):
-                whole_ns = max(whole_ns, _time_of(last[0]))
+            found += lately(kept, _time_of, since_ns, _REJECTIONS)
         if since_ns is None:
-            return _named(found), whole_ns
+            return _named(found)
         known = found, self.servers.identified
         if known != self._rejected[0]:
             self._rejected = known, _named(found)
-        return self._rejected[1], whole_ns
+        return self._rejected[1]
 
 
 def _hooks(*trackers: Tracker) -> dict[int, list[Hook]]:

@@ -383,7 +383,9 @@ def _stream_of(event: Event) -> Stream | None:
 
 def _is_failure(event: Event) -> bool:
     """Whether somebody could not be reached: nobody knows yet whether that is a server of a cluster."""
-    return isinstance(event, HostNotice) or (isinstance(event, TransportEvent) and event.kind in _FAILURES)
+    return isinstance(event, (HostNotice, ProcessEvent)) or (
+        isinstance(event, TransportEvent) and event.kind in _FAILURES
+    )
 
 
 def _order_of(numbered: tuple[int, Event]) -> int:

@@ -52,7 +52,9 @@ PathEventKind = Literal["opened", "refused", "unanswered", "reset", "closed", "r
 UnreachedKind = Literal[
     "refused", "unanswered", "unacknowledged", "untaken", "unresolved", "unreachable", "rejected", "too_big"
 ]
-AbsenceKind = Literal["down", "gone", "hung", "cut_off"]
+AbsenceKind = Literal["down", "gone", "hung", "cut_off", "unresponsive"]
+AbsenceEvidence = Literal["refused", "closed", "exited", "unacknowledged", "isolated", "campaign", "silence"]
+LinkFaultKind = Literal["rejected", "filtered", "blocked", "mtu", "loss"]
 KnownBy = Literal["handshake", "configuration", "inferred"]
 Consequence = Literal["refused", "read_beyond_end"]
 RejectionKind = Literal["append_entries", "request_vote", "pre_vote", "install_snapshot"]
@@ -510,9 +512,9 @@ class Unreached(NamedTuple):
 class Absence(NamedTuple):
     """A time in which a server was missing.
 
-    `down`: its machine refuses connections, or its process was started anew. `gone`: its machine acknowledges nothing.
-    `hung`: its machine acknowledges what it is sent, and the server says nothing. `cut_off`: it speaks, and what the
-    leader sends does not reach it, or what it sends does not reach the leader.
+    `down`: its process does not run. `gone`: its host acknowledges nothing. `hung`: its host acknowledges requests, but
+    the server does not respond. `cut_off`: it runs, but a link between it and the leader is blocked. `unresponsive`: it
+    does not respond, and the capture cannot tell a failed process from a failed network.
     """
 
     server: ServerName
@@ -525,6 +527,10 @@ class Absence(NamedTuple):
     """When it was back; None if it was not."""
     reached: Place | None = None
     """When what others send arrived again at a server that was `gone`: TCP waits long before it tries again."""
+    evidence: AbsenceEvidence = "silence"
+    """What shows it. `refused`, `closed`, `exited`: its host refused connections, it closed all its connections, or the
+    followed process exited. `isolated`: the capture's host reached no other host either. `campaign`: it asks for votes
+    while another server leads."""
 
     @property
     def seconds(self) -> float | None:
@@ -534,6 +540,44 @@ class Absence(NamedTuple):
     def overlaps(self, first: Place, last: Place) -> bool:
         """Whether the server was missing at any moment between two."""
         return self.begun.time_ns <= last.time_ns and (self.ended is None or self.ended.time_ns >= first.time_ns)
+
+
+class LinkFault(NamedTuple):
+    """A time in which packets from one server to another were lost, while the receiver's host was up.
+
+    `rejected`: a firewall answered with ICMP errors. `filtered`: connection attempts got no response. `blocked`: an
+    established connection delivered nothing. `mtu`: large segments were lost while small ones arrived. `loss`: segments
+    of any size were lost at random, and arrived when retransmitted.
+    """
+
+    sender: ServerName
+    receiver: ServerName
+    kind: LinkFaultKind
+    place: Place
+    """The first packet that was lost."""
+    last: Place
+    ended: Place | None
+    """When the link delivered again; None if that was not seen."""
+    times: int
+    """Failed attempts, or lost segments."""
+    size: int | None = None
+    """Bytes of payload in the smallest segment that was never acknowledged; None if one without payload was lost."""
+    by: str | None = None
+    """The host that sent the ICMP errors."""
+    loss_rate: float | None = None
+    """The share of segments that were lost, from 0 to 1."""
+    raft_flows: bool = False
+    """Whether established Raft connections kept working, so that only new connections failed."""
+
+
+class Roster(NamedTuple):
+    """The members of a cluster, from a server's `Cluster` response or from the user's list."""
+
+    place: Place | None
+    """None for the user's list."""
+    voters: tuple[ServerName, ...]
+    others: tuple[ServerName, ...]
+    """Stand-bys and spares."""
 
 
 class TwoHosts(NamedTuple):
@@ -616,13 +660,13 @@ class ClusterFacts(NamedTuple):
     servers: tuple[ServerFact, ...]
     leaders: tuple[Leadership, ...]
     leaderless: tuple[Leaderless, ...]
-    elections: tuple[Election, ...]
-    term_changes: tuple[TermChange, ...]
-    rejections: tuple[Rejection, ...]
-    snapshots: tuple[Snapshot, ...]
-    transfers: tuple[Transfer, ...]
-    configurations: tuple[ConfigurationFact, ...]
-    traffic: tuple[Traffic, ...]
+    elections: tuple[Election, ...] = ()
+    term_changes: tuple[TermChange, ...] = ()
+    rejections: tuple[Rejection, ...] = ()
+    snapshots: tuple[Snapshot, ...] = ()
+    transfers: tuple[Transfer, ...] = ()
+    configurations: tuple[ConfigurationFact, ...] = ()
+    traffic: tuple[Traffic, ...] = ()
     replication: tuple[ReplicationFact, ...] = ()
     catch_ups: tuple[CatchUp, ...] = ()
     truncations: tuple[Truncation, ...] = ()
@@ -644,6 +688,16 @@ class ClusterFacts(NamedTuple):
     """Without a leader for so long, or up to twice as long, servers ask for votes."""
     election_timeout_bounds: tuple[float, float | None] = (0.0, None)
     """Lower and upper bound of that estimate, in seconds; the upper one is None without heartbeats and elections."""
+    link_faults: tuple[LinkFault, ...] = ()
+    rosters: tuple[Roster, ...] = ()
+    vantage: ServerName | None = None
+    """The server at which the capture was taken; None if it was taken elsewhere, or that cannot be told."""
+    sees_tcp: bool = True
+    """False for `--process` without an interface, which shows neither ACKs nor retransmissions."""
+    estimated: bool = False
+    """Whether no Raft message could be read, so that servers are named by host and terms are 0."""
+    confirmed: bool = True
+    """False if nothing but failed attempts suggests that these hosts are a Raft cluster."""
 
     @property
     def configuration(self) -> ConfigurationFact | None:

@@ -44,18 +44,25 @@ def run(options: argparse.Namespace) -> int:
 
     begin, end = period_of(options)
     members = load_members(options)
-    run = Run(options, prints_lines=True, analyzes=True, period=Period(None, end, _CERTAIN_NS), members=members)
+    run = Run(
+        options,
+        prints_lines=True,
+        analyzes=True,
+        watch_sealed=True,
+        period=Period(None, end, _CERTAIN_NS),
+        members=members,
+    )
     clusters = Clusters(Analysis)
     asked = _Asked(options, begin, end, run, clusters)
-    watch = Watch(clusters)
+    watch = Watch(clusters, run.dissection)
     lines, folding = _line_maker(options, run)
     following = Following(clusters, watch, run.dissection, folding)
     somebody_waits = not run.reads_files
     for batch, beat_ns in run.beats(BEAT_NS, together=True):
         for now_ns, events in following.take(batch, beat_ns):
             _print(lines(asked.of(events), now_ns, False), flush=somebody_waits)
-    _print(lines(asked.of(watch.look(run.end_ns)), run.end_ns, True), flush=True)
-    if not clusters.present():
+    _print(lines(asked.of(watch.look(run.end_ns, is_last=True)), run.end_ns, True), flush=True)
+    if not clusters.present() and not asked.all:
         run.say_nothing_found(0)
     elif missed := asked.missed():
         run.remark(missed)

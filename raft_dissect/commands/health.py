@@ -42,7 +42,7 @@ _IMPORTED_LATER = (
     "raft_dissect.results.builder",
     "raft_dissect.results.condition",
     "raft_dissect.report.health",
-    "raft_dissect.results.unread",
+    "raft_dissect.cluster.estimated.analysis",
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",
     "raft_dissect.wire.client_codec",
@@ -163,7 +163,7 @@ def _watched(dissection: Dissection, patience: _Patience, options: argparse.Name
         report = builder.report(dissection, beat_ns)
         if passed >= patience.most or worst(_conditions(report, options)) in patience.states:
             return report
-        builder.forget(beat_ns - _HISTORY_NS)
+        builder.forget(beat_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
 
 

@@ -50,7 +50,11 @@ def run(options: argparse.Namespace) -> int:
     ladder = Ladder(records.identities, run.names, options.limit, options.all)
     events = choice.events()
     if options.limit and run.reads_files and not any(selection):
-        telling_ns = _most_telling(options)
+        try:
+            telling_ns = _most_telling(options)
+        except Exception:
+            run.dissection.close()
+            raise
         if telling_ns is not None:
             events = _from_shortly_before(events, telling_ns, min(_BEFORE, options.limit // 4))
             run.remark("the ladder begins where most is to be seen; --from 0 begins it with the capture")

@@ -48,11 +48,15 @@ _IMPORTED_LATER = (
     "threading",
     "unicodedata",
     "raft_dissect.capture.writer",
+    "raft_dissect.cluster.estimated.analysis",
+    "raft_dissect.diagnosis.clients",
     "raft_dissect.dissection",
+    "raft_dissect.events.findings",
     "raft_dissect.live.lines",
     "raft_dissect.live.loop",
     "raft_dissect.live.recording",
     "raft_dissect.streams.clients",
+    "raft_dissect.tls.estimates.traffic",
 )
 """Modules that this command and what it calls import where they are needed, which may be while packets come."""
 _SCREEN = ("raft_dissect.live.screen.app", "textual.drivers.linux_driver", "textual.widgets")
@@ -174,6 +178,7 @@ def _watch(
             digest_data=True,
             clients=any(one.wants_statements for one in views),
             tls_keys=key_log,
+            watch_sealed=True,
             time=running,
             members=members,
         )

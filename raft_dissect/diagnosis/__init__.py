@@ -10,6 +10,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, Unreached
+    from raft_dissect.cluster.network.evidence import Evidence
     from raft_dissect.dissection.client_waits import Waited
     from raft_dissect.tls.estimates import SealedFacts
     from raft_dissect.values import ClockDifference
@@ -19,37 +20,41 @@ __all__ = ["Finding", "diagnose"]
 
 def diagnose(
     clusters: Sequence[ClusterFacts],
-    unreached: Sequence[Unreached] = (),
-    sealed: Sequence[SealedFacts] = (),
-    tls_ports: Collection[int] = (),
+    unreached: Sequence[Unreached] = (),  # noqa: ARG001 - released argument
+    sealed: Sequence[SealedFacts] = (),  # noqa: ARG001 - released argument
+    tls_ports: Collection[int] = (),  # noqa: ARG001 - released argument
     clocks: Sequence[ClockDifference] = (),
     files: Sequence[str] = (),
     waited: Waited | None = None,
+    *,
+    estimated: Sequence[ClusterFacts] = (),
+    observed_by: Sequence[Evidence] = (),
 ) -> tuple[Finding, ...]:
-    """What went wrong in the clusters, most severe first, and in the order of time where that is the same.
+    """Return the root causes in the clusters: what still lasts first, then by severity, then in the order of time.
 
-    What is about the capture itself comes last. Where no cluster can be read, `unreached` are the addresses that others
-    could not reach, `sealed` the clusters inside TLS, and `tls_ports` the ports that carry TLS. `clocks` are those of
-    its `files` that differ, and `waited` what clients waited for.
+    Findings about the capture itself come last. `estimated` are the clusters without readable Raft messages, and
+    `observed_by` has the observations of each cluster of both kinds. `clocks` are those of the `files` that differ, and
+    `waited` is what clients waited for. `unreached`, `sealed` and `tls_ports` are ignored: `estimated` replaces them.
     """
     # Here because start-up counts: the audit needs only some modules of this package.
-    from raft_dissect.diagnosis import peers
-    from raft_dissect.diagnosis.causes import folded
-    from raft_dissect.diagnosis.clients import client_waits
     from raft_dissect.diagnosis.clocks import clocks_differ
-    from raft_dissect.diagnosis.kinds import FINDERS, FINDERS_OF_TCP, rank
-    from raft_dissect.diagnosis.sealed import cluster_of
-    from raft_dissect.diagnosis.untold import untold_absences
+    from raft_dissect.diagnosis.kinds import rank
 
     found = []
-    for number, facts in enumerate(clusters):
-        of_cluster = [*(one for find in FINDERS for one in find(facts)), *client_waits(facts, waited)]
-        of_cluster += untold_absences(facts, of_cluster)
-        found += [finding._replace(cluster=number) for finding in folded(of_cluster)]
-    if not clusters:
-        for one in sealed:
-            found += folded([finding for find in FINDERS_OF_TCP for finding in find(cluster_of(one, unreached))])
-    if not clusters and not sealed:
-        found += peers.peers_down(unreached, tls_ports)
+    for number, facts in enumerate((*clusters, *estimated)):
+        observed = observed_by[number] if observed_by else None
+        found += [finding._replace(cluster=number) for finding in of_cluster(facts, observed, waited)]
     found += clocks_differ(clocks, files, clusters)
     return tuple(sorted(found, key=rank))
+
+
+def of_cluster(facts: ClusterFacts, evidence: Evidence | None = None, waited: Waited | None = None) -> list[Finding]:
+    """Return the root causes in one cluster, each with its effects."""
+    from raft_dissect.diagnosis.causes import folded  # as above
+    from raft_dissect.diagnosis.clients import client_waits
+    from raft_dissect.diagnosis.kinds import FINDERS, OBSERVERS
+
+    found = [finding for find in FINDERS for finding in find(facts)]
+    if evidence is not None:
+        found += [finding for find in OBSERVERS for finding in find(facts, evidence)]
+    return folded([*found, *client_waits(facts, waited)])

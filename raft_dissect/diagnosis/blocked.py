@@ -1,178 +1,187 @@
-"""Ways that let only some packets through: firewalls, one direction that is cut, packets that are too large."""
+"""Findings about links that deliver nothing, or no large packets: firewalls, partitions and MTU problems."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.absences import freed
+from raft_dissect.cluster.thresholds import LARGE_SEGMENT
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import NETWORK_BETWEEN, seconds_between, server, servers
-from raft_dissect.util.units import duration, size
+from raft_dissect.diagnosis.words import NETWORK_BETWEEN, quorum_impact, seconds_between, server, servers
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName
     from raft_dissect.values import Place
 
-_SHORT_SECONDS = 3.0
-"""A loss that is over so soon is no blocked way."""
-_LARGE = 1000
-"""Bytes of data from which on a segment does not fit through tunnels that take less than Ethernet."""
+
+def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield one finding for each partition, and one for each server that cannot be reached in one direction."""
+    faults = [fault for fault in facts.link_faults if fault.kind != "loss"]
+    mutual = [f for f in faults if f.kind in ("blocked", "filtered") and any(_is_reverse(f, g, facts) for g in faults)]
+    for together in _concurrent(mutual, facts):
+        yield _partition(facts, together)
+    by_receiver: dict[ServerName, list[LinkFault]] = {}
+    parted = {name for fault in mutual for name in _isolated(mutual, fault)}
+    for fault in faults:
+        is_part = fault.kind in ("blocked", "filtered") and parted & {fault.sender, fault.receiver}
+        if fault not in mutual and not (is_part and any(_overlap(fault, other, facts) for other in mutual)):
+            by_receiver.setdefault(fault.receiver, []).append(fault)
+    for own in by_receiver.values():
+        yield _one_direction(facts, own)
 
 
-def firewalls(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that run, and to which connections are rejected or not answered."""
-    for receiver in dict.fromkeys(one.receiver for one in facts.unreached):
-        signs = [one for one in facts.unreached if one.receiver == receiver]
-        rejected = [one for one in signs if one.kind == "rejected"]
-        blocked = rejected or [one for one in signs if one.kind == "unanswered" and one.alive and one.times > 1]
-        if not blocked:
-            continue
-        senders = tuple(dict.fromkeys(one.sender for one in blocked))
-        who = f" ({rejected[0].by} says so with ICMP)" if rejected and rejected[0].by else ""
-        how = f"are rejected by a firewall{who}" if rejected else "are not answered, though its machine is there"
-        yield Finding(
-            "warning",
-            "firewall",
-            f"Connections from {servers(senders)} to {server(receiver)} {how}: {sum(one.times for one in blocked)} "
-            f"attempts in {duration(seconds_between(blocked[0].place, max(one.last for one in blocked)))}.",
-            f"Open the port of {server(receiver)} in the firewall on its machine, or on the way there.",
-            (receiver, *senders),
-            tuple(one.place for one in blocked),
-        )
+def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:
+    """The ends of a link that lost as many peers as any other server."""
+    peers = {name: {f.receiver for f in mutual if f.sender == name} for name in (fault.sender, fault.receiver)}
+    most = max(map(len, peers.values()))
+    return {name for name, lost in peers.items() if len(lost) == most}
 
 
-def lost_ways(facts: ClusterFacts) -> Iterator[Finding]:
-    """Times in which what servers send does not arrive, while the machines are there."""
-    lost = [one for one in facts.unreached if one.kind == "unacknowledged" and one.alive and _lasts(one)]
-    lost = [one._replace(ended=freed(facts, one, lost)) for one in lost]
-    for together in _at_the_same_time(lost):
-        pairs = {frozenset((one.sender, one.receiver)) for one in together}
-        if len(pairs) == 1 and len({one.sender for one in together}) == 1:
-            first = together[0]
-            if all((one.size or 0) >= _LARGE for one in together):
-                yield _too_large(first)
-            elif _goes_on(facts, first):
-                yield _one_way(facts, first)
-            else:
-                yield _parted(facts, together, pairs, are_there=False)
-        else:
-            yield _parted(facts, together, pairs)
+def _is_reverse(fault: LinkFault, other: LinkFault, facts: ClusterFacts) -> bool:
+    is_opposite = (other.sender, other.receiver) == (fault.receiver, fault.sender)
+    return is_opposite and other.kind in ("blocked", "filtered") and _overlap(fault, other, facts)
 
 
-def _goes_on(facts: ClusterFacts, lost: Unreached) -> bool:
-    """Whether the receiver of what is lost goes on to speak: then it is there, and only one direction is cut."""
-    last = facts.last_seen(lost.receiver)
-    return last is not None and seconds_between(lost.place, last) >= _SHORT_SECONDS
+def _overlap(fault: LinkFault, other: LinkFault, facts: ClusterFacts) -> bool:
+    return fault.place <= _until(other, facts) and other.place <= _until(fault, facts)
 
 
-def _lasts(one: Unreached) -> bool:
-    return seconds_between(one.place, one.ended or one.last) >= _SHORT_SECONDS
+def _until(fault: LinkFault, facts: ClusterFacts) -> Place:
+    return fault.ended or facts.end or fault.last
 
 
-def _time(facts: ClusterFacts, begun: Place, ended: Place | None) -> str:
-    """How long a way was blocked."""
-    time = duration(seconds_between(begun, ended or facts.end or begun))
-    return time if ended else f"{time}, up to the end of the capture"
-
-
-def _at_the_same_time(lost: Iterable[Unreached]) -> Iterator[list[Unreached]]:
-    """The ways that were blocked together: what is blocked after one of them is free again is so for another reason."""
-    together: list[Unreached] = []
-    for one in sorted(lost, key=lambda each: each.place):
-        if together and one.place > (_freed(together) or _last_tried(together)):
+def _concurrent(faults: Sequence[LinkFault], facts: ClusterFacts) -> Iterator[list[LinkFault]]:
+    """Group the faults that began before any of them ended; `faults` are in the order of time."""
+    together: list[LinkFault] = []
+    for fault in faults:
+        if together and fault.place > min(_until(other, facts) for other in together):
             yield together
             together = []
-        together.append(one)
+        together.append(fault)
     if together:
         yield together
 
 
-def _freed(lost: Iterable[Unreached]) -> Place | None:
-    """When the first of some ways was free again; None if none was."""
-    return min((one.ended for one in lost if one.ended is not None), default=None)
+def _span(facts: ClusterFacts, begun: Place, ended: Place | None) -> str:
+    time = duration(seconds_between(begun, ended or facts.end or begun))
+    return f"for {time}" if ended else f"for the last {time}"
 
 
-def _last_tried(lost: Iterable[Unreached]) -> Place:
-    return max(one.last for one in lost)
+def _impact(facts: ClusterFacts, names: Iterable[ServerName], ended: Place | None) -> str:
+    missing = {absence.server for absence in facts.absences if absence.ended is None}
+    name = next((name for name in names if name in missing), None)
+    return "" if ended or name is None else quorum_impact(facts, name)
 
 
-def _parted(
-    facts: ClusterFacts, lost: Sequence[Unreached], pairs: set[frozenset[ServerName]], *, are_there: bool = True
-) -> Finding:
-    """A network that fell apart: between whom nothing passed, or that it was between nearly all."""
-    names = [one.name for one in facts.servers if one.first_seen is not None]
-    sides = _sides(names, pairs)
-    ended = _freed(lost)
-    if len(sides) == 2:
-        ends = f"between {servers(sides[0])} and {servers(sides[1])}"
-    elif len(pairs) == 1:
-        ends = f"between {servers(tuple(next(iter(pairs))))}"
-    else:
-        ends = f"on {len(lost)} ways between {servers(sorted({name for pair in pairs for name in pair}, key=str))}"
+def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
+    # TCP retransmits late, so the first link that delivers again marks the end.
+    ended = min(filter(None, (fault.ended for fault in faults)), default=None)
+    pairs = {frozenset((fault.sender, fault.receiver)) for fault in faults}
+    names = sorted({name for pair in pairs for name in pair}, key=str)
+    sides = sorted(_sides(names, pairs), key=len)
+    between = f"{servers(sides[0])} and {servers(sides[1])}" if len(sides) == 2 else f"some of {servers(names)}"
+    ordered = tuple(name for side in sides for name in side)
     return Finding(
-        "warning",
-        "partition",
-        f"Nothing passed {ends} for {_time(facts, lost[0].place, ended)}"
-        f"{', while the machines were there' if are_there else ''}.",
-        NETWORK_BETWEEN if are_there else f"Look whether {server(lost[0].receiver)} is there, and at the way to it.",
-        tuple(dict.fromkeys(name for one in lost for name in (one.receiver, one.sender))),
-        tuple(one.place for one in lost[:10]),
+        severity="warning",
+        kind="partition",
+        text=f"Network partition: no traffic was delivered between {between} {_span(facts, faults[0].place, ended)}, "
+        f"although the hosts were up.{_impact(facts, ordered, ended)}",
+        advice=NETWORK_BETWEEN,
+        servers=ordered,
+        evidence=tuple(dict.fromkeys(fault.place for fault in faults))[:10],
         ended=ended,
     )
 
 
 def _sides(names: Iterable[ServerName], pairs: set[frozenset[ServerName]]) -> list[tuple[ServerName, ...]]:
-    """The groups of servers that could reach one another."""
+    """The groups of servers between which no link is known to be blocked."""
     sides: list[tuple[ServerName, ...]] = []
     for name in names:
-        near = [side for side in sides if any(frozenset((name, other)) not in pairs for other in side)]
+        near = [side for side in sides if all(frozenset((name, other)) not in pairs for other in side)][:1]
         sides = [side for side in sides if side not in near]
         sides.append((*(other for side in near for other in side), name))
     return sides
 
 
-def _too_large(one: Unreached) -> Finding:
-    time = duration(seconds_between(one.place, one.ended or one.last))
+def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
+    """One explanation for all faults towards a server: the most specific that any of them proves."""
+    kinds = {fault.kind for fault in faults}
+    kind = next(kind for kind in ("rejected", "filtered", "mtu", "blocked") if kind in kinds)
+    proving = [fault for fault in faults if fault.kind == kind]
+    receiver, senders = faults[0].receiver, tuple(dict.fromkeys(fault.sender for fault in proving))
+    ends = [fault.ended for fault in faults]
+    ended = None if None in ends else max(filter(None, ends))
+    link, span = f"from {servers(senders)} to {server(receiver)}", _span(facts, faults[0].place, ended)
+    name, text, advice = _DESCRIBED[kind](proving, link, span)
     return Finding(
-        "problem",
+        severity="warning" if name == "firewall" else "problem",
+        kind=name,
+        text=text + _impact(facts, (receiver, *senders), ended),
+        advice=advice,
+        servers=(receiver, *senders),
+        evidence=tuple(dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)))[:10],
+        ended=ended,
+    )
+
+
+def _open_the_port(faults: Sequence[LinkFault]) -> str:
+    return f"Open the port of {server(faults[0].receiver)} in the firewall on its host, or on the path to it."
+
+
+def _rejected(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+    errors = counted(sum(fault.times for fault in faults), "ICMP error")
+    sender = f" from {faults[0].by}" if faults[0].by else ""
+    return "firewall", f"A firewall rejected traffic {link} {span} ({errors}{sender}).", _open_the_port(faults)
+
+
+def _filtered(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+    text = f"Connection attempts {link} got no response {span}, although its host was up: a firewall drops them."
+    return "firewall", text, _open_the_port(faults)
+
+
+def _mtu(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+    return (
         "large_packets_lost",
-        f"Large packets from {server(one.sender)} to {server(one.receiver)} get lost: {size(one.size or 0)} were sent "
-        f"{one.times} times in {time} and never acknowledged, while smaller ones arrive.",
-        f"Look at the MTU of the way between them (VPN, VXLAN, bridge, jumbo frames): `ping -M do -s 1472 HOST` on "
-        f"{server(one.sender)} shows what passes.",
-        (one.receiver, one.sender),
-        (one.place, one.last),
-        ended=one.ended,
+        f"Large packets {link} were lost {span}: segments of {size(faults[0].size or 0)} were never acknowledged, "
+        "while smaller ones arrived.",
+        "Check the MTU of the path (VPN, VXLAN, bridge, jumbo frames). `ping -M do -s 1472 HOST` on "
+        f"{server(faults[0].sender)} shows whether full-sized packets pass.",
     )
 
 
-def _one_way(facts: ClusterFacts, one: Unreached) -> Finding:
-    time = _time(facts, one.place, one.ended)
-    return Finding(
-        "problem",
+def _blocked(faults: Sequence[LinkFault], link: str, span: str) -> tuple[str, str, str]:
+    fault = faults[0]
+    if all((fault.size or 0) >= LARGE_SEGMENT for fault in faults):
+        return (
+            "server_unresponsive",
+            f"Segments {link} were not acknowledged {span}, although its host kept sending. All of them were large, "
+            "so a firewall and an MTU problem look the same.",
+            f"Check the firewall at {server(fault.receiver)}, and the MTU of the path with `ping -M do -s 1472 HOST`.",
+        )
+    return (
         "lost_one_way",
-        f"Nothing that {server(one.sender)} sends reaches {server(one.receiver)} for {time}; the other direction "
-        "works.",
-        f"Look for a firewall at {server(one.receiver)} or on the way there that drops what comes from "
-        f"{server(one.sender)}.",
-        (one.receiver, one.sender),
-        (one.place, one.last),
-        ended=one.ended,
+        f"Packets {link} were not acknowledged {span}, although the other direction worked.",
+        f"Check for a firewall at {server(fault.receiver)}, or on the path, that drops traffic from "
+        f"{server(fault.sender)}.",
     )
+
+
+_DESCRIBED = {"rejected": _rejected, "filtered": _filtered, "mtu": _mtu, "blocked": _blocked}
 
 
 def packets_too_big(facts: ClusterFacts) -> Iterator[Finding]:
-    """Ways of which a router says that packets are too large for them."""
-    for one in facts.unreached:
-        if one.kind == "too_big" and one.times > 1:
+    """Yield the paths for which a router keeps reporting that packets are too large."""
+    for sign in facts.unreached:
+        if sign.kind == "too_big" and sign.times > 1:
             yield Finding(
-                "warning",
-                "large_packets_lost",
-                f"{one.by or 'A router'} says {one.times} times that packets from {server(one.sender)} to "
-                f"{server(one.receiver)} are too large: at most {one.mtu} bytes pass.",
-                "Set the MTU of both machines to that, or let ICMP through, so that they learn of it.",
-                (one.receiver, one.sender),
-                (one.place, one.last),
+                severity="warning",
+                kind="large_packets_lost",
+                text=f"{sign.by or 'A router'} reported {sign.times} times that packets from {server(sign.sender)} to "
+                f"{server(sign.receiver)} are too large: the path MTU is {sign.mtu} bytes.",
+                advice="Set the MTU of both hosts to that, or allow ICMP so that path MTU discovery works.",
+                servers=(sign.receiver, sign.sender),
+                evidence=(sign.place, sign.last),
+                ended=sign.last,
             )

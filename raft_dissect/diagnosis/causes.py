@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
-from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.diagnosis.kinds import KINDS, lasts
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -78,6 +78,8 @@ def _explains(cause: Finding, finding: Finding) -> bool:
     """Whether a finding follows from another whose kind may explain it: it is about the same server, and began then."""
     if not set(cause.servers) & set(finding.servers):
         return False
+    if lasts(finding):  # never hidden under something that is over
+        return cause.ended is None and finding.servers[0] in cause.servers
     if not cause.evidence or not finding.evidence:
         return True
     began = finding.evidence[0].time_ns

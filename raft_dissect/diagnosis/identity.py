@@ -6,14 +6,15 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.addresses import own_alone
+from raft_dissect.cluster.state.moves import moves, reachable_addresses
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server
-from raft_dissect.util.addresses import is_loopback, is_place
+from raft_dissect.util.addresses import is_loopback
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName, Unreached
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
 
 _FEW = 2
 
@@ -35,12 +36,9 @@ def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
 def moved(facts: ClusterFacts) -> Iterator[Finding]:
     """Servers that are at another address than where others look for them."""
     latest = max(facts.leaders, key=attrgetter("term"), default=None)
-    for lost in _sought(facts):
-        found = next((one for one in facts.servers if _is_it(facts, one, lost)), None)
-        if found is None:
-            continue
+    for found, lost in moves(facts):
         name = server(found.name)
-        address = next(each for each in reversed(_places(found)) if each != lost.address)
+        address = next(each for each in reversed(reachable_addresses(found)) if each != lost.address)
         seems = "is now" if found.name == lost.receiver else "seems to have moved: it is"
         leads = latest is not None and latest.leader == lost.sender
         seeker = f"{'leader' if leads else 'server'} {lost.sender}"
@@ -81,33 +79,3 @@ def own_addresses(facts: ClusterFacts) -> Iterator[Finding]:
             (one.id,),
             (facts.configuration.place,),
         )
-
-
-def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
-    """The first sign for each address where a leader looks in vain, or somebody else for a server that has left it."""
-    leaders = {one.leader for one in facts.leaders}
-    there = ("rejected", "untaken")  # it has no other address, but a firewall, or it hangs
-    seen = {one.address for one in facts.unreached if one.kind in there}
-    for one in facts.unreached:
-        if (one.elsewhere or one.sender in leaders) and one.address not in seen and one.times >= _FEW:
-            seen.add(one.address)
-            yield one
-
-
-def _places(one: ServerFact) -> list[str]:
-    return [address for address in one.addresses if is_place(address)]
-
-
-def _is_it(facts: ClusterFacts, one: ServerFact, lost: Unreached) -> bool:
-    """Whether a server is the one that is looked for elsewhere: it speaks, and the leader sends it no entries."""
-    places = _places(one)
-    if one.first_seen is None or one.first_seen > lost.last or places == [lost.address]:
-        return False
-    if one.name == lost.receiver:
-        is_double = any(double.server == one.name for double in facts.two_hosts)
-        return len(places) > 1 and places[-1] != lost.address and not is_double
-    receiver = facts.server(lost.receiver)
-    never_seen = receiver is None or receiver.first_seen is None
-    served = any(pair.follower == one.name for pair in facts.replication)
-    asks = any(election.candidate == one.name for election in facts.elections)
-    return never_seen and asks and not served and one.name != lost.sender

@@ -5,7 +5,6 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.replication import is_silent
 from raft_dissect.diagnosis.visibility import unseen_leaders
 from raft_dissect.diagnosis.words import capital, server, servers
 
@@ -22,17 +21,17 @@ def begun_midway(facts: ClusterFacts) -> Iterator[Finding]:
     """Servers whose handshakes came before the capture, so that who they are is inferred, or not known."""
     seen = [one for one in facts.servers if one.first_seen is not None]
     midway = [one for one in seen if one.known_by != "handshake"]
-    if not midway:
+    if not midway or facts.estimated:
         return
     unknown = [one.name for one in midway if one.known_by is None]
     names = tuple(one.name for one in midway)
-    text = f"Not known by id: {servers(unknown)}" if unknown else f"Known by inference only: {servers(names)}"
+    shown = f"{servers(unknown or names)} {'is' if len(unknown or names) == 1 else 'are'}"
+    text = f"{shown} shown by address instead of id" if unknown else f"{shown} identified by inference"
     yield Finding(
         "note",
         "begun_midway",
-        f"{text}; the capture began after the handshakes.",
-        "What came before is not in the report either; capture from before the servers start, or until one reconnects, "
-        "to have handshakes.",
+        f"The capture started mid-connection, so {text}.",
+        "To see ids, capture until a server reconnects.",
         names,
         tuple(one.first_seen for one in midway if one.first_seen is not None)[:10],
     )
@@ -41,7 +40,7 @@ def begun_midway(facts: ClusterFacts) -> Iterator[Finding]:
 def one_sided(facts: ClusterFacts) -> Iterator[Finding]:
     """Followers of which the capture has requests and no answers, without saying that there were none."""
     for pair in facts.replication:
-        if pair.answered or pair.requests < _FEW or is_silent(facts, pair):
+        if pair.answered or pair.requests < _FEW or any(absence.server == pair.follower for absence in facts.absences):
             continue
         yield Finding(
             "note",

@@ -7,7 +7,9 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.intervals import between
 from raft_dissect.cluster.state.quorum import quorum
+from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import MANY, Finding
+from raft_dissect.diagnosis.peers import describe
 from raft_dissect.diagnosis.words import NETWORK_BETWEEN, bring_back, capital, seconds_between, server, servers
 from raft_dissect.util.units import counted, duration
 from raft_dissect.values import Place
@@ -32,41 +34,41 @@ _NEAR_NS = 2_000_000_000
 
 _SILENCES = {
     "connection_lost": "lost its connections",
-    "heartbeats_absent": "fell silent",
+    "heartbeats_absent": "stopped sending heartbeats",
     "step_down": "stepped down",
-    "transfer": "gave leadership away",
-    "unknown": "was heard of no more",
+    "transfer": "transferred leadership",
+    "unknown": "stopped sending heartbeats",
 }
 ADVICE = {
-    "connection_lost": "Look at what ended the old leader or its connections: a crash, its host, or the network.",
-    "heartbeats_absent": "Look at the old leader's load and disk, and at the network between it and the others.",
-    "step_down": "A leader steps down when it does not hear from a majority: look at the network around it.",
-    "transfer": "Look at the server that should have taken over.",
-    "start": "Look whether a majority of the servers is running and can be reached.",
-    "unknown": "Look at the logs of the old leader at this time.",
+    "connection_lost": "Check what ended the old leader's connections: a crash, its host, or the network.",
+    "heartbeats_absent": "Check the old leader's load and disk, and the network between it and its followers.",
+    "step_down": "Check the network around the old leader: it steps down when a quorum does not respond.",
+    "transfer": "Check the log of the server that should have taken over.",
+    "start": "Check that a majority of the voters is running and reachable.",
+    "unknown": "Check the old leader's log for this time.",
 }
 _EVEN = {
-    2: " With a third voter the cluster could bear such a loss.",
-    4: " Four voters bear the loss of one, as three do.",
+    2: " With a third voter the cluster would tolerate one failure.",
+    4: " Four voters tolerate only one failure, the same as three.",
 }
 """What follows from an even number of voters."""
-_MISSING: dict[AbsenceKind, str] = {"down": "down", "gone": "gone", "hung": "hanging", "cut_off": "cut off"}
 _WENT: dict[AbsenceKind, tuple[str, str]] = {
-    "down": (
-        "{leader} went down",
-        "Look at the log of {leader} from just before: it crashed, or was stopped.",
-    ),
+    "down": ("{leader} went down", "Check the log of {leader} from just before: it crashed, or was stopped."),
     "gone": (
-        "{leader} was off the network{time}: it did not even acknowledge TCP segments",
-        "Look at the machine of {leader}, its cable and its switch; a paused virtual machine looks the same.",
+        "{leader} was unreachable{time}, and acknowledged no TCP segment",
+        "Check the host of {leader}, its link and its switch. A paused virtual machine looks the same.",
     ),
     "cut_off": (
-        "nothing reached {leader}{time}",
-        "Look at the network between {leader} and the others.",
+        "{leader} was cut off from its followers{time}",
+        "Check the network and the firewalls between {leader} and the others.",
     ),
     "hung": (
-        "the process of {leader} stood still{time}, while its machine went on to acknowledge",
-        "Look at what stopped {leader}: its disk, its memory, a paused virtual machine or container.",
+        "the process of {leader} hung{time}, while its host kept sending TCP ACKs",
+        "Check what blocked {leader}: its disk, its memory, a long SQL statement, or a paused container.",
+    ),
+    "unresponsive": (
+        "{leader} was unresponsive{time}",
+        "Check the process of {leader}, and the network to it.",
     ),
 }
 
@@ -139,10 +141,10 @@ def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None
 def without_leader(facts: ClusterFacts, interval: Leaderless) -> str:
     """A time without a leader in one sentence, with its cause and what came after it."""
     before, after = around(facts, interval)
-    still = " until the end of the capture" if interval.ended_by == "capture_end" else ""
+    still = "the last " if interval.ended_by == "capture_end" else ""
     then = "" if after is None else f"; then {_led(before, after)}"
     about = "" if after is None or after.term else "~"
-    return f"No leader for {about}{duration(interval.seconds)}{still}: {explain(facts, interval).text}{then}."
+    return f"No leader for {still}{about}{duration(interval.seconds)}: {explain(facts, interval).text}{then}."
 
 
 def _led(before: Leadership | None, after: Leadership) -> str:
@@ -164,34 +166,32 @@ def explain(facts: ClusterFacts, interval: Leaderless) -> Why:
 
 
 def _no_majority(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) -> Why | None:
-    """So many voters were missing at the same time that the others could elect nobody."""
-    moments = [one.begun for one in facts.absences if one.overlaps(interval.first, interval.last)]
+    """So many voters were missing at the same time that the others could elect no leader."""
+    lasts = interval.ended_by == "capture_end"
+    moments = [absence.begun for absence in facts.absences if absence.overlaps(interval.first, interval.last)]
     if not moments:
         return None
-    members = min((quorum(facts, max(moment, interval.first)) for moment in moments), key=_spare_of)
-    if members.spare >= 0:
+    moments = [interval.last] if lasts else moments
+    members = min((quorum(facts, max(moment, interval.first)) for moment in moments), key=lambda found: found.spare)
+    names = tuple(sorted((absence.server for absence in members.missing), key=str))
+    text = describe(members.missing, lasts=lasts)
+    if not members.all_vote and lasts and len(names) > 1:
+        return Why(text, f"{capital(bring_back(members))}.", names)
+    if not members.lacking:
         return None
-    names = tuple(sorted((one.server for one in members.missing), key=str))
-    kinds = {one.kind for one in members.missing}
-    is_network = "cut_off" in kinds and kinds <= {"cut_off", "gone"}  # to who is cut off, others may look gone
-    how = _MISSING["cut_off" if is_network else kinds.pop()] if is_network or len(kinds) == 1 else "missing"
-    total, voters = len(members.voters), "voters" if members.is_known else "servers"
-    lasts = interval.ended_by == "capture_end"
-    verb = ("is" if len(names) == 1 else "are") if lasts else ("was" if len(names) == 1 else "were")
-    needed = "both" if total == members.needed == 2 else str(members.needed)
-    voteless = f"; {servers(members.others)} without a vote" if members.others else ""
-    text = f"{len(names)} of the {total} {voters} ({servers(names)}) {verb} {how}, and {needed} are needed{voteless}"
+    text += (
+        f"; a quorum needs {members.needed} of the {len(members.voters)} {'voters' if members.is_known else 'servers'}"
+    )
+    if members.others:
+        text += f", and {servers(members.others)} cannot vote"
+    is_network = {absence.kind for absence in members.missing} - {"gone"} == {"cut_off"}
     return Why(text, NETWORK_BETWEEN if is_network else _bring_back(members, lasts), names)
-
-
-def _spare_of(members: Quorum) -> int:
-    return members.spare
 
 
 def _bring_back(members: Quorum, lasts: bool) -> str:
     if not lasts:
-        return "Restart servers one after the other, and wait until each follows the leader again."
-    return f"{capital(bring_back(members))}.{_EVEN.get(len(members.voters), '')}"
+        return "Restart servers one at a time, and wait until each follows the leader again."
+    return f"{capital(bring_back(members))} to restore quorum.{_EVEN.get(len(members.voters), '')}"
 
 
 def _lost_its_vote(facts: ClusterFacts, interval: Leaderless, leader: Leadership | None) -> Why | None:
@@ -203,10 +203,10 @@ def _lost_its_vote(facts: ClusterFacts, interval: Leaderless, leader: Leadership
         voters = [each.id for each in one.servers if each.role == table.VOTER]
         if near and one.committed is not False and leader.leader not in voters:
             stays = any(each.id == leader.leader for each in one.servers)
-            what = "took the vote of" if stays else "removed"
+            what = "demoted to non-voter" if stays else "removed"
             return Why(
-                f"configuration {one.conf_index} {what} {server(leader.leader)}, the leader, which led no more",
-                "Hand leadership over to another voter before the leader is demoted or removed.",
+                f"the leader ({server(leader.leader)}) was {what} at index {one.conf_index} and stepped down",
+                "Transfer leadership to another voter before the leader is demoted or removed.",
                 (leader.leader,),
             )
     return None
@@ -216,9 +216,7 @@ def _leader_missing(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
     """The leader itself was missing."""
     if leader is None:
         return None
-    missing = next(
-        (one for one in facts.absences if one.server == leader.leader and _begins(one, interval.first)), None
-    )
+    missing = next((one for one in facts.absences if one.server == leader.leader and _explains(one, interval)), None)
     if missing is None:
         return None
     name = f"leader {leader.leader}"
@@ -227,8 +225,11 @@ def _leader_missing(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
     return Why(text.format(leader=name, time=time), advice.format(leader=server(leader.leader)), (leader.leader,))
 
 
-def _begins(absence: Absence, place: Place) -> bool:
-    return abs(absence.begun.time_ns - place.time_ns) <= _NEAR_NS
+def _explains(absence: Absence, interval: Leaderless) -> bool:
+    """Whether an absence explains why a leader fell silent. A follower notices some faults only when it next sends."""
+    first_ns = interval.first.time_ns
+    until_ns = min(first_ns + RECONNECT_NS, interval.last.time_ns + _NEAR_NS)
+    return absence.overlaps(Place(first_ns - _NEAR_NS // 2, 0), Place(until_ns, 0))
 
 
 def _unseated(facts: ClusterFacts, interval: Leaderless, leader: Leadership | None) -> Why | None:
@@ -246,9 +247,9 @@ def _unseated(facts: ClusterFacts, interval: Leaderless, leader: Leadership | No
             return Why(
                 f"{server(election.candidate)} came back after {duration(seconds_between(away.begun, away.ended))} and "
                 f"asked for votes, which unseated leader {leader.leader}",
-                "With pre-vote, which no server used, it would not have."
+                "Enable pre-vote: it stops a rejoining server from disrupting the leader."
                 if not any(one.pre_vote for one in facts.elections)
-                else f"Look at what kept {server(election.candidate)} away.",
+                else f"Check why {server(election.candidate)} was missing.",
                 (election.candidate, leader.leader),
             )
     return None
@@ -270,7 +271,7 @@ def _as_seen(facts: ClusterFacts, interval: Leaderless, leader: Leadership | Non
     if interval.cause == "start":
         text = "none from the first message on"
     elif leader is None:
-        text = "who led before is not known"
+        text = "the previous leader is unknown"
     else:
         of_term = f"leader of term {leader.term}" if leader.term else "which seemed to lead"
         text = f"{server(leader.leader)}, {of_term}, {_SILENCES[interval.cause]}"

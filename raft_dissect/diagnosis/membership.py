@@ -4,10 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.findings import MANY, Finding
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
-from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import duration
 from raft_dissect.wire import table
 
@@ -84,19 +82,16 @@ def unseen_voters(facts: ClusterFacts) -> Iterator[Finding]:
         return
     seen = {one.name for one in facts.servers if one.first_seen is not None}
     voters = [one.id for one in last.servers if one.role == table.VOTER]
-    unseen = tuple(id_ for id_ in voters if id_ not in seen)
+    unseen = tuple(
+        id_ for id_ in voters if id_ not in seen and all(absence.server != id_ for absence in facts.absences)
+    )
     if not unseen or not seen:
         return
-    left = len(voters) - len(unseen)
-    lost = left < majority(len(voters))
-    # A follower hears its leader alone, and that is no sign of anything.
-    is_expected = bool(ends_of_all((*facts.traffic, *facts.paths)))
     yield Finding(
-        "note" if is_expected else "problem" if lost else "warning",
+        "note",
         "unseen_voters",
-        f"{capital(servers(unseen))}, of {len(voters)} voters, sent nothing in this capture"
-        + ("; the others are no majority." if lost and not is_expected else "."),
-        "Look whether they are running, or whether the capture was made where their packets do not pass.",
+        f"{capital(servers(unseen))}, of {len(voters)} voters, sent nothing in this capture.",
+        "A follower exchanges messages only with the leader. Capture on the leader to see every voter.",
         unseen,
         (last.place,),
     )

@@ -1,4 +1,4 @@
-"""Servers that are missing while the others go on: what their machines still do, and how many more may fail."""
+"""One finding for each server that is or was missing: how, the evidence, and the impact on the quorum."""
 
 from __future__ import annotations
 
@@ -6,134 +6,179 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.network.reach import MAX_TIMES
-from raft_dissect.cluster.state.quorum import quorum
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import capital, left_of, seconds_between, server
-from raft_dissect.util.units import duration
+from raft_dissect.diagnosis.words import capital, quorum_impact, seconds_between, server, servers
+from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, Rejection, ServerName
-    from raft_dissect.values import Place
+    from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, Rejection, ServerName
 
-SHORT_SECONDS = {"down": 5.0, "gone": 2.0, "hung": 2.0, "cut_off": 5.0}
-"""Who is back so soon was restarted, or lost its connections or a few packets, and nobody minds."""
-_JUST_NOW_SECONDS = 1.0
-"""Who is missing for less at the end of the capture may be back at once."""
-_AT_ONCE_NS = 1_000_000_000
+RESTART_SECONDS = 5.0
+"""A server that is back within this time was restarted, which is a note."""
+_STALL_SECONDS = 5.0
+"""A shorter silence that is over is a note: an overloaded host causes those, and the cluster does not notice."""
+_KINDS: dict[AbsenceKind, str] = {
+    "down": "server_down",
+    "gone": "server_gone",
+    "hung": "silent_follower",
+    "cut_off": "server_unresponsive",
+    "unresponsive": "server_unresponsive",
+}
+STATES: dict[AbsenceKind, str] = {
+    "down": "down",
+    "gone": "unreachable",
+    "hung": "hung",
+    "cut_off": "cut off",
+    "unresponsive": "unresponsive",
+}
 
 
 def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that were missing for a while, or still are; several such times of one kind are one finding."""
-    groups: dict[tuple[ServerName, str], list[Absence]] = {}
+    """Yield the absences that last, and those that are over; several of one kind that are over are one finding."""
+    groups: dict[tuple[ServerName, AbsenceKind, bool], list[Absence]] = {}
     for absence in facts.absences:
-        seconds = seconds_of(facts, absence)
-        # Who is cut off has a finding about the way that is blocked.
-        least = _JUST_NOW_SECONDS if absence.ended is None else SHORT_SECONDS[absence.kind]
-        if absence.kind != "cut_off" and seconds >= least:
-            groups.setdefault((absence.server, absence.kind), []).append(absence)
-    for (name, kind), times in groups.items():
-        last = times[-1]
-        longest = duration(max(seconds_of(facts, one) for one in times))
-        long = f"for {longest}" if len(times) == 1 else f"{how_often(facts, times)}, for up to {longest}"
-        still = "" if last.ended else ", up to the end of the capture"
-        members = quorum(facts, facts.end or last.place)
-        left = f"; {left_of(members)}" if not last.ended and name in members.voters else ""
-        detail, advice = _DESCRIBED[kind](facts, last)
-        yield Finding(
-            "warning",
-            _KINDS[kind],
-            f"{capital(server(name))} {_STATES[kind][last.ended is not None]} {long}{still}: {detail}{left}.",
-            advice,
-            (name, *(one.sender for one in facts.unreached if one.receiver == name)),
-            tuple(one.place for one in times[:10]),
-            ended=last.ended and max(last.ended, last.reached or last.ended),
-        )
+        if not _has_other_finding(facts, absence):
+            groups.setdefault((absence.server, absence.kind, absence.ended is None), []).append(absence)
+    return (_finding(facts, times) for times in groups.values())
+
+
+def _has_other_finding(facts: ClusterFacts, absence: Absence) -> bool:
+    if absence.kind == "down":
+        return absence.ended is not None and seconds_of(facts, absence) < RESTART_SECONDS
+    links = (fault for fault in facts.link_faults if absence.server in (fault.sender, fault.receiver))
+    is_blocked = any(
+        fault.kind != "loss" and absence.overlaps(fault.place, fault.ended or fault.last) for fault in links
+    )
+    return absence.evidence == "isolated" or (absence.kind == "cut_off" and is_blocked)
+
+
+def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
+    last = times[-1]
+    name, longest = last.server, max(seconds_of(facts, absence) for absence in times)
+    subject, state = capital(server(name)), STATES[last.kind]
+    if last.ended is None:
+        what = f"{subject} has been {state} for {duration(longest)}" if longest >= 1 else f"{subject} is {state}"
+    elif len(times) == 1:
+        what = f"{subject} was {state} for {'up to ' * (last.evidence == 'closed')}{duration(longest)}"
+    else:
+        what = f"{subject} was {state} {how_often(facts, times)}, for up to {duration(longest)}"
+    evidence, advice = _DESCRIBED[last.kind](facts, last)
+    is_stall = last.ended is not None and last.kind not in ("down", "gone") and longest < _STALL_SECONDS
+    return Finding(
+        severity="note" if is_stall else "warning",
+        kind=_KINDS[last.kind],
+        text=f"{what}: {evidence}.{'' if last.ended else quorum_impact(facts, name)}",
+        advice=advice,
+        servers=tuple(dict.fromkeys((name, *_observers(facts, name)))),
+        evidence=tuple(absence.place for absence in times[:10]),
+        ended=last.ended and max(last.ended, last.reached or last.ended),
+    )
+
+
+def _observers(facts: ClusterFacts, name: ServerName) -> tuple[ServerName, ...]:
+    return tuple(dict.fromkeys(sign.sender for sign in facts.unreached if sign.receiver == name))
 
 
 def how_often(facts: ClusterFacts, times: Sequence[Absence]) -> str:
-    """How often a server was missing in one way; of very many times not all that shows them is kept."""
+    """Say how often a server was missing; of very many times, not all the evidence is kept."""
     name, kind = times[0].server, times[0].kind
     if kind == "down":
-        is_part = any(one.whole_until is not None and name in (one.sender, one.receiver) for one in facts.paths)
+        is_part = any(path.whole_until is not None and name in (path.sender, path.receiver) for path in facts.paths)
     else:
-        signs = Counter((one.sender, one.address) for one in facts.unreached if name in (one.sender, one.receiver))
+        signs = Counter((sign.sender, sign.address) for sign in facts.unreached if name in (sign.sender, sign.receiver))
         is_part = MAX_TIMES in signs.values()
     return f"{'at least ' if is_part else ''}{len(times)} times"
 
 
 def seconds_of(facts: ClusterFacts, absence: Absence) -> float:
-    """For how long a server was missing, up to the end of the capture at most."""
+    """Return how long a server was missing, up to the end of the capture at most."""
     return seconds_between(absence.begun, absence.ended or facts.end or absence.place)
 
 
-def _down(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
+def _down(_: ClusterFacts, absence: Absence) -> tuple[str, str]:
     name = server(absence.server)
-    refuses = any(one.receiver == absence.server and one.kind == "refused" for one in facts.unreached)
-    return (
-        "its machine refuses connections" if refuses else "its connections ended, and it opened no other",
-        f"Look why {name} does not run: its log, and `ss -tlnp` on its machine, which shows who listens."
-        if absence.ended is None
-        else f"Look into the log of {name} from just before.",
-    )
+    evidence = {
+        "refused": f"its host refuse{'d' if absence.ended else 's'} connections",
+        "exited": "the watched process exited",
+    }.get(absence.evidence, "it closed all its connections")
+    if absence.ended is not None:
+        return evidence, f"Check the log of {name} from just before it stopped."
+    return evidence, f"Check the log of {name}, and run `ss -tlnp` on its host to see whether it is listening."
 
 
 def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
-    signs = [one for one in facts.unreached if one.receiver == absence.server and absence.overlaps(one.place, one.last)]
-    says = next((one.by for one in signs if one.kind == "unreachable" and one.by), None)
-    what = f"it acknowledge{'s' if absence.ended is None else 'd'} nothing, not even in TCP"
-    if any(one.kind == "unresolved" for one in signs):
-        what += ", and nobody answers for its address (ARP)"
-    if says is not None:
-        what += f", and {says} says that it cannot be reached"
+    signs = [s for s in facts.unreached if s.receiver == absence.server and absence.overlaps(s.place, s.last)]
+    observers = tuple(dict.fromkeys(sign.sender for sign in signs))
+    evidence = f"its host acknowledge{'d' if absence.ended else 's'} nothing"
+    if observers:
+        evidence += f" from {servers(observers)}"
+    if any(sign.kind == "unresolved" for sign in signs):
+        evidence += ", and ARP requests get no reply"
+    if router := next((sign.by for sign in signs if sign.kind == "unreachable" and sign.by), None):
+        evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
-        return (
-            what,
-            "Look at its machine, its cable and its switch; a paused virtual machine looks the same.",
-        )
-    return what, "Bring its machine or its network back, or remove it from the cluster."
+        return evidence, "Check its host, its link and the routes to it. A paused virtual machine looks the same."
+    return evidence, "Check its host, its link and the routes to it, or remove it from the cluster."
 
 
 def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     name = server(absence.server)
-    refused = _conflict(facts, absence)
-    if refused is not None and absence.ended is None:
+    rejection = _conflict(facts, absence)
+    if rejection is not None and absence.ended is None:
         return (
-            f"since it was sent the entries after its own last one ({refused.last_log_index}) it answers nothing, and "
-            "only acknowledges in TCP",
-            "So does a server whose Raft shut down, as when its log contradicts the leader's: look at the log of "
-            f"{name}. If its data are from another cluster or from a recovery, clear them and let it join again.",
+            f"it stopped responding when it was sent the entries after its own last one ({rejection.last_log_index}), "
+            "although its host still sends TCP ACKs",
+            f"Check the log of {name}: Raft shuts down when its log contradicts the leader's. If its data come from "
+            "another cluster or a recovery, clear them and let it join again.",
         )
-    return (
-        "its machine goes on to acknowledge what it is sent",
-        f"The process of {name} hung or was paused, or its disk stood still: look at its log and its machine.",
+    evidence = (
+        "its process did not respond, although its host kept sending TCP ACKs"
+        if absence.ended
+        else "its process does not respond, although its host still sends TCP ACKs"
     )
+    return evidence, f"Check whether the process of {name} is paused, swapping, or blocked on its disk."
 
 
 def _conflict(facts: ClusterFacts, absence: Absence) -> Rejection | None:
-    """The last refusal of entries, if the server fell silent at once."""
-    refusals = [
-        one
-        for one in facts.rejections
-        if one.by == absence.server and one.kind == "append_entries" and _is_just_before(one.place, absence.begun)
+    """The last rejection of entries, if the server fell silent right after it."""
+    rejections = [
+        rejection
+        for rejection in facts.rejections
+        if rejection.by == absence.server
+        and rejection.kind == "append_entries"
+        and abs(absence.begun.time_ns - rejection.place.time_ns) <= SECOND_NS
     ]
-    return refusals[-1] if refusals else None
+    return rejections[-1] if rejections else None
 
 
-def _is_just_before(place: Place, begun: Place) -> bool:
-    return abs(begun.time_ns - place.time_ns) <= _AT_ONCE_NS
+def _not_following(_: ClusterFacts, absence: Absence) -> tuple[str, str]:
+    return (
+        "it asks for votes instead of responding, so the leader's heartbeats do not reach it",
+        f"Check the network and the firewalls between the leader and {server(absence.server)}.",
+    )
 
 
-_KINDS = {"down": "server_down", "gone": "server_gone", "hung": "silent_follower"}
-_STATES = {
-    "down": ("is down", "was down"),
-    "gone": ("is gone", "was gone"),
-    "hung": ("says nothing", "said nothing"),
-}
-"""Of those that are still missing at the end, and of others."""
-_DESCRIBED: dict[str, Callable[[ClusterFacts, Absence], tuple[str, str]]] = {
+def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
+    if absence.evidence == "campaign":
+        return _not_following(facts, absence)
+    evidence, name = f"it {'did' if absence.ended else 'does'} not respond", server(absence.server)
+    if facts.sees_tcp:
+        return (
+            f"{evidence}, and the capture has no packet from its host",
+            f"Check the process and the host of {name}, and the routes in both directions.",
+        )
+    return (
+        f"{evidence}, and without packets from an interface a hung process and a network fault look the same",
+        f"Check the process of {name} and the network to it. Add `-i IFACE` to tell them apart.",
+    )
+
+
+_DESCRIBED: dict[AbsenceKind, Callable[[ClusterFacts, Absence], tuple[str, str]]] = {
     "down": _down,
     "gone": _gone,
     "hung": _hung,
+    "cut_off": _not_following,
+    "unresponsive": _unresponsive,
 }

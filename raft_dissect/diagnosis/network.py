@@ -8,7 +8,7 @@ from raft_dissect.cluster.intervals import Spans
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.visibility import is_seen
 from raft_dissect.diagnosis.words import capital, seconds_between, server, servers
-from raft_dissect.util.units import NEVER_NS, counted, duration
+from raft_dissect.util.units import NEVER_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Container, Iterator, Sequence
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
 
 _FEW = 3
 """Fewer failures than that happen when a server starts."""
-_LOSS = 0.01
-"""Share of the segments from which on retransmissions are told of: throughput of TCP falls below that already."""
 _FEW_SEGMENTS = 10
 _STALL_SECONDS = 0.2
 _SHUT_SECONDS = 0.5
@@ -120,23 +118,6 @@ def _while_they_end(facts: ClusterFacts, names: tuple[ServerName, ...]) -> tuple
         f"Look in the log of {sought} from just before each time whether it crashes or is stopped. "
         "docs/troubleshooting.md says where that is.",
     )
-
-
-def lost_segments(facts: ClusterFacts) -> Iterator[Finding]:
-    """Paths that lose segments."""
-    for path in facts.paths:
-        if path.retransmissions < _FEW_SEGMENTS or path.retransmissions < _LOSS * path.segments:
-            continue
-        share = 100 * path.retransmissions / max(path.segments, 1)
-        yield Finding(
-            "warning",
-            "retransmissions",
-            f"{path.retransmissions:,} of {counted(path.segments, 'segment')} from {server(path.sender)} to "
-            f"{server(path.receiver)} ({share:.2g} %) were sent again.",
-            "Look at the network between them: errors, drops and queues of its interfaces.",
-            (path.sender, path.receiver),
-            _evidence(path, "retransmissions"),
-        )
 
 
 def stalled_receivers(facts: ClusterFacts) -> Iterator[Finding]:

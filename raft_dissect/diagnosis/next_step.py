@@ -4,30 +4,33 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.diagnosis.kinds import lasts
 from raft_dissect.diagnosis.words import bring_back, server, servers
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
     from raft_dissect.cluster.state.health import Health
+    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Finding
 
-_SOON_NS = 10_000_000_000
-"""Nanoseconds after which a server that was restarted again and again is taken to stay."""
 _ABSENCES: dict[AbsenceKind, str] = {
     "down": "is down: start it",
-    "gone": "is gone: bring back its machine or its network",
-    "hung": "says nothing: look at its log and its disk",
-    "cut_off": "is cut off: look at the network and the firewalls on the way to it",
+    "gone": "is unreachable: check its host and its link",
+    "hung": "is hung: check its process and its disk",
+    "cut_off": "is cut off: check the network and the firewalls on the path to it",
+    "unresponsive": "is unresponsive: check its process and the network to it",
 }
 _CAUSES = {
-    "restart_loop": "is restarted again and again: look at its log",
+    "restart_loop": "is in a restart loop: check its log",
     "firewall": "is behind a firewall: open its port",
-    "large_packets_lost": "gets no large packets: look at the MTU of the way to it",
+    "large_packets_lost": "receives no large packets: check the MTU of the path to it",
     "server_moved": "has moved: give the cluster its new address",
+    "retransmissions": "has packet loss: check its links",
 }
 """Findings that say more than the absence of a server does."""
+_OF_LINKS = ("partition", "retransmissions", "lost_one_way")
 _HINDERED = (
     "repeated_snapshots",
     "snapshot_too_large",
@@ -44,18 +47,30 @@ _SLOW = ("slow_leader_disk", "slow_disks")
 
 
 def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> str | None:
-    """What to do next, or None where nothing has to be done; `findings` are those of the cluster, worst first."""
-    lasting = [one for one in findings if one.ended is None]
+    """Return what to do next, or None if nothing is known to be wrong; `findings` are the cluster's, worst first."""
+    members = health.members
+    lasting = [finding for finding in findings if lasts(finding) and not _spares_voters(finding, members)]
     if health.state == "no_leader":
-        if health.members.spare < 0:
-            return bring_back(health.members)
-        return next((first_sentence(one.advice) for one in lasting if one.severity == "problem"), None)
-    missing = {one.server for one in health.members.missing}
-    copies = [first_sentence(one.advice) for one in lasting if one.kind == "two_hosts"]
-    crashing = [one.servers[0] for one in lasting if one.kind == "restart_loop" and _goes_on(facts, one)]
-    restarted = [f"{server(name)} {_CAUSES['restart_loop']}" for name in crashing if name not in missing]
-    behind = [_about_behind(name, lasting) for name in health.members.behind if name not in crashing]
-    return "; ".join(filter(None, (steps(health.members.missing, lasting), *behind, *copies, *restarted))) or None
+        if members.lacking or len(members.missing) > 1:
+            return bring_back(members)
+        return next((first_sentence(finding.advice) for finding in lasting), None)
+    if any(finding.kind == "peers_down" for finding in lasting):
+        return None if facts.link_faults == () else first_sentence(lasting[0].advice)
+    steps = [_about(absence, lasting) for absence in members.missing]
+    covered = {absence.server for absence in members.missing}
+    for finding in lasting:
+        if covered.isdisjoint(finding.servers):
+            cause = _CAUSES.get(finding.kind)
+            steps.append(f"{server(finding.servers[0])} {cause}" if cause else first_sentence(finding.advice))
+            covered.add(finding.servers[0])
+    steps += [_about_behind(name, findings) for name in members.behind if name not in covered]
+    return "; ".join(steps) or None
+
+
+def _spares_voters(finding: Finding, members: Quorum) -> bool:
+    """Whether a finding is about a stand-by or a spare, or about the links of one."""
+    ends = finding.servers[:2] if len(finding.servers) == 2 else finding.servers[:1]
+    return any(name in members.others for name in ends[: 2 if finding.kind in _OF_LINKS else 1])
 
 
 def about_slow_writes(findings: Sequence[Finding]) -> str | None:
@@ -66,20 +81,14 @@ def about_slow_writes(findings: Sequence[Finding]) -> str | None:
     return f"writes are slow: look at the disk{'s' * (len(slow.servers) > 1)} of {servers(slow.servers)}"
 
 
-def _goes_on(facts: ClusterFacts, finding: Finding) -> bool:
-    """Whether a server that is there is about to be restarted once more."""
-    end_ns = 0 if facts.end is None else facts.end.time_ns
-    return end_ns - finding.evidence[-1].time_ns < _SOON_NS
-
-
-def steps(missing: Iterable[Absence], findings: Sequence[Finding] = ()) -> str | None:
-    """What to do about missing servers; None when there are none."""
-    return "; ".join(_about(one, findings) for one in missing) or None
-
-
-def capture_at(leader: ServerName, *, knows_all: bool) -> str:
-    """How to see whether the others follow; a member that is gone is looked for once in two minutes at least."""
-    return f"capture at {server(leader)}{'' if knows_all else ' for 2 minutes'}"
+def capture_at(facts: ClusterFacts, health: Health) -> str:
+    """Say how to see the other followers. A leader tries to reach a missing one at least once in two minutes."""
+    assert health.leader is not None
+    leader = health.leader.leader
+    if facts.vantage == leader:
+        return "capture for 2 minutes, or add --members"
+    where = f"capture on the leader ({server(leader)})"
+    return where if facts.vantage is not None else f"{where}, or for 2 minutes if this capture is from there"
 
 
 def first_sentence(text: str) -> str:
@@ -89,7 +98,7 @@ def first_sentence(text: str) -> str:
 
 
 def _about_behind(name: ServerName, findings: Sequence[Finding]) -> str:
-    is_hindered = any(one.kind in _HINDERED and one.servers[0] == name for one in findings)
+    is_hindered = any(one.kind in _HINDERED and one.ended is None and one.servers[0] == name for one in findings)
     advice = "look at its log and its disk" if is_hindered else "wait until it has caught up"
     return f"{server(name)} answers and is not up to date: {advice}"
 

@@ -1,71 +1,57 @@
-"""Members whose peers are down, known by their attempts to reach them: in a dead cluster no byte of Raft flows."""
+"""A server that has no leader and cannot reach its peers, where the capture cannot show the state of the cluster."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.health import health
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.words import listed, seconds_between
-from raft_dissect.util.addresses import split
-from raft_dissect.util.quorum import majority
-from raft_dissect.util.units import duration
+from raft_dissect.diagnosis.missing import STATES
+from raft_dissect.diagnosis.words import bring_back, capital, servers
 
 if TYPE_CHECKING:
-    from collections.abc import Collection, Iterator, Sequence
+    from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Unreached
-
-_FEW = 3
-"""Attempts that prove nothing yet."""
-_MANY = 8
-"""Attempts to reach a single host, which may come from anybody's client."""
-_SHORT_SECONDS = 1.0
-_WELL_KNOWN = 1024
-"""Ports below it belong to other services."""
-_MOST_PORTS = 3
-"""Who tries more ports scans them."""
-_HOW = {
-    "refused": "refused",
-    "unanswered": "without an answer",
-    "unacknowledged": "without an acknowledgement",
-    "untaken": "though nobody there takes anything",
-    "unresolved": "with no machine at the address",
-    "unreachable": "with no way there",
-    "rejected": "rejected by a firewall",
-}
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
 
 
-def peers_down(unreached: Sequence[Unreached], tls_ports: Collection[int] = ()) -> Iterator[Finding]:
-    """Hosts that try again and again to reach one port of several others; `unreached` is by hosts and addresses."""
-    by_port: dict[int, list[Unreached]] = {}
-    ports: dict[str | int, set[int]] = {}
-    for one in unreached:
-        port = int(split(one.address)[1]) if one.kind not in ("unresolved", "too_big") else 0
-        if port >= _WELL_KNOWN and one.times >= _FEW and seconds_between(one.place, one.last) >= _SHORT_SECONDS:
-            by_port.setdefault(port, []).append(one)
-            ports.setdefault(one.sender, set()).add(port)
-    for port, tried in by_port.items():
-        tried = [one for one in tried if len(ports[one.sender]) <= _MOST_PORTS and one.ended is None]
-        addresses = tuple(dict.fromkeys(one.address for one in tried))
-        hosts = {one.sender for one in tried} | {split(address)[0] for address in addresses}
-        if len(hosts) > 2 or sum(one.times for one in tried) >= _MANY:
-            yield _finding(tried, addresses, len(hosts), port in tls_ports)
-
-
-def _finding(tried: Sequence[Unreached], addresses: tuple[str, ...], hosts: int, sealed: bool) -> Finding:
-    askers = tuple(dict.fromkeys(one.sender for one in tried))
-    first, last = min(one.place for one in tried), max(one.last for one in tried)
-    how = listed(tuple(dict.fromkeys(_HOW[one.kind] for one in tried)))
-    needed, left = majority(hosts), hosts - len(addresses)
-    alone = ", and it can get no leader until enough of them are back" if left < needed else ""
-    tls = " The port carries TLS, so who leads cannot be read." if sealed else ""
-    return Finding(
-        "problem" if alone and hosts > 2 else "warning",
-        "peers_down",
-        f"{listed(askers)} {'tries' if len(askers) == 1 else 'try'} again and again to connect to {listed(addresses)}: "
-        f"{sum(one.times for one in tried)} attempts in {duration(seconds_between(first, last))}, {how}. So does a "
-        f"member of a Raft cluster whose peer{'s are' if len(addresses) > 1 else ' is'} down{alone}.{tls}",
-        f"Look whether servers run at {listed(addresses)}, and start them.",
-        (*askers, *addresses),
-        tuple(one.place for one in tried)[:10],
+def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield a finding if no leader is in sight and several peers are missing, unless that proves a lost quorum."""
+    found = health(facts)
+    missing = [absence for absence in facts.absences if absence.ended is None and absence.server != facts.vantage]
+    if found.leader is not None or found.state == "no_leader" or len(missing) < (2 if facts.confirmed else 1):
+        return
+    names = tuple(absence.server for absence in missing)
+    observers = _observers(facts, names)
+    is_isolated = all(absence.kind in ("unresponsive", "cut_off") for absence in missing)
+    subject = capital(servers(observers)) if observers else "The capture"
+    hedge = "" if facts.confirmed else " No Raft traffic flows, so this assumes that these hosts are a Raft cluster."
+    advice = f"{capital(bring_back(found.members._replace(missing=tuple(missing))))}."
+    if is_isolated:
+        own = f"the link and the firewall of {servers(observers)}" if observers else "the network"
+        advice = f"Check {own} first, then {servers(names)}. They may have a leader that this capture cannot see."
+    yield Finding(
+        severity="problem" if len(missing) > 1 else "warning",
+        kind="peers_down",
+        text=f"{subject} {'see' if len(observers) > 1 else 'sees'} no leader: {describe(missing)}.{hedge}",
+        advice=advice,
+        servers=(*observers, *names),
+        evidence=tuple(sorted(absence.place for absence in missing))[:10],
     )
+
+
+def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[ServerName, ...]:
+    if facts.vantage is not None:
+        return (facts.vantage,)
+    senders = (sign.sender for sign in facts.unreached if sign.receiver in missing and sign.sender not in missing)
+    return tuple(dict.fromkeys(senders))
+
+
+def describe(missing: Sequence[Absence], *, lasts: bool = True) -> str:
+    """Say how some servers are missing, such as "servers 1 and 2 are down, and server 3 is hung"."""
+    by_state: dict[str, list[ServerName]] = {}
+    for absence in sorted(missing, key=lambda absence: str(absence.server)):
+        state = "unreachable" if absence.evidence == "isolated" else STATES[absence.kind]
+        by_state.setdefault(state, []).append(absence.server)
+    verbs = ("is", "are") if lasts else ("was", "were")
+    return ", and ".join(f"{servers(names)} {verbs[len(names) > 1]} {state}" for state, names in by_state.items())

@@ -15,31 +15,10 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Lag, ReplicationFact, Truncation
 
-_SILENT_SECONDS = 1.0
-"""For how long a leader sends before a follower that answers nothing is told of."""
 _CATCH_UP_SECONDS = 5.0
 """After which catching up is told of."""
 _LAG_NOISE = 0.05
 """Changes in lag below this share of its peak are no trend."""
-
-
-def silent_followers(facts: ClusterFacts) -> Iterator[Finding]:
-    """Followers that answer nothing, though the capture would show it."""
-    for pair in facts.replication:
-        if any(one.server == pair.follower for one in facts.absences):
-            continue
-        if not is_silent(facts, pair) or seconds_between(pair.place, pair.last) < _SILENT_SECONDS:
-            continue
-        yield Finding(
-            "warning",
-            "silent_follower",
-            f"{capital(server(pair.follower))} answered none of {counted(pair.requests, 'request')} of "
-            f"{server(pair.leader)} in {duration(seconds_between(pair.place, pair.last))}.",
-            f"Look whether {server(pair.follower)} is running, and whether it can connect to {server(pair.leader)}: "
-            "answers travel on a connection of their own.",
-            (pair.follower, pair.leader),
-            (pair.place, pair.last),
-        )
 
 
 def is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:

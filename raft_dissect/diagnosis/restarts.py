@@ -1,113 +1,112 @@
-"""Servers that were soon back: started anew, once or again and again, or only without their connections for a while."""
+"""Servers that were soon back: a restart, a restart loop, or only the loss of all connections."""
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.diagnosis.findings import Finding
-from raft_dissect.diagnosis.missing import SHORT_SECONDS, how_often, seconds_of
+from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
-from raft_dissect.util.units import duration
+from raft_dissect.util.percentiles import median
+from raft_dissect.util.units import SECOND_NS, duration
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
 
 _START_SECONDS = 0.05
-"""No process is back so soon: a proxy before it took the connection."""
-_FIRST_NS = 1_000_000_000
-"""Nanoseconds from the first connection after a restart to that which proves it."""
+"""No process is back sooner: a proxy in front of it took the connection."""
 _LOOP = 3
-"""Restarts from which on a server does not just start."""
-_LOOP_SECONDS = 60.0
-"""The longest time between two of them."""
+"""Outages that make a loop."""
+_LOOP_UPTIME_SECONDS = 60.0
+"""A server that stays up for longer is no longer in a loop."""
+
+
+def _outages(facts: ClusterFacts) -> dict[ServerName, list[Absence]]:
+    found: dict[ServerName, list[Absence]] = {}
+    for absence in facts.absences:
+        if absence.kind == "down" and seconds_of(facts, absence) > _START_SECONDS:
+            found.setdefault(absence.server, []).append(absence)
+    return found
+
+
+def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
+    """The outages in which the process provably did not run; a firewall can also end all its connections."""
+    known = facts.server(outages[0].server)
+    proven = Spans((place.time_ns, place.time_ns) for place in (known.restarts if known else ()))
+    return [
+        outage
+        for outage in outages
+        if outage.evidence != "closed"
+        or facts.estimated
+        or proven.touch(outage.begun.time_ns, (outage.ended or outage.begun).time_ns + SECOND_NS)
+    ]
 
 
 def restart_loops(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that are started again and again."""
-    for one in facts.servers:
-        restarts = one.restarts
-        if len(restarts) < _LOOP:
-            continue
-        seconds = seconds_between(restarts[0], restarts[-1])
-        if seconds / (len(restarts) - 1) > _LOOP_SECONDS:
-            continue
-        lives = sorted(_lives(facts, one))
-        lived = f", and lives about {duration(lives[len(lives) // 2])} each time" if lives else ""
-        yield Finding(
-            "problem",
-            "restart_loop",
-            f"{capital(server(one.name))} is restarted again and again: {len(restarts)} times in {duration(seconds)}"
-            f"{lived}.",
-            f"It crashes or is stopped: look at its disk, and at the log of {server(one.name)} from just before each "
-            "restart. docs/troubleshooting.md says where that is.",
-            (one.name,),
-            restarts[:10],
-        )
+    """Yield the servers that keep exiting soon after they start."""
+    for name, outages in _outages(facts).items():
+        loops: list[list[Absence]] = []
+        for outage in _restarts(facts, outages):
+            if not loops or _uptime(loops[-1][-1], outage) > _LOOP_UPTIME_SECONDS:
+                loops.append([])
+            loops[-1].append(outage)
+        long = [loop for loop in loops if len(loop) >= _LOOP]
+        if long:
+            yield _loop(facts, name, long[-1])
 
 
-def _lives(facts: ClusterFacts, one: ServerFact) -> Iterator[float]:
-    """Seconds from each restart until the connections of the server ended."""
-    ended = sorted(
-        event.place
-        for path in facts.paths
-        if path.sender == one.name
-        for event in path.events
-        if event.kind in ("closed", "reset")
+def _uptime(before: Absence, after: Absence) -> float:
+    return seconds_between(before.ended or after.begun, after.begun)
+
+
+def _loop(facts: ClusterFacts, name: ServerName, outages: Sequence[Absence]) -> Finding:
+    starts = [outage.ended for outage in outages if outage.ended is not None]
+    uptime = median(sorted(_uptime(*pair) for pair in pairwise(outages)))
+    last = outages[-1].ended
+    is_over = last is not None and seconds_between(last, facts.end or last) > max(3 * uptime, 2 * RESTART_SECONDS)
+    return Finding(
+        severity="problem",
+        kind="restart_loop",
+        text=f"{capital(server(name))} {'was' if is_over else 'is'} in a restart loop: {len(starts)} restarts in "
+        f"{duration(seconds_between(starts[0], starts[-1]))}, about {duration(uptime)} of uptime each.",
+        advice=f"Check the disk of {server(name)}, and its log from just before each exit. docs/troubleshooting.md "
+        "says where the log is.",
+        servers=(name,),
+        evidence=(outages[0].place, *starts[:9]),
+        ended=last if is_over else None,
     )
-    for restart in one.restarts:
-        number = bisect_right(ended, restart)
-        if number < len(ended):
-            yield seconds_between(restart, ended[number])
 
 
 def restarted_servers(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers whose connections all ended, and that were soon back; several such times of one are one finding."""
-    groups: dict[ServerName, list[Absence]] = {}
-    for one in facts.absences:
-        if one.kind == "down" and one.ended and _START_SECONDS < seconds_of(facts, one) < SHORT_SECONDS["down"]:
-            groups.setdefault(one.server, []).append(one)
-    for name, times in groups.items():
-        did_not_run = _times_without_a_process(facts, name)
-        restarts: list[Absence] = []
-        others: list[Absence] = []
-        for one in times:
-            until_ns = (one.ended or one.begun).time_ns + _FIRST_NS
-            (restarts if did_not_run.touch(one.begun.time_ns, until_ns) else others).append(one)
+    """Yield the servers that were down only briefly; several such times of one server are one finding."""
+    for name, outages in _outages(facts).items():
+        brief = [outage for outage in outages if outage.ended and seconds_of(facts, outage) < RESTART_SECONDS]
+        restarts = _restarts(facts, brief) if brief else []
+        proven = set(restarts)
         if restarts:
             yield _soon_back(facts, name, restarts, was_restarted=True)
-        if others:
+        if others := [outage for outage in brief if outage not in proven]:
             yield _soon_back(facts, name, others, was_restarted=False)
 
 
-def _times_without_a_process(facts: ClusterFacts, name: ServerName) -> Spans:
-    """When a server was started anew, and when nobody listened in its place or only a proxy that ended connections."""
-    fact = facts.server(name)
-    restarts = [] if fact is None else list(fact.restarts)
-    refused = [(one.place, one.last) for one in facts.unreached if one.receiver == name and one.kind == "refused"]
-    for path in facts.paths:
-        if path.receiver == name:
-            brief = path.brief()
-            refused += [(event.place, event.last) for event in path.events if event.stream in brief]
-    return Spans((first.time_ns, last.time_ns) for first, last in (*zip(restarts, restarts, strict=True), *refused))
-
-
 def _soon_back(facts: ClusterFacts, name: ServerName, times: Sequence[Absence], *, was_restarted: bool) -> Finding:
-    longest = duration(max(seconds_of(facts, one) for one in times))
+    longest = duration(max(seconds_of(facts, absence) for absence in times))
     often = ""
     if len(times) > 1:
-        often, longest = f" {how_often(facts, times)}", f"{longest} at most"
+        often, longest = f" {how_often(facts, times)}", f"up to {longest}"
     if was_restarted:
-        text = f"{capital(server(name))} was restarted{often}, and away for {longest}."
-        advice = "Nothing to do, if somebody meant to."
+        text = f"{capital(server(name))} restarted{often} (down for {longest})."
+        advice = "No action is needed if this was planned."
     else:
-        text = f"All connections of {server(name)} ended{often}, and it had new ones after {longest}."
+        text = f"{capital(server(name))} lost all its connections{often}, and had new ones after {longest}."
         advice = (
-            f"The log of {server(name)} says whether it was restarted. If it was not, look for what ends its "
-            "connections: a firewall or a proxy on the way, or its host."
+            f"Check the log of {server(name)} for a restart. If there was none, look for a firewall or a proxy that "
+            "closes its connections."
         )
     kind = "server_restarted" if was_restarted else "connections_lost"
-    return Finding("note", kind, text, advice, (name,), tuple(one.place for one in times[:10]), ended=times[-1].ended)
+    places = tuple(absence.place for absence in times[:10])
+    return Finding("note", kind, text, advice, (name,), places, ended=times[-1].ended)

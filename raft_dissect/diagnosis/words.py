@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.health import health
+from raft_dissect.util.units import counted
+
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.cluster.facts import RefusalReason, ServerName
+    from raft_dissect.cluster.facts import ClusterFacts, RefusalReason, ServerName
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.values import Place
 
@@ -23,7 +26,7 @@ REASONS: dict[RefusalReason, str] = {
     "write_failed": "the write failed",
     "unknown": "no reason that packets show",
 }
-NETWORK_BETWEEN = "Look at the network between them: switches, bridges, VPN and firewalls."
+NETWORK_BETWEEN = "Check the network between them: switches, routes, VPN and firewalls."
 """What to do about servers that do not reach one another."""
 
 
@@ -53,27 +56,25 @@ def seconds_between(first: Place, last: Place) -> float:
     return (last.time_ns - first.time_ns) / 1e9
 
 
-def left_of(members: Quorum) -> str:
-    """How many voters a cluster still has, and how many more may fail."""
-    if not members.shows_all:
-        return f"{members.up} of the 2 servers in the capture is left, and both are needed if there are no others"
-    kind = "voters" if members.is_known else "servers"
-    rest = (
-        "can bear the loss of no other"
-        if members.spare == 0
-        else f"can bear the loss of {members.spare} more"
-        if members.spare > 0
-        else "cannot elect a leader with them"
-    )
-    return f"the cluster has {members.up} of {len(members.voters)} {kind} left, and {rest}"
+def quorum_impact(facts: ClusterFacts, name: ServerName) -> str:
+    """Return a sentence, after a space, on what a missing server means for the quorum; empty if that is unknown."""
+    found = health(facts)
+    members = found.members
+    if name in members.others:
+        return " It is not a voter, so the quorum is not affected."
+    if found.leader is None or members.may_fail is None or members.lacking:
+        return ""
+    if members.may_fail:
+        return f" The cluster can tolerate {counted(members.may_fail, 'more failure')}."
+    return " One more failure loses quorum."
 
 
 def bring_back(members: Quorum) -> str:
-    """Which of the missing voters have to come back before anybody can lead."""
-    names = tuple(sorted((one.server for one in members.missing), key=str))
-    enough = -members.spare
+    """Say which of the missing voters must return before a leader can be elected."""
+    names = tuple(sorted((absence.server for absence in members.missing), key=str))
+    enough = members.lacking if members.all_vote and members.lacking else len(names)
     which = servers(names) if enough == len(names) else servers(names, "or")
     if 1 < enough < len(names):
         which = f"{enough} of {servers(names)}"
-    verb = "start" if all(one.kind == "down" for one in members.missing) else "bring back"
+    verb = "start" if all(absence.kind == "down" for absence in members.missing) else "bring back"
     return f"{verb} {which}"

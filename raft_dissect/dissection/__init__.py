@@ -8,8 +8,7 @@ from contextlib import suppress
 from itertools import chain
 from typing import TYPE_CHECKING, Protocol, runtime_checkable
 
-from raft_dissect.capture import Capture, CaptureError, UnavailableError, open_capture
-from raft_dissect.capture.source import STANDARD_INPUT
+from raft_dissect.capture import Capture, UnavailableError, open_capture
 from raft_dissect.dissection.client_waits import LongWaits, Waited
 from raft_dissect.streams import Engine
 from raft_dissect.streams.wrappers import FEW, is_wrapped, wrappers
@@ -37,7 +36,7 @@ if TYPE_CHECKING:
     from raft_dissect.streams.payload import LargePayloads
     from raft_dissect.tls.decryption import Decryption
     from raft_dissect.tls.estimates import SealedFacts
-    from raft_dissect.tls.estimates.traffic import SealedTraffic
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic
     from raft_dissect.tls.keylog import KeyLog
     from raft_dissect.values import Arrival, Event
     from raft_dissect.values.capture_time import Item, RunningTime
@@ -124,15 +123,21 @@ class Dissection:
         self._items = _open(source, follow)
         self._ports = ports
         self._decryption: Decryption | None = None
-        self._unwrapping = _begin_unwrapping() if via_tshark else None
+        self._unwrapping: Unwrapping | None = None
         self._may_unwrap = via_tshark is None
-        self._watches_sealed = watch_sealed
-        # Plain files are gone through again if they turn out to hold TLS; of anything else all is looked at.
-        capture = self.capture
-        read_once = via_tshark or capture is None or capture.size is None or STANDARD_INPUT in capture.files
-        self._sealed = _begin_sealed(ports) if watch_sealed and read_once else None
-        if tls_keys is not None:
-            self._decryption = self._begin_decryption(tls_keys, grows=follow or not isinstance(self._items, Capture))
+        self.observations = self._engine.observations
+        """What the packets show of hosts and connections so far, for the analysis."""
+        self.observations.supplied_members = members
+        self.observations.records = [] if watch_sealed else None
+        self._encrypted: EncryptedTraffic | None = None
+        try:
+            self._unwrapping = _begin_unwrapping() if via_tshark else None
+            if tls_keys is not None:
+                grows = follow or not isinstance(self._items, Capture)
+                self._decryption = self._begin_decryption(tls_keys, grows=grows)
+        except Exception:
+            self.close()
+            raise
         self._time = time
         self._time_ns = 0
         self._begun = False
@@ -219,8 +224,10 @@ class Dissection:
                     self._waits = False
                     self._engine.sample(self._samples)
                     self._engine.turns.begin_anew()
+                    self.observations.since_ns = self._time_ns + 1
                     self.statistics.begin_anew()
                 for batch, beat_ns in self._take(item, beats, every_ns if together else 0):
+                    self._observe(batch)
                     yield self._inside(batch), beat_ns
                 if isinstance(item, TimePassed):
                     engine.recorded_until(item.time_ns)
@@ -228,11 +235,15 @@ class Dissection:
             if self._waits:
                 self.statistics.begin_anew()  # there was nothing in the period
         finally:
-            for stage in (self._unwrapping, self._decryption):
-                if stage is not None:
-                    stage.stop()
-            if isinstance(source, PacketSource):
-                source.close()
+            self.close()
+
+    def close(self) -> None:
+        """Close the capture and stop tshark. Iterating to the end does that too."""
+        for stage in (self._unwrapping, self._decryption):
+            if stage is not None:
+                stage.stop()
+        if isinstance(self._items, PacketSource):
+            self._items.close()
 
     def _take(self, item: Item, beats: Beats | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
         """Feed one item, with the beats that pass before it and inside it."""
@@ -267,25 +278,43 @@ class Dissection:
             return batch
         return MessageBatch.of([event for _, event in batch.others if _identifies(event)])
 
+    @property
+    def encrypted(self) -> EncryptedTraffic | None:
+        """The Raft links inside TLS that was not decrypted; None without TLS, or unless `watch_sealed` was given."""
+        is_opened = self._decryption is not None and self._decryption.counts["decrypted"]
+        return None if is_opened else self._encrypted
+
     def sealed(self) -> tuple[SealedFacts, ...]:
         """What is estimated so far of servers inside TLS that was not decrypted.
 
         Nothing unless it was asked for.
         """
-        opened = self._decryption is not None and self._decryption.counts["decrypted"]
-        if not self._watches_sealed or opened or not self.tls_ports():
+        traffic, statistics = self.encrypted, self.statistics
+        if traffic is None:
             return ()
         from raft_dissect.tls.estimates.estimates import estimate  # few captures are of TLS
 
-        if self._sealed is None:
-            self._sealed = _begin_sealed(self._ports)
-            try:
-                with open_capture(self.capture.files if self.capture is not None else []) as capture:
-                    for item in capture.blocks() if self._period is None else self._period.inside(capture.blocks()):
-                        self._sealed.feed(item)
-            except CaptureError:
-                return ()  # it was there before
-        return estimate(self._sealed)
+        times = statistics.first_ns or 0, statistics.last_ns or 0
+        return tuple(estimate(links, *times, traffic.dropped) for links in traffic.groups())
+
+    def forget(self, before_ns: int) -> None:
+        """Drop the observations that ended before a time, in nanoseconds since the epoch."""
+        self.observations.forget(before_ns)
+        if self._encrypted is not None:
+            self._encrypted.forget(before_ns)
+
+    def _observe(self, batch: MessageBatch) -> None:
+        """Record what belongs to no single cluster, and pass the TLS records on."""
+        observations = self.observations
+        for _, event in batch.others:
+            if isinstance(event, MemberList):
+                observations.member_lists.append(event)
+            elif isinstance(event, ProcessEvent):
+                observations.process(event)
+        if observations.records:
+            self._encrypted = self._encrypted or _begin_encrypted()
+            self._encrypted.feed(() if self._waits else observations.records)
+            observations.records.clear()
 
     def _begin_decryption(self, keys: Path | KeyLog | None = None, grows: bool = False) -> Decryption:
         from raft_dissect.tls.decryption import Decryption  # start-up counts: few captures are of TLS
@@ -313,8 +342,6 @@ class Dissection:
         if self._unwrapping is not None or self._may_unwrap:
             items = self._unwrapped(items)
         for item in items:
-            if self._sealed is not None and (self._period is None or self._period.has_begun):
-                self._sealed.feed(item)
             if isinstance(item, TlsSecrets):
                 self._decryption = self._decryption or self._begin_decryption()
                 self._decryption.add(item)
@@ -366,10 +393,10 @@ def _identifies(event: Event) -> bool:
     return isinstance(event, (StreamOpened, MemberList))
 
 
-def _begin_sealed(ports: Collection[int] | None) -> SealedTraffic:
-    from raft_dissect.tls.estimates.traffic import SealedTraffic  # few captures are of TLS
+def _begin_encrypted() -> EncryptedTraffic:
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic  # few captures are of TLS
 
-    return SealedTraffic(ports)
+    return EncryptedTraffic()
 
 
 def _begin_unwrapping() -> Unwrapping:

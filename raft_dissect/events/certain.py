@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Snapshot
 from raft_dissect.events.kinds import KINDS, ConnectionChange, Restart
+from raft_dissect.values import Place
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -13,8 +14,10 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName, Transfer
     from raft_dissect.cluster.servers.registry import Servers
     from raft_dissect.events.finished import Finished
-    from raft_dissect.values import Message, Place
+    from raft_dissect.values import Message
 
+_INSTANT_NS = 50_000_000
+"""Messages that were queued arrive within this time, and a deposed leader learns of its successor."""
 _SILENCE_NS = 1_000_000_000
 """Nanoseconds without anything new after which a round without a winner, or a leader without a message, is over."""
 _ANSWER_NS = 30_000_000_000
@@ -150,6 +153,8 @@ def _elections(facts: ClusterFacts, listening: Listening, finished: Finished) ->
 def _leaders(facts: ClusterFacts, listening: Listening, endings: Endings, finished: Finished) -> Iterator[CertainEvent]:
     newest = max([leadership.term for leadership in facts.leaders], default=0)
     for leadership in finished.others("leader", facts.leaders):
+        if leadership.term not in endings and _is_stale(leadership, facts):
+            continue
         key = (leadership.term, leadership.first)
         yield CertainEvent("leader", leadership.first, leadership, key, (leadership.term, leadership.leader))
         told = endings.setdefault(leadership.term, {})
@@ -172,6 +177,21 @@ def _leaders(facts: ClusterFacts, listening: Listening, endings: Endings, finish
                 # What waited for a connection can show a leader when another one has long followed it.
                 place = max(leadership.ended, leadership.first)
             yield CertainEvent("leader_ended", place, leadership, (*key, leadership.last, is_final))
+
+
+def _is_stale(leadership: Leadership, facts: ClusterFacts) -> bool:
+    """Whether a leader was only heard for an instant, from TCP's queue or on waking up, or that is not yet excluded."""
+    if leadership.last.time_ns - leadership.first.time_ns >= _INSTANT_NS:
+        return False
+    if any(election.term == leadership.term for election in facts.elections):
+        return False
+    soon = Place(leadership.last.time_ns + _SILENCE_NS, 0)
+    is_outdated = any(change.new > leadership.term and change.place <= soon for change in facts.term_changes)
+    is_outdated |= any(other.term > leadership.term and other.first <= soon for other in facts.leaders)
+    is_answered = any(
+        change.new == leadership.term and change.server != leadership.leader for change in facts.term_changes
+    )
+    return is_outdated or not is_answered
 
 
 def _told_as(leadership: Leadership, told: dict[Place, EndedLeadership]) -> Place:

@@ -48,10 +48,11 @@ def _catch_up_ended(fact: CatchUp) -> str:
 
 def _missing(fact: Absence) -> str:
     return {
-        "down": "{server} is down: its machine answers, its process does not run",
-        "gone": "{server} is gone: its machine acknowledges nothing",
-        "hung": "{server} hangs: its machine acknowledges what it is sent, and it says nothing",
-        "cut_off": "{server} is cut off: it speaks, and what its leader sends does not reach it",
+        "down": "{server} is down: its process is not running",
+        "gone": "{server} is unreachable: its host acknowledges nothing",
+        "hung": "{server} is hung: its host acknowledges requests, but it does not respond",
+        "cut_off": "{server} is cut off: it runs, but its link to the leader is blocked",
+        "unresponsive": "{server} does not respond",
     }[fact.kind]
 
 
@@ -92,6 +93,11 @@ KINDS: dict[str, Kind] = {
         "warning",
     ),
     "leader": Kind("a server leads a term", "{leader} leads term {term}", "good", "leadership"),
+    "leader_estimated": Kind(
+        "a server seems to lead, judging by the sizes and times of TLS records",
+        "{leader} seems to lead (estimated from encrypted traffic)",
+        "good",
+    ),
     "leader_ended": Kind(
         "a leader leads no longer, or fell silent", "{leader} no longer leads term {term}: {ended_by}", "problem"
     ),
@@ -108,8 +114,8 @@ KINDS: dict[str, Kind] = {
         "a follower that was silent is heard again", "{follower} is heard again after {seconds}", "good"
     ),
     "server_missing": Kind(
-        "a server has been down for two seconds, or gone or cut off for four, or is a leader that hangs; of a follower "
-        "that hangs `follower_silent` says it",
+        "a server has been down for two seconds, or missing in another way for four; for a hung follower whose "
+        "messages are readable, `follower_silent` is emitted instead",
         _missing,
         "problem",
     ),
@@ -183,6 +189,12 @@ KINDS: dict[str, Kind] = {
         "{server} moves from {old} to {new} with the configuration at index {conf_index}",
         "warning",
     ),
+    "finding_begun": Kind(
+        "a warning or problem of the [report](report.md) has become certain; it has the keys of a finding",
+        "{severity}: {text} {advice}",
+        "problem",
+    ),
+    "finding_ended": Kind("what such a finding reported is over", "resolved: {text}", "good"),
     "diagnostic": Kind(
         "packets or bytes are missing from the capture, or are not valid Raft messages", _diagnostic, "problem"
     ),
@@ -224,6 +236,12 @@ class Restart(NamedTuple):
     """A server that was started anew."""
 
     server: ServerName
+
+
+class EstimatedLeader(NamedTuple):
+    """A server that seems to lead a cluster inside TLS."""
+
+    leader: ServerName
 
 
 class VoterCount(NamedTuple):

@@ -22,9 +22,10 @@ if TYPE_CHECKING:
 
 _LASTING_NS: dict[AbsenceKind, int] = {
     "down": 2_000_000_000,
-    "hung": 2_000_000_000,
+    "hung": 4_000_000_000,
     "gone": 4_000_000_000,
     "cut_off": 4_000_000_000,
+    "unresponsive": 4_000_000_000,
 }
 """Nanoseconds after which it is certain how a server is missing.
 
@@ -57,7 +58,7 @@ class Missing:
             yield from self._absence(absence, facts, listening)
         long_ago_ns = listening.now_ns - _SETTLED_NS
         self._over = {one for one in facts.absences if one.ended is not None and one.ended.time_ns < long_ago_ns}
-        yield from self._returned(facts)
+        yield from self._returned(facts, listening)
         yield from self._voters(facts, listening)
 
     def _rename(self, facts: ClusterFacts) -> None:
@@ -74,7 +75,8 @@ class Missing:
     def _absence(self, absence: Absence, facts: ClusterFacts, listening: Listening) -> Iterator[CertainEvent]:
         told = self._told.get(absence.server)
         if told is not None and told.ended is None:
-            if absence.ended is not None and absence.ended > told.begun:
+            is_certain = not _awaits_retransmission(absence, facts, listening)
+            if absence.ended is not None and absence.ended > told.begun and is_certain:
                 yield from self._back(told, absence.ended, facts)
             return
         if told is not None and told.ended is not None and absence.begun < told.ended:
@@ -83,21 +85,22 @@ class Missing:
                 return
             # It was taken to be back, and is missing still or again.
             absence = absence._replace(begun=told.ended, place=max(absence.place, told.ended))
-        if _lasts(absence, listening) and _is_as_it_seems(absence, facts):
+        if _lasts(absence, listening, facts) and _is_as_it_seems(absence, facts):
             self._told[absence.server] = absence._replace(ended=None)
             yield CertainEvent("server_missing", absence.place, absence, (absence.server, absence.place))
             if absence.ended is not None:
                 yield from self._back(absence, absence.ended, facts)
 
-    def _returned(self, facts: ClusterFacts) -> Iterator[CertainEvent]:
+    def _returned(self, facts: ClusterFacts, listening: Listening) -> Iterator[CertainEvent]:
         """Those that were heard since, and of whom nothing shows any more that they are missing."""
         if not self._told:
             return
-        missing = {one.server for one in facts.absences if one.ended is None}
+        missing = {absence.server for absence in facts.absences if absence.ended is None}
         seen = {one.name: one.last_seen for one in facts.servers}
         for name, told in list(self._told.items()):
             last = seen.get(name)
-            if told.ended is None and name not in missing and last is not None and last > told.place:
+            is_missing = name in missing or _awaits_retransmission(told, facts, listening)
+            if told.ended is None and not is_missing and last is not None and last > told.place:
                 yield from self._back(told, last, facts)
 
     def _back(self, absence: Absence, ended: Place, facts: ClusterFacts) -> Iterator[CertainEvent]:
@@ -110,10 +113,10 @@ class Missing:
             return
         members = quorum(facts, Place(listening.now_ns, 0))
         # Who is cut off from a leader may well elect another one together with others.
-        missing = tuple(one for one in members.missing if one.kind != "cut_off")
+        missing = tuple(one for one in members.missing if one.kind not in ("cut_off", "unresponsive"))
         members = members._replace(missing=missing)
         if self._too_few is None:
-            lasting = members._replace(missing=tuple(one for one in missing if _lasts(one, listening)))
+            lasting = members._replace(missing=tuple(one for one in missing if _lasts(one, listening, facts)))
             if (
                 lasting.all_vote
                 and lasting.shows_all
@@ -131,6 +134,17 @@ class Missing:
             yield CertainEvent("quorum_back", place, _count(members), (since,))
 
 
+def _awaits_retransmission(absence: Absence, facts: ClusterFacts, listening: Listening) -> bool:
+    """Whether only TCP's next attempt will show that an unreachable server is back. Each pause is twice as long."""
+    if absence.kind != "gone" or absence.reached is not None:
+        return False
+    signs = (sign for sign in facts.unreached if sign.receiver == absence.server and sign.kind == "unacknowledged")
+    return any(
+        sign.ended is None and listening.now_ns < 2 * sign.last.time_ns - sign.place.time_ns + _SILENCE_NS
+        for sign in signs
+    )
+
+
 def _is_replaced(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether another server has begun to speak where the missing one was: then nobody is back."""
     missing = facts.server(absence.server)
@@ -143,8 +157,10 @@ def _is_replaced(absence: Absence, facts: ClusterFacts) -> bool:
     return False
 
 
-def _lasts(absence: Absence, listening: Listening) -> bool:
+def _lasts(absence: Absence, listening: Listening, facts: ClusterFacts) -> bool:
     lasting_ns = _LASTING_NS[absence.kind]
+    if absence.kind == "gone":  # by then a server behind a firewall has asked for votes
+        lasting_ns = max(lasting_ns, round(2.5e9 * facts.election_timeout_seconds))
     if absence.ended is not None:
         return absence.ended.time_ns - absence.begun.time_ns >= lasting_ns
     return listening.silence(absence.place) >= lasting_ns
@@ -158,7 +174,7 @@ def _is_as_it_seems(absence: Absence, facts: ClusterFacts) -> bool:
     if absence.kind == "cut_off":  # from its leader, or from one that another has followed
         before, now = facts.leader_at(absence.place), max(facts.leaders, key=_last_of, default=None)
         return before is not None and now is not None and before.leader == now.leader
-    if absence.kind != "hung":
+    if absence.kind not in ("hung", "unresponsive") or facts.estimated:
         return True
     until_ns = NEVER_NS if absence.ended is None else absence.ended.time_ns
     meanwhile = between(facts.silences, Place(absence.begun.time_ns, 0), Place(until_ns, sys.maxsize))

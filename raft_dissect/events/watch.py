@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Protocol
 
 from raft_dissect.cluster.state.health import health
 from raft_dissect.events.certain import Listening, begun_snapshot, certain_events
+from raft_dissect.events.estimated import EstimatedWatch
 from raft_dissect.events.finished import Finished
 from raft_dissect.events.kinds import ClusterEvent
 from raft_dissect.events.missing import Missing
@@ -22,7 +23,9 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import Analysis
     from raft_dissect.cluster.facts import ClusterFacts
     from raft_dissect.cluster.state.health import Health
+    from raft_dissect.dissection import Dissection
     from raft_dissect.events.certain import CertainEvent, Endings
+    from raft_dissect.events.findings import FindingEvents
     from raft_dissect.values import Arrival, Message, Stream
     from raft_dissect.values.batches import MessageBatch
 
@@ -70,6 +73,9 @@ class _Cluster:
         self.finished = Finished()
         self.facts: ClusterFacts | None = None
         self.health: Health | None = None
+        self.findings: FindingEvents | None = None
+        self.is_diagnosed = True
+        """Whether the findings were polled since the last look."""
 
 
 class Watch:
@@ -79,8 +85,13 @@ class Watch:
     from which it was written. What happened longer than `HISTORY_NS` ago is forgotten, so that memory stays bounded.
     """
 
-    def __init__(self, analyses: Analyses) -> None:
-        """`analyses` are those of the clusters; whoever made them feeds them."""
+    def __init__(self, analyses: Analyses, dissection: Dissection | None = None) -> None:
+        """`analyses` are those of the clusters; whoever made them feeds them.
+
+        With the `dissection` that they come from, the findings of the report are events too, and so is what happens in
+        clusters inside TLS, if it was made with `watch_sealed`.
+        """
+        self.estimated = None if dissection is None else EstimatedWatch(dissection)
         self._analyses = analyses
         self._told: dict[tuple[object, ...], int] = {}
         self._endings: Endings = {}
@@ -97,6 +108,8 @@ class Watch:
     def note(self, batch: MessageBatch, row: int = 0) -> None:
         """Take note of what a batch says, of its messages from a row on; the analyses were fed with it."""
         self._pace.note(batch, row)
+        if self.estimated is not None and not self._clusters:
+            self.estimated.note(batch)
         for _, event in batch.others:
             if isinstance(event, Diagnostic) and event.kind in _TOLD:
                 self._diagnostic(event)
@@ -113,7 +126,7 @@ class Watch:
 
     def due_ns(self) -> int:
         """Before this time a look finds nothing, if nothing comes but what the same servers go on to say."""
-        if self._waiting or self._shows_health:
+        if self._waiting or self._shows_health or not self._clusters:
             return 0
         for analysis in self._analyses.present():
             known = self._clusters.get(analysis)
@@ -123,19 +136,19 @@ class Watch:
 
     def _pending_ns(self) -> int:
         """When to look at what is open, though nothing came but steady traffic."""
-        if self._pace.was_calm:
-            return NEVER_NS
-        return min((self._next_look_ns(known) for known in self._clusters.values()), default=NEVER_NS)
+        diagnosis_ns = min(map(self._diagnosis_ns, self._clusters.values()), default=NEVER_NS)
+        looks = () if self._pace.was_calm else map(self._next_look_ns, self._clusters.values())
+        return min([diagnosis_ns, *looks])
 
     def _next_look_ns(self, known: _Cluster) -> int:
         """What time decides it decides soon: the longer nothing has changed, the less is left to find."""
         calm_ns = known.looked_ns - max(known.changed_ns, self._pace.silent_ns)
         return known.looked_ns + max(_PENDING_NS, calm_ns // 2)
 
-    def look(self, now_ns: int, arriving: Iterable[Arrival] = ()) -> list[ClusterEvent]:
+    def look(self, now_ns: int, arriving: Iterable[Arrival] = (), *, is_last: bool = False) -> list[ClusterEvent]:
         """What has become certain up to a time, in nanoseconds since the epoch, and was not told before.
 
-        `arriving` are the messages that are still coming.
+        `arriving` are the messages that are still coming. With `is_last` the capture is over.
         """
         analyses = self._analyses.present()
         is_calm, is_told = self._pace.is_calm(now_ns), bool(self._waiting)
@@ -150,13 +163,39 @@ class Watch:
                 if is_settled or now_ns < self._next_look_ns(known):
                     continue
             self._waiting += self._look(analysis, known, now_ns, number)
-            known.looked_ns = now_ns
+            known.looked_ns, known.is_diagnosed = now_ns, False
+        self._waiting += self._diagnose(analyses, now_ns, is_last=is_last)
         for arrival in arriving:
             self._arriving(arrival.message, analyses)
         if now_ns - self._forgot_ns >= _FORGET_NS:
             self._forget(now_ns)
         found, self._waiting = sorted(self._waiting, key=attrgetter("place")), []
         return found
+
+    def _diagnose(self, analyses: Sequence[Analysis], now_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
+        """Poll the findings after each look, and in a calm cluster whenever the history is trimmed."""
+        if self.estimated is None:
+            return
+        if not analyses:
+            yield from self.estimated.poll(now_ns, self._whole_ns, is_last=is_last)
+            return
+        self.estimated.clusters.clear()
+        from raft_dissect.events.findings import FindingEvents  # start-up counts: `messages` has no use for it
+
+        for number, analysis in enumerate(analyses):
+            known = self._clusters[analysis]
+            findings = known.findings = known.findings or FindingEvents()
+            is_due = now_ns >= self._diagnosis_ns(known) or now_ns - self._forgot_ns >= _FORGET_NS
+            facts = analysis.facts(now_ns) if is_due or is_last else None
+            if facts is not None:
+                known.is_diagnosed = True
+                yield from findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
+
+    @staticmethod
+    def _diagnosis_ns(known: _Cluster) -> int:
+        """When the findings of a cluster are polled next, if nothing else happens."""
+        findings = known.findings
+        return NEVER_NS if findings is None or (known.is_diagnosed and not findings.is_pending) else findings.due_ns
 
     def health(self, analysis: Analysis) -> Health | None:
         """How a cluster was at the last look; None before the first one."""
@@ -218,11 +257,13 @@ class Watch:
         present = self._analyses.present()
         for analysis in present:
             analysis.forget(before)
+        if self.estimated is not None:
+            self.estimated.forget(before)
         self._clusters = {analysis: known for analysis, known in self._clusters.items() if analysis in present}
         self._told = {key: time for key, time in self._told.items() if time >= before or key[0] == "server"}
         self._endings = {
             term: told
             for term, told in self._endings.items()
-            if any(ended.last.time_ns >= before for ended in told.values())
+            if not told or any(ended.last.time_ns >= before for ended in told.values())
         }
         self._gaps = {key: time for key, time in self._gaps.items() if time >= before}

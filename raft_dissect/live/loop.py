@@ -50,7 +50,7 @@ class Loop:
         self._sources = sources
         self._now_ns = now_ns
         self._audit = AuditBuilder(rules_off, self._found)
-        self._watch = Watch(self._audit)
+        self._watch = Watch(self._audit, dissection)
         self._happened: Counter[str] = Counter()
         self._findings: Counter[tuple[str, str]] = Counter()
         self._tls_ports: Sequence[int] = ()
@@ -80,7 +80,7 @@ class Loop:
         self._audit.verdicts(self._dissection)
         if self._clients is not None:
             self._executed(self._clients.close(self._dissection.take_clients()))
-        self._tell(end_ns, ())
+        self._tell(end_ns, (), is_last=True)
         last = self._snapshot(end_ns, (), self._states(end_ns))
         for view in self._views:
             view.finish(last)
@@ -107,8 +107,8 @@ class Loop:
             if gaps and view.wants_statements:
                 view.missed(gaps)
 
-    def _tell(self, now_ns: int, arriving: Sequence[Arrival]) -> None:
-        events = self._watch.look(now_ns, arriving)
+    def _tell(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> None:
+        events = self._watch.look(now_ns, arriving, is_last=is_last)
         self._happened.update(event.kind for event in events)
         for view in self._views:
             if events:

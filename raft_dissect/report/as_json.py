@@ -8,7 +8,7 @@ from operator import call
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.diagnosis.words import seconds_between
-from raft_dissect.report.fact_records import FactRecords
+from raft_dissect.report.fact_records import FactRecords, finding_record
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.tables import FACTS
 from raft_dissect.results.model import SCHEMA
@@ -90,27 +90,7 @@ class _Writer:
         ]
 
     def finding(self, finding: Finding) -> Record:
-        places = [self._facts.place(place) for place in finding.evidence]
-        return {
-            **(places[0] if places else {"frame": None, "time": None}),
-            "severity": finding.severity,
-            "kind": finding.kind,
-            "text": finding.text,
-            "advice": finding.advice,
-            "cluster": finding.cluster,
-            "servers": list(finding.servers),
-            "evidence": places,
-            "effects": [
-                {
-                    "kind": effect.kind,
-                    "text": effect.text,
-                    "servers": list(effect.servers),
-                    "evidence": [self._facts.place(place) for place in effect.evidence],
-                }
-                for effect in finding.effects
-            ],
-            "caused_by": finding.caused_by,
-        }
+        return finding_record(finding, self._facts)
 
     def cluster(self, facts: ClusterFacts) -> Record:
         lists = {name: partial(self._each, getattr(facts, name)) for name in FACTS if hasattr(facts, name)}

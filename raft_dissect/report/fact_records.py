@@ -14,6 +14,7 @@ from raft_dissect.wire import ConfigurationServer
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from raft_dissect.diagnosis import Finding
     from raft_dissect.report.tables import Columns
     from raft_dissect.report.times import Clock
 
@@ -65,3 +66,29 @@ class FactRecords:
         if type(value).__name__ in _KINDS:
             return self.fact(value)
         return value._asdict() if isinstance(value, (Refusal, Spread)) else value
+
+
+def finding_record(finding: Finding, facts: FactRecords) -> Record:
+    """Return a finding as `report` and `events` write it."""
+    places = [facts.place(place) for place in finding.evidence]
+    return {
+        **(places[0] if places else {"frame": None, "time": None}),
+        "severity": finding.severity,
+        "kind": finding.kind,
+        "text": finding.text,
+        "advice": finding.advice,
+        "cluster": finding.cluster,
+        "servers": list(finding.servers),
+        "evidence": places,
+        "ended": None if finding.ended is None else facts.place(finding.ended),
+        "effects": [
+            {
+                "kind": effect.kind,
+                "text": effect.text,
+                "servers": list(effect.servers),
+                "evidence": [facts.place(place) for place in effect.evidence],
+            }
+            for effect in finding.effects
+        ],
+        "caused_by": finding.caused_by,
+    }

@@ -91,6 +91,7 @@ ABSENCES: dict[str, str] = {
     "gone": "acknowledges nothing",
     "hung": "acknowledges, and says nothing",
     "cut_off": "is there, and not reached",
+    "unresponsive": "does not respond",
 }
 UNREACHED: dict[str, str] = {
     "refused": "refused",

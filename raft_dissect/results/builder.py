@@ -6,12 +6,12 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
-from raft_dissect.cluster.network.reach import Reach
+from raft_dissect.cluster.estimated.discovery import EstimatedClusters
 from raft_dissect.content.writes import Samples
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.results.model import MAX_DIAGNOSTICS, CaptureFacts, Report
-from raft_dissect.values import Diagnostic, Endpoint, HostNotice, TransportEvent
+from raft_dissect.values import Diagnostic
 
 if TYPE_CHECKING:
     from raft_dissect.dissection import Dissection
@@ -29,7 +29,7 @@ class ReportBuilder:
         self._partial = 0
         self._diagnosed: Counter[str] = Counter()
         self._diagnostics: list[Diagnostic] = []
-        self._reach = Reach()
+        self._estimated = EstimatedClusters()
 
     def feed(self, batch: MessageBatch) -> None:
         """Take a batch of events."""
@@ -39,20 +39,20 @@ class ReportBuilder:
             self._writes.message(message, payload)
         self._messages += len(batch)
         self._partial += batch.partial
+        self._estimated.feed(batch)
         for _, event in batch.others:
-            if isinstance(event, TransportEvent):
-                self._reach.event(event)
-            elif isinstance(event, HostNotice):
-                self._reach.notice(event)
-            elif isinstance(event, Diagnostic):
+            if isinstance(event, Diagnostic):
                 self._diagnosed[event.kind] += 1
                 if len(self._diagnostics) < MAX_DIAGNOSTICS:
                     self._diagnostics.append(event)
 
-    def forget(self, before_ns: int) -> None:
+    def forget(self, before_ns: int, dissection: Dissection | None = None) -> None:
         """Forget what was over before a time, in nanoseconds since the epoch, so that memory stays bounded."""
         for analysis in self._clusters.present():
             analysis.forget(before_ns)
+        self._estimated.forget(before_ns)
+        if dissection is not None:
+            dissection.forget(before_ns)
 
     def report(self, dissection: Dissection, now_ns: int | None = None) -> Report:
         """The report of all batches that were fed, which came from this dissection.
@@ -80,14 +80,21 @@ class ReportBuilder:
             dissection.wrappers(),
         )
         end_ns = now_ns or statistics.last_ns or 0
-        analysed = [(analysis.facts(end_ns), self._writes.facts(analysis)) for analysis in self._clusters.present()]
-        clusters = tuple(facts._replace(writes=writes) for facts, writes in analysed if facts is not None)
-        sealed, unreached = dissection.sealed(), self._reach.facts(_address)
-        clocks = dissection.capture.clocks if dissection.capture is not None else ()
-        found = diagnose(clusters, unreached, sealed, capture.tls_ports, clocks, capture.files, dissection.waited())
-        return Report(capture, clusters, flattened(found), sealed, unreached)
-
-
-def _address(host: str, port: int | None) -> str:
-    """What a server is called of which nothing but an address is known."""
-    return host if port is None else str(Endpoint(host, port))
+        analysed = [(analysis, analysis.facts(end_ns)) for analysis in self._clusters.present()]
+        read = [(analysis, facts) for analysis, facts in analysed if facts is not None]
+        clusters = tuple(facts._replace(writes=self._writes.facts(analysis)) for analysis, facts in read)
+        unread = [] if read else self._estimated.present(dissection.observations, dissection.encrypted)
+        estimated = tuple(analysis.facts(end_ns) for analysis in unread)
+        found = diagnose(
+            clusters,
+            clocks=dissection.capture.clocks if dissection.capture is not None else (),
+            files=capture.files,
+            waited=dissection.waited(),
+            estimated=estimated,
+            observed_by=[
+                *(analysis.evidence(end_ns) for analysis, _ in read),
+                *(one.evidence(end_ns) for one in unread),
+            ],
+        )
+        sealed = () if read else dissection.sealed()
+        return Report(capture, clusters, flattened(found), sealed, self._estimated.unreached(), estimated)

@@ -4,27 +4,30 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
+from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
+from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import FEW
-from raft_dissect.diagnosis.next_step import about_slow_writes, capture_at, next_step, steps
-from raft_dissect.diagnosis.sealed import cluster_of
+from raft_dissect.diagnosis.next_step import about_slow_writes, capture_at, first_sentence, next_step
 from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.util.addresses import split
+from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, ServerName
-    from raft_dissect.cluster.state.health import Health, HealthState
+    from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Finding
-    from raft_dissect.results.model import Report
+    from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.values import Place
 
 _LACKING: dict[LeaderUnknownCause, tuple[str, str]] = {
     "one_sender": ("the capture has the messages of one server alone", "capture both directions"),
     "unseen_leader": ("followers answer a leader whose messages the capture lacks", "capture both directions"),
-    "begun_midway": ("nobody was heard to lead, or to ask for votes", "capture for longer"),
-    "one_place": ("all packets are with one server, which may not hear the leader", "capture at the others"),
+    "begun_midway": ("the capture shows no leader and no election", "capture for longer"),
+    "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
     "voter_has_leader": ("a voter says that it has a leader, which the capture lacks", "capture at that voter"),
     "unreadable": ("what the last leader sent could not be read", "capture without gaps"),
 }
@@ -55,50 +58,68 @@ def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) ->
     `ports` are those that are known to carry Raft. So many servers must be heard at `least` to be taken for all.
     """
     found = [
-        _condition(facts, [one for one in report.root_causes if one.cluster == number], least)
-        for number, facts in enumerate(report.clusters)
+        _condition(
+            _confirmed(facts, ports), [finding for finding in report.root_causes if finding.cluster == number], least
+        )
+        for number, facts in enumerate(report.all_clusters)
     ]
-    for sealed in () if found else report.sealed:
-        facts = cluster_of(sealed, report.unreached)
-        names = {one.name for one in facts.servers}
-        findings = [one for one in report.root_causes if names.intersection(one.servers)]
-        one = _condition(facts, findings, least)._replace(term=None, estimated=True)
-        if one.state == "unknown" and one.leader is None:
-            one = one._replace(reason="who leads cannot be told")
-        found.append(one)
-    if not found:
-        from raft_dissect.results.unread import without_raft  # few captures need it
+    return tuple(found) or (_without_cluster(report.capture),)
 
-        found = [without_raft(report, ports)]
-    return tuple(found)
+
+def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
+    """Any client may fail to connect. On a port that is known to carry Raft, the hosts that do are its servers."""
+    if facts.confirmed or not all(split(server.addresses[0])[1] in map(str, ports) for server in facts.servers):
+        return facts
+    gap = facts.leader_unknown[-1]
+    return settled(facts._replace(confirmed=True), Leaderless(gap.first, gap.last, begins=True))
+
+
+def _without_cluster(capture: CaptureFacts) -> Condition:
+    if capture.tls_ports:
+        reason, step = "the capture has TLS, but none of it looks like Raft", "capture for longer, or use --process"
+    elif capture.wrappers:
+        reason, step = f"packets are inside {' and '.join(capture.wrappers)}", "install tshark, and add --via-tshark"
+    else:
+        reason = f"there is no Raft in {counted(capture.packets, 'packet')}"
+        step = "capture where the packets of the servers pass"
+    return Condition("unknown", None, reason=reason, next_step=step)
 
 
 def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> Condition:
     found = health(facts, least)
-    if found.state == "unknown":
-        return _unknown(facts, found, findings)
     step = next_step(facts, found, findings)
+    leader, term = (None, None) if found.leader is None else (found.leader.leader, found.leader.term or None)
+    condition = Condition(
+        found.state, found.members, leader, term, estimated=facts.estimated and facts.confirmed and bool(facts.leaders)
+    )
+    if found.state == "no_leader":
+        gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
+        since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
+        return condition._replace(since=since, next_step=step or "wait for the next election")
     if found.leader is None:
-        lasting = [one for one in facts.leaderless if one.ended_by == "capture_end"]
-        is_older = bool(lasting) and lasting[-1].begins
-        since = None if is_older else (lasting or facts.leader_unknown)[-1].first
-        return Condition("no_leader", found.members, since=since, next_step=step or "wait for the next election")
-    leader, term = found.leader.leader, found.leader.term
-    was_elected = any(one.candidate == leader and one.term == term for one in facts.elections)
+        reason, advice = _why_no_leader_is_seen(facts, findings)
+        return condition._replace(reason=reason, next_step=step or advice)
+    if found.state == "unknown" and (step is None or found.members.lacking):
+        reason = _why_followers_are_unknown(found.leader.leader, found.members)
+        return condition._replace(reason=reason, next_step=step or capture_at(facts, found))
+    was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     todo = "; ".join(filter(None, (step, about_slow_writes(findings)))) or None
-    return Condition("degraded" if step else "healthy", found.members, leader, term, since, next_step=todo)
+    return condition._replace(state="degraded" if step else "healthy", since=since, next_step=todo)
 
 
-def _unknown(facts: ClusterFacts, found: Health, findings: Sequence[Finding]) -> Condition:
-    missing = steps(found.members.missing, findings)
-    if found.leader is None:
-        cause = facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"
-        reason, step = _LACKING[cause]
-        return Condition("unknown", found.members, reason=reason, next_step=missing or step)
-    leader, term = found.leader.leader, found.leader.term
-    others = [name for name in found.members.voters if name != leader and name not in found.members.unseen]
-    heard = f"only {servers(others)}" if others else "nobody"
-    reason = f"{server(leader)} leads, and {heard} {'are' if len(others) > 1 else 'is'} heard to follow"
-    step = capture_at(leader, knows_all=bool(found.members.unseen))
-    return Condition("unknown", found.members, leader, term, reason=reason, next_step=step)
+def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding]) -> tuple[str, str]:
+    isolated = next((finding for finding in findings if finding.kind == "peers_down"), None)
+    if isolated is not None:
+        return first_sentence(isolated.text), first_sentence(isolated.advice)
+    return _LACKING[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
+
+
+def _why_followers_are_unknown(leader: ServerName, members: Quorum) -> str:
+    absent = {leader, *members.unseen, *(absence.server for absence in members.missing)}
+    followers = [name for name in members.voters if name not in absent]
+    if not followers:
+        return f"{server(leader)} leads, but no follower is visible"
+    return (
+        f"{server(leader)} leads, but only {servers(followers)} {'are' if len(followers) > 1 else 'is'} seen to follow"
+    )

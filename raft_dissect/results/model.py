@@ -63,6 +63,13 @@ class Report(NamedTuple):
     """What is estimated of servers whose TLS was not decrypted."""
     unreached: tuple[Unreached, ...] = ()
     """Whom hosts could not reach, by hosts and addresses, where there is no cluster whose facts have it."""
+    estimated: tuple[ClusterFacts, ...] = ()
+    """Where no Raft message could be read: the clusters that TLS records and failed connections show."""
+
+    @property
+    def all_clusters(self) -> tuple[ClusterFacts, ...]:
+        """The clusters that `Finding.cluster` counts, whether they were read or estimated."""
+        return (*self.clusters, *self.estimated)
 
     @property
     def root_causes(self) -> tuple[Finding, ...]:

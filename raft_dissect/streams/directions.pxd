@@ -2,6 +2,7 @@
 
 import cython
 
+from raft_dissect.values.activity cimport Activity
 from raft_dissect.values.messages cimport Message, Stream
 
 
@@ -22,6 +23,7 @@ cdef class FramerState:
 
 
 cdef class Host:
+    cdef public Activity activity
     cdef public long long heard_ns
     cdef public long long back_ns
     cdef public long long back_frame
@@ -30,6 +32,10 @@ cdef class Host:
 
 cdef class Direction:
     cdef public Host host
+    cdef public Activity activity
+    cdef public object records
+    cdef public long long first_position
+    cdef public long long segments_at_loss
     cdef public bytes key
     cdef public unsigned long long hosts
     cdef public unsigned long long ports

@@ -8,6 +8,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams.segments import ACK, NO_STAMP
+from raft_dissect.values.activity import Activity
 from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
@@ -17,6 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.streams.reassembly import Reassembly
     from raft_dissect.streams.segments import Segment
     from raft_dissect.streams.speakers import Speaker
+    from raft_dissect.streams.tls_records import RecordFollower
     from raft_dissect.streams.transport import Shut, Unacknowledged
     from raft_dissect.values.messages import Message, Stream
 
@@ -79,7 +81,7 @@ class FramerState:
 class Host:
     """What connections of one host have in common."""
 
-    __slots__ = ("back_file", "back_frame", "back_ns", "heard_ns")
+    __slots__ = ("activity", "back_file", "back_frame", "back_ns", "heard_ns")
 
     def __init__(self) -> None:
         self.heard_ns = 0
@@ -87,6 +89,7 @@ class Host:
         self.back_ns = 1
         """When it was heard again after it was missed; 0 while it is, and 1 if it never was."""
         self.back_frame = self.back_file = 0
+        self.activity = Activity()
 
     @property
     def back(self) -> Place:
@@ -105,11 +108,13 @@ class Direction:
 
     __slots__ = (
         "acknowledged",
+        "activity",
         "connection",
         "ease",
         "ended",
         "fin",
         "fin_place",
+        "first_position",
         "former",
         "framer",
         "held",
@@ -126,6 +131,8 @@ class Direction:
         "peer",
         "ports",
         "reassembly",
+        "records",
+        "segments_at_loss",
         "sent",
         "sent_end",
         "shut",
@@ -158,6 +165,13 @@ class Direction:
         self.connection: Connection
         self.host = Host()
         """Whose packets these are."""
+        self.activity = Activity()
+        """When it sent new payload."""
+        self.records: RecordFollower | None = None
+        """Follows its TLS records, if it has any and they are wanted."""
+        self.first_position = 0
+        """Of the first payload that was captured."""
+        self.segments_at_loss = 0
         self.ease = NOTHING
         """What the fast path may do with its segments."""
         self.fin = UNKNOWN

@@ -15,6 +15,7 @@ from raft_dissect.streams.fastpath import NEVER, FastPath
 from raft_dissect.streams.fragments import Fragments
 from raft_dissect.streams.framing import FramerOptions
 from raft_dissect.streams.notices import Notices
+from raft_dissect.streams.observer import Observer
 from raft_dissect.streams.payload import Samples
 from raft_dissect.streams.reassembly import FAR, MAX_PENDING, Chunk, follows
 from raft_dissect.streams.segments import (
@@ -111,7 +112,10 @@ class Engine:
         self._events: list[Event] = []
         self._clients: list[ClientEvent] = []
         self._fragments = Fragments(self.statistics.skipped, self._events)
-        self._transport = Transport(self._events)
+        self._observer = Observer()
+        self.observations = self._observer.observations
+        """What the packets show of hosts and connections, whatever they carry."""
+        self._transport = Transport(self._events, self._observer)
         self._notices = Notices(self._events, self._heard_ns)
         self._hosts: dict[bytes, Host] = {}
         self._fast = FastPath(layout, self._look_closer, self._framed, digest_data, keep_payload)
@@ -358,10 +362,11 @@ class Engine:
             if connection.is_asking:
                 self._linger(connection)
                 self._await_answer(connection)
+        self._observer.segment(direction, segment, place)
         if flags & ACK:
             direction.peer.reassembly.acknowledge(segment.acknowledgement)
         if flags & ACK and not direction.stream.synthesized:
-            self._transport.acknowledges(direction.peer, segment.acknowledgement, place)
+            self._transport.acknowledges(direction.peer, segment, place)
         self._transport.window(direction, segment, place)
         if segment.length:
             self._payload(direction, segment, place)
@@ -435,6 +440,7 @@ class Engine:
         reassembly = direction.reassembly
         position = reassembly.position(segment.sequence) + (1 if segment.flags & SYN else 0)
         self._transport.data(direction, segment, position, place)
+        self._observer.payload(direction, segment, position, place)
         direction.seen(place)
         direction.stray = None
         chunk = Chunk(position, segment.data, position + segment.length, self._fast.order, place)
@@ -504,7 +510,10 @@ class Engine:
                 self._see_about(connection)
                 continue
             direction.waiting = False
+            is_midway = direction.reassembly.next == UNKNOWN
             direction.reassembly.give_up(direction.acknowledged)
+            if is_midway:
+                self._transport.unconfirmed(direction)
             self._transport.ended(connection)
             self._count_held(direction)
             self._after(direction, direction.last)
@@ -598,6 +607,7 @@ class Engine:
         if connection.closed:
             return
         connection.closed = True
+        self._observer.over(connection.there)
         if not connection.ignored:
             self._transport.over(connection, self._fast.now)
         for direction in connection.directions:

@@ -10,7 +10,7 @@ from raft_dissect.values.messages cimport Message
 
 cdef bint COMPILED
 cdef int _NOTHING, _NO_DATA, _IN_ORDER, _IGNORED, _MESSAGES, _PAYLOAD, _OTHER, _CLIENT, _PLAIN_IPV4, _TCP, _CONTROL, _SYN, _ACK
-cdef int _STAMPED_WORDS, _SERVERS
+cdef int _STAMPED_WORDS, _WORDS_WITH_SACK, _SERVERS
 cdef Py_ssize_t _TYPE_AT
 cdef long long _STAMP_OPTION, _NO_STAMP
 cdef long long _UNKNOWN, _MASK, _HALF, _ALWAYS_ZERO
@@ -81,6 +81,7 @@ cdef class FastPath:
         self, Direction direction, long long head, Py_ssize_t header, Py_ssize_t size, long long payload,
         long long remaining, long long offset,
     )
+    cdef _records(self, Direction direction, Py_ssize_t at, Py_ssize_t stop)
     cdef _member_list(self, Direction direction, Py_ssize_t at, Py_ssize_t stop)
     cdef _rest(self, Direction direction, Py_ssize_t at, Py_ssize_t stop)
     cdef _said(self, Direction direction, Py_ssize_t at, Py_ssize_t stop)

@@ -67,6 +67,8 @@ _IPV6_HEADERS = struct.Struct(">BxxxHBx36sIIBBH").unpack_from
 """IPv6 and TCP: version, length, protocol, key, sequence, acknowledgement, words, flags, window."""
 _STAMP = struct.Struct(">II").unpack_from
 _STAMPED_WORDS = 8 << 4
+_WORDS_WITH_SACK = 11 << 4
+"""A header of timestamps and one selective acknowledgement, which the engine must see."""
 _STAMP_OPTION = 0x0101080A
 """The timestamps option where it stands alone, as in segments.Segment.stamp."""
 
@@ -249,7 +251,7 @@ class FastPath:
             ease = direction.ease
             if ease == _IGNORED and not flags & _SYN:
                 continue
-            if ease == _NOTHING or flags & _CONTROL != direction.usual_flags or not window:
+            if ease == _NOTHING or flags & _CONTROL != direction.usual_flags or not window or words >= _WORDS_WITH_SACK:
                 closer(index)
                 continue
             expected = direction.reassembly.next
@@ -267,6 +269,8 @@ class FastPath:
                     peer.end_timing(time_ns)
             host = direction.host
             host.heard_ns = time_ns
+            if direction.usual_flags:  # a synthesized packet does not show that it reached the wire
+                host.activity.note(time_ns, frame + index, block.file)
             if not host.back_ns:
                 host.back_ns = time_ns
                 host.back_frame = frame + index
@@ -283,6 +287,9 @@ class FastPath:
                 direction.last_ns = time_ns
                 direction.last_frame = frame + index
                 direction.last_file = block.file
+                direction.activity.note(time_ns, frame + index, block.file)
+                if direction.records is not None:
+                    self._records(direction, payload, stop)
                 if time_ns >= direction.timed_from:
                     direction.begin_timing(expected, time_ns)
                 self._payload(direction, payload, stop)
@@ -353,6 +360,13 @@ class FastPath:
             at = self._messages(direction, at, stop)
         if at < stop:
             self._rest(direction, at, stop)
+
+    def _records(self, direction: Direction, at: int, stop: int) -> None:
+        """Pass the payload of a TLS connection to its record follower."""
+        assert direction.records is not None
+        self.end_at_beat()
+        position = direction.reassembly.next - (stop - at)
+        direction.records.segment(position, self._data[at:stop], stop - at, direction.last)
 
     def _member_list(self, direction: Direction, at: int, stop: int) -> None:
         """Take a segment that may be a part of dqlite's response with the members of the cluster."""

@@ -320,6 +320,8 @@ class Framer(FramerState):
     def _introduce(self, handshake: wire.Handshake) -> None:
         self._recognised()
         self.stream.handshake = handshake
+        if self.stream.observed is not None:
+            self.stream.observed.hello = None  # Raft starts like a client of dqlite, but gets no response
         self._events.append(StreamOpened(self.stream, self._buffer.last, self._offset(self._buffer.position)))
         self._go_on_after_opening(handshake.length)
 

@@ -29,6 +29,7 @@ _LARGEST = 0xFFFF
 
 FIN, SYN, RST, ACK = 1, 2, 4, 16
 NO_STAMP = -1
+_NO_OPERATION, _SACK, _TIMESTAMPS = 1, 5, 8
 _STAMPED_WORDS = 8
 _STAMP_OPTION = b"\x01\x01\x08\x0a"
 """Two bytes of padding, and the option's kind and length (RFC 7323, appendix A)."""
@@ -79,6 +80,35 @@ class Segment(NamedTuple):
         option = self.packet[self.tcp + 20 : self.tcp + 28]
         alone = self.packet[self.tcp + 12] >> 4 == _STAMPED_WORDS and option[:4] == _STAMP_OPTION
         return int.from_bytes(option[4:], "big") if alone and len(option) == 8 else NO_STAMP
+
+    @property
+    def echoed_stamp(self) -> int:
+        """The timestamp of the segment that this one acknowledges (RFC 7323); NO_STAMP if it has none."""
+        option = self._option(_TIMESTAMPS)
+        return int.from_bytes(option[4:], "big") if len(option) == 8 else NO_STAMP
+
+    @property
+    def sack(self) -> int | None:
+        """The sequence number at which its first selective acknowledgement starts (RFC 2018); None without one."""
+        option = self._option(_SACK)
+        return int.from_bytes(option[:4], "big") if len(option) >= 8 else None
+
+    @property
+    def reports_duplicate(self) -> bool:
+        """Whether it reports that bytes arrived twice (D-SACK, RFC 2883)."""
+        sack = self.sack
+        return sack is not None and 0 < (self.acknowledgement - sack) % (1 << 32) < 1 << 31
+
+    def _option(self, kind: int) -> bytes:
+        """The value of a TCP option; empty if it is absent or was not captured."""
+        options = self.packet[self.tcp + 20 : self.tcp + (self.packet[self.tcp + 12] >> 4) * 4]
+        at = 0
+        while at + 1 < len(options) and options[at]:
+            length = 1 if options[at] == _NO_OPERATION else max(options[at + 1], 2)
+            if options[at] == kind:
+                return options[at + 2 : at + length]
+            at += length
+        return b""
 
 
 class Fragment(NamedTuple):

@@ -17,6 +17,7 @@ from raft_dissect.values import ConnectionOpening, Place, TransportEvent
 if TYPE_CHECKING:
     from raft_dissect.streams.connections import Connection
     from raft_dissect.streams.directions import Direction
+    from raft_dissect.streams.observer import Observer
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event
 
@@ -39,13 +40,15 @@ _STAMPS = 1 << 32
 class Unacknowledged:
     """A segment that was sent again, as its acknowledgement did not come."""
 
-    __slots__ = ("begin", "is_told", "since", "times")
+    __slots__ = ("begin", "is_told", "since", "stamp", "times")
 
-    def __init__(self, begin: int, since: Place) -> None:
+    def __init__(self, begin: int, since: Place, stamp: int) -> None:
         self.begin = begin
         """Position of its first byte. The last segment may be tried first, and then all that came before it."""
         self.since = since
         """When it was sent first."""
+        self.stamp = stamp
+        """TCP timestamp of its first retransmission."""
         self.times = 1
         self.is_told = False
 
@@ -65,8 +68,11 @@ class Shut(NamedTuple):
 class Transport:
     """Watches the packets that need a closer look; what it sees goes into `events` and into the streams."""
 
-    def __init__(self, events: list[Event]) -> None:
+    def __init__(self, events: list[Event], observer: Observer) -> None:
         self._events = events
+        self._observer = observer
+        self._sees_acknowledgements = False
+        """Whether any payload was acknowledged: a capture of one direction shows that nothing ever is."""
 
     def answers(self, direction: Direction, segment: Segment, place: Place) -> None:
         """See what a packet says about how its connection begins; only asked for SYNs, and until one is answered."""
@@ -115,8 +121,10 @@ class Transport:
             event = TransportEvent(client.stream, "answered", connection.asked, place, connection.attempts)
             self._events.append(event)
 
-    def acknowledges(self, direction: Direction, acknowledgement: int, place: Place) -> None:
-        """Take an acknowledgement of what this direction has sent."""
+    def acknowledges(self, direction: Direction, segment: Segment, place: Place) -> None:
+        """Take a segment that acknowledges what this direction has sent."""
+        acknowledgement = segment.acknowledgement
+        self._sees_acknowledgements |= direction.stream.segments > 0
         if direction.timed != UNKNOWN and (acknowledgement - direction.timed) % _STAMPS < _STAMPS // 2:
             if direction.reassembly.is_overdue:
                 direction.give_up_timing()  # the first acknowledgement may be missing, as what is acknowledged is
@@ -125,6 +133,8 @@ class Transport:
         waits = direction.unacknowledged
         if waits is not None and 0 < (acknowledgement - waits.begin) % _STAMPS < _STAMPS // 2:
             direction.unacknowledged = None
+            if waits.times > 1 and not _was_spurious(waits, segment):
+                self._observer.lost(direction, waits.since)
             if waits.is_told:
                 back = direction.peer.host.back
                 self._events.append(
@@ -137,6 +147,20 @@ class Transport:
                         back=back if back > waits.since else place,
                     )
                 )
+
+    def unconfirmed(self, direction: Direction) -> None:
+        """Take a connection whose only captured packet is one segment, a second after that.
+
+        After a long outage TCP retransmits so rarely that a short capture holds a single attempt.
+        """
+        stream, reassembly = direction.stream, direction.reassembly
+        is_alone = stream.segments == 1 and not direction.peer.stream.segments and reassembly.acknowledged == UNKNOWN
+        if is_alone and self._sees_acknowledgements and not stream.synthesized and direction.unacknowledged is None:
+            place, size = direction.last, direction.sent_end - direction.sent
+            waits = direction.unacknowledged = Unacknowledged(direction.sent, place, NO_STAMP)
+            waits.is_told = True
+            heard_ns = direction.peer.host.heard_ns
+            self._events.append(TransportEvent(stream, "unacknowledged", place, place, 1, size, heard_ns))
 
     def data(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
         """Take a segment with data, before its bytes are, and before it is the last one of its direction."""
@@ -154,16 +178,20 @@ class Transport:
         elif segment.length > 1 or position != reassembly.next - 1:  # else it keeps the connection alive
             self._out_of_order(direction, segment, position, place)
 
-    def _sent_again(self, direction: Direction, position: int, size: int, place: Place) -> None:
+    def _sent_again(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
         """A segment was sent again that may still be without an acknowledgement."""
+        size = segment.length
+        direction.segments_at_loss += bool(direction.segments_at_loss)  # the loss rate counts each segment once
         if position + size <= direction.reassembly.acknowledged:
             self._unheard(direction, place)
             return
         waits = direction.unacknowledged
         if waits is None:
-            timed = direction.timed != UNKNOWN
+            # In a capture without ACKs the timed segment may have been acknowledged long ago.
+            timed = UNKNOWN not in (direction.timed, direction.reassembly.acknowledged)
             since = Place(direction.timed_ns, direction.timed_frame, direction.timed_file) if timed else direction.last
-            waits = direction.unacknowledged = Unacknowledged(position, since)
+            waits = direction.unacknowledged = Unacknowledged(position, since, segment.stamp)
+            self._observer.stuck(direction, position, size, place)
         if position > waits.begin:
             return
         waits.begin = position
@@ -189,7 +217,7 @@ class Transport:
             direction, segment, position
         )
         if later and not is_new:
-            self._sent_again(direction, position, segment.length, place)
+            self._sent_again(direction, segment, position, place)
         if later is not False and position < direction.timed:
             direction.give_up_timing()
         if later or (is_new and later is None):
@@ -255,6 +283,16 @@ class Transport:
             heard_ns=client.peer.host.heard_ns,
         )
         self._events.append(event)
+
+
+def _was_spurious(waits: Unacknowledged, acknowledging: Segment) -> bool:
+    """Whether the original had arrived, so that only its ACK was late or lost (RFC 2883 and RFC 3522).
+
+    Linux retransmits within milliseconds when an ACK is delayed, which is common on a busy host and no packet loss.
+    """
+    echoed = acknowledging.echoed_stamp
+    is_for_original = NO_STAMP not in (echoed, waits.stamp) and 0 < (waits.stamp - echoed) % _STAMPS < _STAMPS // 2
+    return is_for_original or acknowledging.reports_duplicate
 
 
 def _is_asked_in_vain(connection: Connection) -> bool:

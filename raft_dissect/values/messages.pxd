@@ -9,6 +9,7 @@ cdef class Stream:
     cdef public object destination
     cdef public object handshake
     cdef public object opening
+    cdef public object observed
     cdef public long long segments
     cdef public Histogram round_trips
     cdef public bint synthesized

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 from functools import lru_cache
-from typing import Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect import wire
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values.members import MemberList
+
+if TYPE_CHECKING:
+    from raft_dissect.values.observations import ObservedConnection
 
 _SHORT = 64
 """Bytes of the longest header that is compared with those before it."""
@@ -161,7 +164,17 @@ class ConnectionOpening(NamedTuple):
 class Stream:
     """One direction of one TCP connection."""
 
-    __slots__ = ("destination", "handshake", "number", "opening", "round_trips", "segments", "source", "synthesized")
+    __slots__ = (
+        "destination",
+        "handshake",
+        "number",
+        "observed",
+        "opening",
+        "round_trips",
+        "segments",
+        "source",
+        "synthesized",
+    )
 
     def __init__(self, number: int, source: Endpoint, destination: Endpoint) -> None:
         self.number = number
@@ -180,6 +193,8 @@ class Stream:
         Segments whose bytes were sent again are left out (RFC 6298, section 3: Karn's algorithm). One segment is timed
         at a time, and none within 20 ms of the beginning of the one before.
         """
+        self.observed: ObservedConnection | None = None
+        """Its connection in the `Observations` of the capture; None before its first packet."""
         self.synthesized = False
         """True while its packets are made from a process's system calls alone, as by `live --process`.
 

@@ -74,7 +74,7 @@ def test_a_time_without_a_leader_is_told_of() -> None:
     found = audited(THREE + won + begin)
     finding = found.one("LIVE-02")
     assert (finding.server, finding.term) == (1, 1)
-    assert finding.message.startswith("No leader for 2.2 s: server 1, leader of term 1, fell silent")
+    assert finding.message.startswith("No leader for 2.2 s: server 1, leader of term 1, stopped sending heartbeats")
     soon = won.replace("3100", "1500").replace("3101", "1501")
     assert not audited(THREE + soon + begin.replace("3104", "1504")).of("LIVE-02")
 
@@ -91,7 +91,7 @@ def test_attempts_to_connect_show_that_more_than_one_server_was_captured() -> No
     """All messages are from or to server 1, which led; it and server 2 are dead, and server 3 looks for both."""
     findings = audit(str(SITUATIONS / "quorum-lost-known-voters.pcap")).findings
     (finding,) = [one for one in findings if one.rule.id == "LIVE-02"]
-    assert "2 of the 3 voters (servers 1 and 2) are down" in finding.message
+    assert "servers 1 and 2 are down; a quorum needs 2 of the 3 voters" in finding.message
 
 
 def test_rounds_of_votes_that_elect_nobody_are_told_of_with_who_refuses() -> None:

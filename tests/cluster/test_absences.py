@@ -5,9 +5,6 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect import analyze, wire
-from raft_dissect.diagnosis.sealed import cluster_of
-from raft_dissect.tls.estimates.facts import SealedConnection, SealedFacts, SealedPeer
-from raft_dissect.values import Endpoint, Place
 from tests.support import captures
 from tests.support.build.absences import (
     RETRIES,
@@ -26,6 +23,7 @@ from tests.support.build.notices import arp, icmp
 from tests.support.build.packets import ACK, RST, Address, Connection
 from tests.support.build.scripts import Script, address
 from tests.support.build.tcp_fields import numbered, windowed
+from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.paths import PCAPS, SITUATIONS
 
 
@@ -105,11 +103,11 @@ def test_a_server_that_speaks_while_it_acknowledges_nothing_is_cut_off() -> None
 
 
 def test_who_speaks_to_others_is_not_gone_because_one_of_them_reaches_it_no_more() -> None:
-    """Four attempts of the leader were in vain so far, and server 3 gets an answer all the time."""
-    script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 3000)
-    for time in range(1000, 3000, 100):
+    """Five attempts of the leader have failed so far, and server 3 gets a response all the time."""
+    script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 4500)
+    for time in range(1000, 4500, 100):
         script.at(time).ask(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)
-    assert missing(facts(script, *opened(500), *unacknowledged(1000, times=4))) == [(2, "cut_off", 1000, None)]
+    assert missing(facts(script, *opened(500), *unacknowledged(1000, times=5))) == [(2, "cut_off", 1000, None)]
 
 
 def test_who_speaks_to_others_is_not_gone_because_one_of_them_finds_no_machine_at_its_address() -> None:
@@ -137,7 +135,7 @@ def test_a_server_is_gone_while_somebody_still_asks_it_for_a_connection_and_unti
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 10_000)
     asking = Connection(Address("10.0.0.1", 50000), Address("10.0.0.2", 9001))
     syns = [(1000 + wait, numbered(asking.syn(), 10 + wait)) for wait in (0, 1000, 3000, 7000)]
-    answer = (8001, asking.opening()[1])
+    answer = (8001, numbered(asking.opening()[1], 77))
     assert missing(facts(script, *syns[:3]))[0][1:] == ("gone", 902, None)
     found = facts(script, *syns, answer)
     assert missing(found) == [(2, "gone", 902, 8001)]
@@ -171,7 +169,7 @@ def test_a_leader_of_before_that_reaches_nobody_is_cut_off_and_not_those_that_fo
     vain = [(1200 + wait, numbered(segment, 10 + number)) for number, wait in enumerate(RETRIES[:6])]
     tries = [(500, frame) for frame in back.opening()]
     found = missing(facts(script, *opened(500), *unacknowledged(1000), *tries, *vain))
-    assert found == [(1, "cut_off", 1200, None)]
+    assert found == [(1, "cut_off", 1000, None)]
 
 
 def test_who_is_cut_off_is_not_gone_when_its_leader_finds_no_machine_at_the_address_either() -> None:
@@ -179,7 +177,7 @@ def test_who_is_cut_off_is_not_gone_when_its_leader_finds_no_machine_at_the_addr
     for time in range(2000, 30_000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
     asked = [(time, arp(1, "10.0.0.1", "10.0.0.2")) for time in (12_000, 13_000, 14_000)]
-    assert missing(facts(script, *opened(500), *unacknowledged(1000), *asked)) == [(2, "cut_off", 1000, 14_000)]
+    assert missing(facts(script, *opened(500), *unacknowledged(1000), *asked)) == [(2, "cut_off", 1000, None)]
 
 
 def test_who_is_cut_off_stays_so_while_tcp_waits_longer_and_longer_to_try_again() -> None:
@@ -224,10 +222,12 @@ def test_a_leader_whose_cable_is_pulled_is_not_taken_to_hang_before_tcp_tells_it
     assert [one.kind for one in found.absences] == kinds
 
 
-def test_a_server_that_acknowledges_and_says_nothing_hangs() -> None:
-    """Its last answer is to the heartbeat at 900 ms."""
+@pytest.mark.parametrize(("acks", "kind"), [((), "unresponsive"), (range(1001, 6000, 500), "hung")])
+def test_a_silent_server_is_hung_only_if_its_host_is_seen_to_acknowledge(acks: range, kind: str) -> None:
+    """Its last response is to the heartbeat at 900 ms."""
     script = beat(beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3), 6000, 7000, 2, 3)
-    assert missing(facts(script)) == [(2, "hung", 1000, 6002)]
+    acknowledged = [(time, numbered(TO_SERVER_2.ack(0), time)) for time in acks]
+    assert missing(facts(script, *acknowledged)) == [(2, kind, 1000, 6002)]
 
 
 def test_a_cluster_has_no_leader_from_when_its_only_server_looked_in_vain_for_the_others() -> None:
@@ -330,22 +330,17 @@ def test_servers_are_down_from_when_they_were_killed_until_they_speak_again(file
 def test_who_loses_its_only_connections_to_a_server_that_goes_down_is_not_down() -> None:
     """Inside TLS only connections are to be seen; server 3 ran all the time, by the log of who started and killed."""
     report = analyze(PCAPS / "tls13-cowsql-0.22.1.pcap")
-    found = [
-        (one.kind, one.server, one.ended is None) for one in cluster_of(report.sealed[0], report.unreached).absences
-    ]
+    found = [(one.kind, one.server, one.ended is None) for one in report.estimated[0].absences]
     assert found == [("down", "10.77.77.1", False), ("down", "10.77.77.2", True)]
 
 
-def test_followers_are_not_restarted_when_their_only_peer_goes_down() -> None:
-    """LXD's followers are connected with the leader alone; when it is dead they connect with one another."""
-    dead, one, other = (Endpoint(f"10.0.0.{number}", 8443) for number in (1, 2, 3))
-    before, ended, after = (Place(second * 10**9, second) for second in (1, 5, 10))
-    pairs = [(dead, one), (one, dead), (dead, other), (other, dead)]
-    ways = [SealedConnection(client.host, server, None, ended) for client, server in pairs]
-    ways += [SealedConnection(*ends, after, None) for ends in ((one.host, other), (other.host, one))]
-    peers = tuple(SealedPeer(each, 20, 2000, 2, 0, before, ended) for each in (dead, one, other))
-    facts = SealedFacts(peers, 0.5, 20, (), (), (), before.time_ns, 15 * 10**9, tuple(ways))
-    assert [server.restarts for server in cluster_of(facts, ()).servers] == [()] * 3
+def test_followers_are_not_down_when_their_only_peer_goes_down() -> None:
+    """Followers are connected with the leader alone, so its death ends all their connections."""
+    script = beat(Script(), 0, 3000, 2, 3).at(3000).kill(1)
+    for time in range(5000, 8000, 100):
+        script.at(time).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
+    (found,) = analyze(sealed(script.packets(), None, Sealing(TLS_1_3))).estimated
+    assert {absence.server for absence in found.absences} <= {"10.0.0.1"}
 
 
 def test_a_server_that_comes_back_behind_a_firewall_is_cut_off_from_then_on() -> None:

@@ -39,7 +39,7 @@ def test_of_too_many_outages_the_first_and_the_last_are_known_and_none_is_made_u
     assert (over[0], last) == ((2, "down", 2000, 4000), (2, "down", 238_000, None))
     assert {end - begin for _, _, begin, end in over} == {2000}
     texts = [each.text for one in diagnose([found]) for each in (one, *one.effects)]
-    assert f"Server 2 was restarted at least {len(over)} times, and away for 2 s at most." in texts
+    assert f"Server 2 restarted at least {len(over)} times (down for up to 2 s)." in texts
 
 
 @pytest.mark.usefixtures("few_are_kept")

@@ -2,16 +2,21 @@
 
 from __future__ import annotations
 
+import json
 import re
 from functools import cache
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 import pytest
 
 from raft_dissect.events import KINDS
 from tests.support import captures
+from tests.support.build.capture_files import pcap
 from tests.support.drive.command import run
 from tests.support.paths import PCAPS
+
+if TYPE_CHECKING:
+    from pathlib import Path
 
 S2, S5, S6 = "s2-cowsql-0.22.1.pcap", "s5-canon-0.18.1.pcap", "s6-canon-0.18.1.pcap"
 
@@ -58,7 +63,17 @@ def test_text_names_servers_and_frames() -> None:
     }
 
 
-def test_a_capture_without_raft_is_said_in_one_line() -> None:
-    done = run("events", str(PCAPS / "tls13-cowsql-0.22.1.pcap"))
+def test_an_encrypted_capture_has_estimated_leaders_and_missing_servers() -> None:
+    """By the log of the run, 10.77.77.1 was restarted, and took over when the leader on 10.77.77.2 was killed."""
+    done = run("events", "--json", str(PCAPS / "tls13-cowsql-0.22.1.pcap"))
+    events = [json.loads(line) for line in done.lines]
+    assert [event["leader"] for event in events if event["event"] == "leader_estimated"] == ["10.77.77.2", "10.77.77.1"]
+    assert [event["server"] for event in events if event["event"] == "server_missing"] == ["10.77.77.1", "10.77.77.2"]
+
+
+def test_a_capture_without_raft_is_said_in_one_line(tmp_path: Path) -> None:
+    file = tmp_path / "empty.pcap"
+    file.write_bytes(pcap())
+    done = run("events", str(file))
     assert (done.code, done.out) == (0, "")
     assert "no Raft traffic found" in done.err

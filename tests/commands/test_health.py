@@ -41,30 +41,33 @@ LINES = {
     "handover": "degraded: server 1 leads since 13:19:21 (term 3); 2 of 3 servers up, none more may fail; server "
     "10.77.0.2 is down: start it",
     "unplugged-same-network": "degraded: server 10.77.0.1 leads (term 2); 2 of 3 servers up, none more may fail; "
-    "server 10.77.0.2 is gone: bring back its machine or its network",
-    "other-history": "degraded: server 1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 says "
-    "nothing: look at its log and its disk",
+    "server 10.77.0.2 is unreachable: check its host and its link",
+    "other-history": "degraded: server 1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 is "
+    "hung: check its process and its disk",
     "firewall-reject": "degraded: server 10.77.0.1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 is "
     "behind a firewall: open its port",
     "member-moved.leader": "degraded: server 1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 has "
     "moved: give the cluster its new address",
     "crash-loop": "degraded: server 1 leads since 07:46:48 (term 2); 3 of 3 servers up, 1 more may fail; server 2 is "
-    "restarted again and again: look at its log",
+    "in a restart loop: check its log",
     "same-id": "degraded: server 2 leads (term 2); 3 of 3 servers up, 1 more may fail; stop the copy, which is "
     "probably the one on 10.77.0.4",
     "tls-unplugged": "degraded: server 10.77.0.1 seems to lead; 2 of 3 servers up, none more may fail; server "
-    "10.77.0.2 is gone: bring back its machine or its network (estimated: Raft is inside TLS)",
+    "10.77.0.2 is unreachable: check its host and its link (estimated: Raft is inside TLS)",
     "snapshot-loop": "degraded: server 1 leads (term 2); 3 of 3 voters up, 1 not up to date, none more may fail; "
     "server 2 answers and is not up to date: look at its log and its disk",
     # Nobody leads
     "four-voters": "no leader since 13:19:04: 2 of 4 servers up, 3 needed; start server 1 or 3",
     "quorum-lost-known-voters": "no leader since 07:39:55: 1 of 3 voters up, 2 needed; start server 1 or 2",
-    "tls-two-of-three-down": "no leader since 13:24:02: 1 of 3 servers up, 2 needed; start server 10.77.0.1 or "
+    "tls-two-of-three-down": "no leader since 13:24:01: 1 of 3 servers up, 2 needed; start server 10.77.0.1 or "
     "10.77.0.3 (estimated: Raft is inside TLS)",
     # The capture does not show it
-    "two-voters": "unknown: all packets are with one server, which may not hear the leader; server 1 is down: start it",
-    "cable-pulled": "unknown: server 3 leads, and only server 2 is heard to follow; capture at server 3",
-    "member-moved.moved": "unknown: a voter says that it has a leader, which the capture lacks; capture at that voter",
+    "two-voters": "unknown: no leader is visible from this server, but the others may have one; "
+    "server 1 is down: start it",
+    "cable-pulled": "unknown: server 3 leads, but only server 2 is seen to follow; capture on the leader "
+    "(server 3), or for 2 minutes if this capture is from there",
+    "member-moved.moved": "unknown: a voter says that it has a leader, which the capture lacks; server 2 has moved: "
+    "give the cluster its new address",
 }
 
 
@@ -95,11 +98,11 @@ def test_one_line_says_how_the_cluster_is_and_what_to_do(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "begin", "said"),
     [
-        ("hung-follower", 5, "2 of 3 servers up, none more may fail; server 10.77.0.2 says nothing"),
+        ("hung-follower", 5, "2 of 3 servers up, none more may fail; server 10.77.0.2 is hung"),
         ("firewall-one-way", 8, "2 of 3 servers up, none more may fail; server 1 is cut off"),
         ("handover", 7, "2 of 3 servers up, none more may fail; server 10.77.0.2 is down: start it"),
-        ("firewall-reject", 7, "2 of 3 servers up, none more may fail; server 2 is cut off"),
-        ("dead-member-half-open", 10, "unknown: server 10.77.0.1 leads, and only server 10.77.0.3 is heard"),
+        ("firewall-reject", 7, "2 of 3 servers up, none more may fail; server 2 is behind a firewall"),
+        ("dead-member-half-open", 10, "unknown: server 10.77.0.1 leads, but only server 10.77.0.3 is seen"),
     ],
 )
 def test_who_was_missing_before_the_capture_is_not_taken_to_be_there(name: str, begin: float, said: str) -> None:
@@ -135,7 +138,7 @@ def test_report_agrees_that_nobody_leads_inside_tls() -> None:
     """Two of three servers were killed at 13:24:01.956 and 13:24:02.002."""
     said = run("report", str(SITUATIONS / "tls-two-of-three-down.pcap")).out
     assert " ".join(said.split()).startswith(
-        "No leader since 13:24:02; 1 of 3 servers up, 2 needed (estimated: Raft is inside TLS)."
+        "No leader since 13:24:01; 1 of 3 servers up, 2 needed (estimated: Raft is inside TLS)."
     )
 
 
@@ -236,7 +239,7 @@ def test_port_that_is_known_to_be_rafts_proves_that_nobody_leads() -> None:
     done = run("health", "--port", "9000", file)
     assert (done.code, done.lines) == (
         11,
-        ["no leader: 1 of 3 servers up, 2 needed; start server 10.77.0.2:9000 or 10.77.0.3:9000"],
+        ["no leader: 1 of 3 servers up, 2 needed; start server 10.77.0.2 or 10.77.0.3"],
     )
 
 

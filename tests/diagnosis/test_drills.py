@@ -201,8 +201,8 @@ def test_health_after_a_failover(health: Json, false: list[str]) -> None:
         ({"event": "follower_silent", "follower": host(3), "leader": host(2)}, True),
         ({"event": "restart", "server": host(1)}, True),
         ({"event": "quorum_lost"}, True),
-        ({"event": "finding", **finding("server_down", 1)}, False),
-        ({"event": "finding", **finding("restart_loop", 2)}, True),
+        ({"event": "finding_begun", **finding("server_down", 1)}, False),
+        ({"event": "finding_begun", **finding("restart_loop", 2)}, True),
     ],
 )
 def test_events_after_a_failover(event: Json, is_false: bool) -> None:
@@ -240,7 +240,7 @@ def test_a_leader_counts_from_before_its_first_answer_unless_a_member_denied_it(
 def test_events_may_be_provisional_but_findings_may_not() -> None:
     truth, time = drill(fault("drop", 2)), {"time_ns": ELECTED * 10**9}
     assert not verdict(truth, events=[{"event": "server_missing", "server": host(2), "kind": "gone", **time}]).false
-    assert verdict(truth, events=[{"event": "finding", **finding("server_gone", 2), **time}]).false
+    assert verdict(truth, events=[{"event": "finding_begun", **finding("server_gone", 2), **time}]).false
 
 
 def test_a_server_that_is_back_is_not_missing() -> None:

@@ -17,20 +17,19 @@ from raft_dissect.cluster.facts import (
     Leaderless,
     Leadership,
     LeaderUnknown,
+    LinkFault,
     PathEvent,
     PathFact,
     Refusal,
     Rejection,
     ReplicationFact,
     ServerFact,
-    Silence,
     Snapshot,
     Traffic,
     Transfer,
     Truncation,
     Unreached,
 )
-from raft_dissect.cluster.state.absences import absences
 from raft_dissect.diagnosis import Finding
 from raft_dissect.diagnosis import diagnose as diagnose_all
 from raft_dissect.diagnosis.causes import folded
@@ -38,7 +37,10 @@ from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Place
 from raft_dissect.wire import table
+from tests.support.build.absences import facts as with_packets
+from tests.support.build.absences import refused, without_server_2
 from tests.support.build.empty_facts import NOTHING, SEEN, at
+from tests.support.build.heartbeats import beat
 from tests.support.build.scripts import VOTER, Script, change, command, configuration
 from tests.support.captures import packets
 from tests.support.drive.runs import InBlocks, facts_of
@@ -53,17 +55,13 @@ def only(facts: ClusterFacts) -> Finding:
     return finding
 
 
-def test_who_counts_as_missing_has_one_finding_though_nobody_looks_for_it() -> None:
-    script = Script()
-    for follower in (2, 3):
-        script.append(1, follower, 2, (1, 10)).result(follower, 1, 2, 10)
-    script.at(500).kill(2)
-    for time in range(600, 5500, 100):
-        script.at(time).append(1, 3, 2, (1, 10)).result(3, 1, 2, 10)
-    finding = only(script.facts())
-    assert (finding.kind, finding.servers) == ("server_down", (2,))
-    assert finding.text.startswith("Server 2 is down for 4.9")
-    assert "2 of 3 servers left" in finding.text
+def test_a_missing_server_has_one_finding_with_the_impact_on_the_quorum() -> None:
+    script = without_server_2(beat(Script(), 0, 500, 2, 3).at(500).kill(2), 600, 5500)
+    finding = only(with_packets(script, *refused(1000, 2000, 3000)))
+    assert (finding.kind, finding.servers) == ("server_down", (2, 1))
+    assert (
+        finding.text == "Server 2 has been down for 4.9 s: its host refuses connections. One more failure loses quorum."
+    )
 
 
 MOVED = ConfigurationFact(
@@ -114,22 +112,16 @@ def test_a_cluster_without_trouble_has_no_findings() -> None:
     assert diagnose(NOTHING._replace(leaders=(reign(1, 2, 0, 100),))) == ()
 
 
-AWAY_TWICE = NOTHING._replace(
-    absences=(Absence(1, "down", at(10), at(10), at(11)), Absence(1, "down", at(20), at(20), at(22)))
+@pytest.mark.parametrize(
+    ("evidence", "text"),
+    [
+        ("refused", "Server 1 restarted 2 times (down for up to 2 s)."),
+        ("closed", "Server 1 lost all its connections 2 times, and had new ones after up to 2 s."),
+    ],
 )
-
-
-def test_who_lost_all_connections_was_restarted_if_nobody_listened_in_the_meantime() -> None:
-    refused = Unreached(2, 1, "refused", "10.0.0.1:9001", 1, at(10.5), at(10.5), None, True, None, None, None, None)
-    asked_again = refused._replace(place=at(20.5), last=at(21.5))
-    finding = only(AWAY_TWICE._replace(unreached=(refused, asked_again)))
-    assert finding.text == "Server 1 was restarted 2 times, and away for 2 s at most."
-
-
-def test_who_lost_all_connections_may_have_run_on() -> None:
-    finding = only(AWAY_TWICE)
-    assert finding.text == "All connections of server 1 ended 2 times, and it had new ones after 2 s at most."
-    assert "The log of server 1 says whether it was restarted." in finding.advice
+def test_a_server_that_lost_all_connections_restarted_only_if_its_port_was_closed(evidence: str, text: str) -> None:
+    times = tuple(Absence(1, "down", at(t), at(t), at(end), evidence=evidence) for t, end in ((10, 11), (20, 22)))
+    assert only(NOTHING._replace(absences=times)).text == text
 
 
 def test_a_time_without_a_leader_says_who_led_before_and_after_and_for_how_long() -> None:
@@ -271,32 +263,13 @@ PATH = PathFact(1, 2, 1, 0, 0, 0, 0, 1000, 0, 0, None, (), at(0))
 ACKNOWLEDGED = PATH._replace(receiver=3, round_trip_seconds=Spread(1, 0.01, 0.01, 0.01, 0.01, 0.01))
 
 
-def test_a_follower_that_answers_nothing_is_named() -> None:
-    silent = REPLICATION._replace(follower=3, answered=0, ack_seconds=None)
-    finding = only(NOTHING._replace(replication=(REPLICATION, silent), paths=(ACKNOWLEDGED,)))
-    assert finding.kind == "silent_follower"
-    assert finding.text == "Server 3 answered none of 100 requests of server 1 in 10 s."
-
-
 @pytest.mark.parametrize(
-    ("silences", "text"),
-    [
-        ([(10, 15)], "Server 3 said nothing for 5 s: its machine goes on to acknowledge what it is sent."),
-        (
-            [(10, 15), (30, None)],
-            "Server 3 says nothing 2 times, for up to 5 s, up to the end of the capture: its machine goes on to "
-            "acknowledge what it is sent; the cluster has 2 of 3 servers left, and can bear the loss of no other.",
-        ),
-    ],
+    ("ended", "start"), [(at(16), "Server 3 was hung for 6 s: "), (None, "Server 3 has been hung for 24 s: ")]
 )
-def test_a_follower_that_hangs_for_a_while_is_named(silences: list[tuple[int, int | None]], text: str) -> None:
-    found = tuple(
-        Silence(3, 1, 2, 4.0 if end is None else end - begin, at(begin + 2), None if end is None else at(end))
-        for begin, end in silences
-    )
-    facts = NOTHING._replace(replication=(REPLICATION,), silences=found, end=at(34))
-    finding = only(facts._replace(absences=absences(facts)))
-    assert (finding.kind, finding.text) == ("silent_follower", text)
+def test_a_hung_follower_is_named_with_the_duration(ended: Place | None, start: str) -> None:
+    finding = only(NOTHING._replace(absences=(Absence(3, "hung", at(12), at(10), ended),), end=at(34)))
+    assert (finding.kind, finding.severity, finding.ended) == ("silent_follower", "warning", ended)
+    assert finding.text.startswith(start)
 
 
 def test_answers_that_the_capture_may_have_missed_accuse_nobody() -> None:
@@ -435,9 +408,11 @@ def test_connections_that_end_again_and_again_between_two_that_are_there_are_tol
         assert "firewall" not in one_way.advice
 
 
-@pytest.mark.parametrize(("again", "found"), [(9, []), (10, ["retransmissions"])])
-def test_one_segment_in_a_hundred_sent_again_is_told_of(again: int, found: list[str]) -> None:
-    assert kinds(NOTHING._replace(paths=(PATH._replace(retransmissions=again),))) == found
+def test_packet_loss_on_several_links_of_one_host_is_one_finding_about_that_host() -> None:
+    lossy = tuple(LinkFault(peer, 1, "loss", at(1), at(9), None, 10, loss_rate=0.25) for peer in (2, 3))
+    finding = only(NOTHING._replace(link_faults=lossy))
+    assert (finding.kind, finding.servers) == ("retransmissions", (1, 2, 3))
+    assert finding.text.startswith("Packet loss of about 25 % at server 1")
 
 
 @pytest.mark.parametrize(("outcome", "words"), [("ignored", "did not campaign"), ("failed", "did not win")])
@@ -447,14 +422,14 @@ def test_a_transfer_that_failed_is_told_of(outcome: str, words: str) -> None:
     assert diagnose(NOTHING._replace(transfers=(transfer._replace(outcome="done"),))) == ()
 
 
-def test_voters_that_sent_nothing_are_told_of_and_a_lost_majority_is_a_problem() -> None:
+def test_voters_that_sent_nothing_are_only_a_note() -> None:
+    """A capture at a follower never shows the other followers."""
     voters = tuple(wire.ConfigurationServer(id_, f"10.0.0.{id_}:9001", table.VOTER) for id_ in (1, 2, 3))
     seen = ServerFact(1, (), (), "unknown", "", at(0), at(1), "handshake")
     never = ServerFact(3, (), (), "unknown", "", None, None)
     configuration = ConfigurationFact(1, 1, voters, "bootstrap", at(0))
     facts = NOTHING._replace(configurations=(configuration,), servers=(seen, seen._replace(name=2), never))
-    assert (only(facts).severity, only(facts).servers) == ("warning", (3,))
-    assert only(facts._replace(servers=(seen, never))).severity == "problem"
+    assert (only(facts).severity, only(facts).servers) == ("note", (3,))
 
 
 @pytest.mark.parametrize(("host", "named"), [(None, [(1,)]), ("10.0.0.1", [])])
@@ -474,9 +449,9 @@ def test_servers_whose_handshakes_are_not_in_the_capture_are_named() -> None:
     facts = NOTHING._replace(servers=(known, never_seen))
     assert diagnose(facts) == ()
     text = only(facts._replace(servers=(known, inferred))).text
-    assert text == "Known by inference only: server 2; the capture began after the handshakes."
+    assert text == "The capture started mid-connection, so server 2 is identified by inference."
     text = only(facts._replace(servers=(known, inferred, unknown))).text
-    assert text == "Not known by id: server 10.0.0.3; the capture began after the handshakes."
+    assert text == "The capture started mid-connection, so server 10.0.0.3 is shown by address instead of id."
 
 
 def test_answers_that_are_not_in_the_capture_are_told_of() -> None:
@@ -529,11 +504,9 @@ def test_leaders_whose_messages_are_not_in_the_capture_are_told_of() -> None:
 
 def test_a_cause_is_as_severe_as_what_follows_from_it() -> None:
     """A parted network is a warning while somebody leads, and a problem when nobody can."""
-    lost = [
-        Unreached(1, other, "unacknowledged", "", 5, at(2), at(12), None, True, None, 40, None, None)
-        for other in (2, 3)
-    ]
-    led = NOTHING._replace(leaders=(reign(1, 2, 0, 20),), unreached=tuple(lost), end=at(20))
+    links = ((1, 2), (2, 1), (1, 3), (3, 1))
+    lost = tuple(LinkFault(*link, "blocked", at(2), at(12), None, 5) for link in links)
+    led = NOTHING._replace(leaders=(reign(1, 2, 0, 20),), link_faults=lost, end=at(20))
     assert [(one.severity, one.ended) for one in diagnose(led) if one.kind == "partition"] == [("warning", None)]
     left = led._replace(leaders=(reign(1, 2, 0, 2),), leaderless=(Leaderless(at(2), at(20)),))
     (found,) = (one for one in diagnose(left) if one.kind == "partition")
@@ -544,7 +517,7 @@ def test_what_began_just_after_one_cause_does_not_follow_from_the_next() -> None
     """The first one began much earlier, and its end is nearer."""
     first = Finding("warning", "partition", "", "", (1, 2), (at(0),), ended=at(10))
     second = first._replace(evidence=(at(12.5),), ended=None)
-    leaderless = Finding("warning", "no_leader", "", "", (1,), (at(11),))
+    leaderless = Finding("warning", "no_leader", "", "", (1,), (at(11),), ended=at(12))
     assert [len(cause.effects) for cause in folded([first, second, leaderless])] == [1, 0]
 
 

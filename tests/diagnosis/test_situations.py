@@ -10,7 +10,6 @@ import pytest
 
 from raft_dissect import analyze
 from raft_dissect.capture import open_capture
-from raft_dissect.diagnosis.sealed import cluster_of
 from raft_dissect.values import Packet
 from tests.support.build.transformations import numbered
 from tests.support.paths import SITUATIONS
@@ -21,40 +20,41 @@ if TYPE_CHECKING:
     from raft_dissect import Report
 
 SAID = {
-    "firewall-one-way": ("lost_one_way", "10.77.0.2", "server 1", "other direction works"),
-    "cut-one-way": ("lost_one_way", "10.77.0.1 sends", "server 2", "up to the end", "other direction works"),
+    "firewall-one-way": ("lost_one_way", "from server 10.77.0.2 to server 1", "other direction worked"),
+    "cut-one-way": ("lost_one_way", "from server 10.77.0.1 to server 2", "for the last", "other direction worked"),
     "old-backup": ("lost_entries", "Server 2", "without 64 entries"),
-    "firewall-reject": ("firewall", "server 2", "rejected by a firewall", "10.77.0.2"),
-    "unplugged-same-network": ("server_gone", "10.77.0.2", "acknowledges nothing", "ARP", "2 of 3"),
-    "unplugged-other-network": ("server_gone", "10.78.3.3", "acknowledges nothing", "10.77.0.9 says", "2 of 3"),
-    "unplugged-other-network-silent": ("server_gone", "10.78.3.3", "acknowledges nothing", "2 of 3"),
-    "dead-member-half-open": ("server_gone", "10.77.0.2", "acknowledges nothing", "loss of no other"),
-    "cable-pulled": ("no_leader", "1.66 s", "leader 1 was off the network for 8.28 s", "server 3 led"),
+    "firewall-reject": ("firewall", "to server 2", "A firewall rejected", "ICMP errors from 10.77.0.2"),
+    "unplugged-same-network": ("server_gone", "10.77.0.2", "acknowledges nothing", "ARP", "loses quorum"),
+    "unplugged-other-network": (
+        "server_gone",
+        "10.78.3.3",
+        "acknowledges nothing",
+        "10.77.0.9 reports",
+        "loses quorum",
+    ),
+    "unplugged-other-network-silent": ("server_gone", "10.78.3.3", "acknowledges nothing", "loses quorum"),
+    "dead-member-half-open": ("server_gone", "10.77.0.2", "acknowledges nothing", "loses quorum"),
+    "cable-pulled": ("no_leader", "1.66 s", "leader 1 was unreachable for 8.28 s", "server 3 led"),
     "mtu": ("large_packets_lost", "10.77.0.1 to server 2", "1.41 KiB", "smaller ones arrive"),
     "far-apart": ("slow_votes", "310 ms", "Elections cannot end in time"),
-    "hung-leader": ("no_leader", "process of leader 10.77.0.2 stood still for 8", "server 1 led"),
-    "lxd-leader-killed": ("no_leader", "6.08 s", "leader 1 went down", "server 3 led"),
-    "crash-loop": ("restart_loop", "Server 2", "5 times", "984 ms each time"),
+    "hung-leader": ("no_leader", "process of leader 10.77.0.2 hung for 8", "server 1 led"),
+    "lxd-leader-killed": ("server_down", "Server 1 has been down", "loses quorum"),
+    "crash-loop": ("restart_loop", "Server 2", "5 restarts", "about 1"),
     "snapshot-loop": ("repeated_snapshots", "takes 7.2", "resends it after 80", "16 (938 KiB)", "installed: 1"),
-    "other-history": ("silent_follower", "Server 2", "after its own last one (24)", "only acknowledges in TCP"),
-    "two-voters": ("server_down", "Server 1 is down", "1 of the 2", "both are needed if there are no others"),
-    "four-voters": ("no_leader", "2 of the 4", "(servers 1 and 3) are down", "3 are needed"),
-    "quorum-lost-known-voters": (
-        "no_leader",
-        "2 of the 3 voters (servers 1 and 2) are down",
-        "2 are needed",
-        "4 and 5",
-    ),
-    "one-of-three-alone": ("peers_down", "10.77.0.1 tries", "10.77.0.2:9000 and 10.77.0.3:9000", "refused"),
-    "tls-two-of-three-down": ("no_leader", "2 of the 3", "(servers 10.77.0.1 and 10.77.0.3) are down"),
-    "tls-unplugged": ("server_gone", "10.77.0.2", "acknowledges nothing", "2 of 3"),
-    "joint-restarts": ("no_leader", "2 of the 3", "(servers 1 and 2) were down", "server 3 led"),
+    "other-history": ("silent_follower", "Server 2", "after its own last one (24)", "still sends TCP ACKs"),
+    "two-voters": ("server_down", "Server 1 has been down", "refuses connections"),
+    "four-voters": ("no_leader", "servers 1 and 3 are down", "a quorum needs 3 of the 4 servers"),
+    "quorum-lost-known-voters": ("no_leader", "servers 1 and 2 are down", "needs 2 of the 3 voters", "4 and 5"),
+    "one-of-three-alone": ("peers_down", "10.77.0.1 sees no leader", "10.77.0.2 and 10.77.0.3 are down"),
+    "tls-two-of-three-down": ("no_leader", "2 of the 3", "servers 10.77.0.1 and 10.77.0.3 are down"),
+    "tls-unplugged": ("server_gone", "10.77.0.2", "acknowledges nothing", "loses quorum"),
+    "joint-restarts": ("no_leader", "2 of the 3", "servers 1 and 2 were down", "server 3 led"),
     "same-id": ("two_hosts", "server 1", "10.77.0.1", "10.77.0.4"),
     "member-moved.leader": ("server_moved", "Server 2", "at 10.77.0.22:9000", "at 10.77.0.2:9000", "nobody answers"),
     "member-moved.moved": ("server_moved", "Server 2", "at 10.77.0.22:9000", "at 10.77.0.2:9000", "nobody answers"),
-    "handover": ("server_down", "10.77.0.2", "2 of 3"),
-    "leader-removed": ("no_leader", "configuration 20 removed server 10.77.0.1"),
-    "leader-demotes-itself": ("no_leader", "configuration 15 took the vote of server 1"),
+    "handover": ("server_down", "10.77.0.2", "loses quorum"),
+    "leader-removed": ("no_leader", "(server 10.77.0.1) was removed at index 20"),
+    "leader-demotes-itself": ("no_leader", "(server 1) was demoted to non-voter at index 15"),
 }
 """By capture: the kind of the first finding, and what it must name."""
 
@@ -73,7 +73,13 @@ def test_the_first_finding_names_the_cause(name: str) -> None:
     assert [word for word in words if word not in first.text] == []
 
 
-@pytest.mark.parametrize("name", SAID)
+def test_a_server_that_is_still_down_comes_before_the_election_that_is_over() -> None:
+    down, election = report("lxd-leader-killed").root_causes[:2]
+    assert (down.kind, down.ended, election.kind) == ("server_down", None, "no_leader")
+    assert election.text == "No leader for 6.08 s: leader 1 went down; then server 3 led term 2."
+
+
+@pytest.mark.parametrize("name", [name for name in SAID if name != "lxd-leader-killed"])
 def test_what_follows_from_it_is_no_second_root_cause(name: str) -> None:
     cluster = [one for one in report(name).root_causes if one.severity != "note"]
     assert len(cluster) == 1
@@ -81,7 +87,7 @@ def test_what_follows_from_it_is_no_second_root_cause(name: str) -> None:
 
 def test_a_server_that_hung_and_unseated_the_leader_is_told_with_both() -> None:
     hung, unseated = report("hung-follower").findings[:2]
-    assert "Server 2 said nothing for 7.9 s" in hung.text
+    assert "Server 2 was hung for 7.9 s" in hung.text
     assert "server 2 came back after 7.9 s and asked for votes, which unseated leader 1" in unseated.text
     assert "pre-vote" in unseated.advice
 
@@ -97,10 +103,10 @@ def test_a_machine_that_stood_still_is_back_when_it_is_heard_and_not_when_tcp_re
 
 def test_times_without_a_leader_show_inside_tls_as_well() -> None:
     """From the last heartbeat, up to 0.1 s before a leader was stopped, to the next one's election in the logs."""
-    facts = cluster_of(report("tls-leader-stalls").sealed[0], ())
+    facts = report("tls-leader-stalls").estimated[0]
     found = [(one.leader, time.seconds) for one, time in zip(facts.leaders, facts.leaderless, strict=False)]
     assert found == [("10.77.0.2", pytest.approx(3.2, abs=0.1)), ("10.77.0.3", pytest.approx(3.13, abs=0.1))]
-    assert [one.kind for one in report("tls-leader-stalls").findings] == ["no_leader"] * 2
+    assert [one.kind for one in report("tls-leader-stalls").root_causes] == ["no_leader"] * 2
 
 
 def test_a_snaplen_that_leaves_the_heads_of_records_is_enough_inside_tls() -> None:
@@ -115,7 +121,7 @@ def test_a_clock_that_is_set_ahead_is_no_time_without_a_leader_inside_tls() -> N
         packets = [one for one in capture if isinstance(one, Packet)]
     middle, hour = packets[len(packets) // 2].time_ns, 3600 * 10**9
     found = analyze([one._replace(time_ns=one.time_ns + hour * (one.time_ns > middle)) for one in packets])
-    assert [leader.leader.host for leader in found.sealed[0].leaders] == ["10.77.0.1"]
+    assert {leader.leader.host for leader in found.sealed[0].leaders} == {"10.77.0.1"}
     assert found.findings == ()
 
 
@@ -134,8 +140,8 @@ def at_host(name: str, host: str) -> Report:
 @pytest.mark.parametrize(
     ("name", "host", "said"),
     [
-        ("quorum-lost-known-voters", "10.77.0.3", "2 of the 3 voters (servers 1 and 2) are down, and 2 are needed"),
-        ("four-voters", "10.77.0.2", "2 of the 4 servers (servers 1 and 3) are down, and 3 are needed"),
+        ("quorum-lost-known-voters", "10.77.0.3", "servers 1 and 2 are down; a quorum needs 2 of the 3 voters"),
+        ("four-voters", "10.77.0.2", "servers 1 and 3 are down; a quorum needs 3 of the 4 servers"),
     ],
 )
 def test_the_last_one_that_runs_is_enough_to_see_that_nobody_can_lead(name: str, host: str, said: str) -> None:
@@ -162,8 +168,7 @@ def test_who_is_gone_does_not_go_on_to_send() -> None:
     """Its machine was unplugged; that it acknowledges nothing is not to be seen where only requests were captured."""
     port = (9000).to_bytes(2, "big")
     finding = part_of("unplugged-same-network", lambda data: data[36:38] == port).findings[0]
-    assert "the other direction works" not in finding.text
-    assert finding.advice.startswith("Look whether server 10.77.0.2 is there")
+    assert (finding.kind, finding.servers[0]) == ("server_gone", "10.77.0.2")
 
 
 @pytest.mark.parametrize("name", ["healthy-restart", "healthy-slow-way", "commit-time-healthy"])

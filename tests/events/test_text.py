@@ -34,7 +34,7 @@ def sentence(kind: str, fact: object) -> str:
     [
         ("follower_silent", SILENCE, "server 3 does not answer server 1 any more"),
         ("follower_returned", SILENCE, "server 3 is heard again after 12 s"),
-        ("server_missing", ABSENCE, "server 3 is gone: its machine acknowledges nothing"),
+        ("server_missing", ABSENCE, "server 3 is unreachable: its host acknowledges nothing"),
         ("server_back", ABSENCE, "server 3 is back after 12 s"),
         ("quorum_lost", VOTERS, "too few voters for a leader: 1 of 3 can be reached, 2 are needed"),
         ("quorum_back", VOTERS._replace(up=2), "enough voters for a leader again: 2 of 3"),

@@ -79,11 +79,10 @@ def test_a_leader_that_speaks_again_just_before_another_leads_has_not_returned()
     assert reigns(script) == [("leader", 2, 1), ("leader", 3, 3), ("leader_ended", 2, 1)]
 
 
-def test_a_leader_that_is_seen_when_another_has_followed_it_leads_before_it_leads_no_more() -> None:
+def test_a_queued_heartbeat_of_a_former_leader_is_no_leadership() -> None:
     """What it sent waited for a connection."""
     script = Script().append(2, 3, 3, (1, 1)).result(3, 2, 3, 1).at(500).append(1, 3, 2, (1, 1))
-    kinds = [one.kind for one in events(script.packets()) if isinstance(one.fact, Leadership) and one.fact.term == 2]
-    assert kinds == ["leader", "leader_ended"]
+    assert reigns(script) == [("leader", 3, 2)]
 
 
 def reigns(script: Script) -> list[tuple[object, ...]]:

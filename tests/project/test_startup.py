@@ -15,7 +15,7 @@ from tests.support.paths import PCAPS
 HEAVY = {"scapy", "numpy", "pyshark", "dataclasses", "importlib.metadata"}
 UNNEEDED = {
     "messages": {"raft_dissect.diagnosis", "raft_dissect.report.tables"},
-    "events": {"json", "raft_dissect.diagnosis", "raft_dissect.report.tables"},
+    "events": {"json", "raft_dissect.report.tables"},
     "report": {"json", "raft_dissect.clients", "raft_dissect.tls", "raft_dissect.audit"},
     "audit": {"raft_dissect.diagnosis.kinds", "raft_dissect.content"},
 }

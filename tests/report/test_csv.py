@@ -173,7 +173,8 @@ def test_an_output_that_cannot_be_written_is_named(tmp_path: Path) -> None:
 
 def test_every_list_of_facts_is_in_the_table() -> None:
     scalars = {"end", "election_timeout_seconds", "election_timeout_bounds", "one_way"}
-    assert set(facts.ClusterFacts._fields) - scalars <= set(FACTS)
+    for_diagnosis = {"sees_tcp", "estimated", "confirmed", "vantage", "rosters", "link_faults"}
+    assert set(facts.ClusterFacts._fields) - scalars - for_diagnosis <= set(FACTS)
 
 
 def test_the_table_of_facts_names_attributes_that_facts_have() -> None:

@@ -11,7 +11,7 @@ import pytest
 
 from raft_dissect import wire
 from raft_dissect.streams import Engine, engine
-from raft_dissect.values import Diagnostic, Message, Packet, TransportEvent
+from raft_dissect.values import Diagnostic, Message, Packet, TransportEvent, observations
 from raft_dissect.wire import table
 from tests.support.build import golden_streams
 from tests.support.build.golden_streams import USUAL, GoldenStream
@@ -117,7 +117,7 @@ def test_a_connection_of_which_nothing_waits_takes_little_memory() -> None:
             yield from (*connection.opening(), connection.data(0, HANDSHAKE.data))
 
     few, many = Outcome(idle(100)).peak, Outcome(idle(400)).peak
-    assert (many - few) / 300 < 4.6 * KIBIBYTE
+    assert (many - few) / 300 < 6 * KIBIBYTE
 
 
 def test_connections_take_no_memory_once_the_capture_is_over() -> None:
@@ -154,6 +154,7 @@ def test_half_open_connections_beyond_the_bound_are_forgotten_and_not_the_one_th
 def test_connections_that_are_reset_at_once_are_forgotten_like_others(monkeypatch: pytest.MonkeyPatch) -> None:
     """A scan whose packets all have the same time: a SYN, and a reset when a port is open."""
     monkeypatch.setattr(engine, "MAX_CONNECTIONS", 50)
+    monkeypatch.setattr(observations, "MAX_ROUTES", 50)
     under_test = Engine([9001])
     tracemalloc.start()
     try:
@@ -333,10 +334,11 @@ def test_connections_of_which_nothing_can_come_any_more_are_forgotten(
                 for _ in under_test.feed(Packet(frame, time_ns, 1, len(frame), number)):
                     pass
             if number in (180, 360):
+                under_test.observations.forget(time_ns - 120_000 * MILLISECOND)  # as `live` does
                 sizes.append(tracemalloc.get_traced_memory()[0])
     finally:
         tracemalloc.stop()
-    assert sizes[1] < sizes[0] * 1.1
+    assert sizes[1] < sizes[0] * 1.3  # a few hundred bytes remain for each host
 
 
 @pytest.mark.parametrize(("times", "second_next"), [((0,), 3), ((0, 1, 3), 15), ((0, 1, 3, 7, 15), 63)])

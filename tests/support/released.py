@@ -30,11 +30,13 @@ WITH_FINDINGS = (
     PCAPS / "s1-hostnames-cowsql-0.22.1.any1.pcap",
     PCAPS / "s7-stall-canon-0.18.1.pcap",
     PCAPS / "s8-reorder10-canon-0.18.1.pcap",
+    TEST_DATA / "drills" / "0115-go-clear-5-loss-leader" / "at2.wire.pcap.gz",
     SITUATIONS / "all-disks-slow.pcap",
     SITUATIONS / "crash-loop.pcap",
     SITUATIONS / "cut-one-way.pcap",
     SITUATIONS / "far-apart.pcap",
     SITUATIONS / "firewall-reject.pcap",
+    SITUATIONS / "hung-follower.pcap",
     SITUATIONS / "leader-disk-slow.pcap",
     SITUATIONS / "member-moved.leader.pcap",
     SITUATIONS / "mtu.pcap",
@@ -61,7 +63,7 @@ def quick_surface(folder: Path) -> set[str]:
     missing = max(place for place, packet in enumerate(packets) if packet.original_length > 1400)
     path.write_bytes(pcap(*packets[:missing], *packets[missing + 1 :]))
     shown = [of_output(name, str(path)) for name in OUTPUTS]
-    others = ("tls13-cowsql-0.22.1.pcap", str(KNOWN_COMMITS))
+    others = ("tls13-cowsql-0.22.1.pcap", str(SITUATIONS / "tls-leader-stalls.pcap"), str(KNOWN_COMMITS))
     return _without_kinds(of_the_package().union(*shown, *(of_output("report", other) for other in others)))
 
 
@@ -74,7 +76,16 @@ def surface_of_findings(folder: Path) -> set[str]:
     """The kinds of findings in real output; a capture that is made for it goes into the folder."""
     refused = folder / "refused.pcap"
     refused.write_bytes(pcap(*_refused_by_a_running_server()))
-    return {fact for path in (*WITH_FINDINGS, refused) for fact in of_findings(str(path))}
+    one_sided = folder / "one-sided.pcap"
+    one_sided.write_bytes(pcap(*_requests_alone()))
+    return {fact for path in (*WITH_FINDINGS, refused, one_sided) for fact in of_findings(str(path))}
+
+
+def _requests_alone() -> list[Packet]:
+    """The capture holds a leader's heartbeats, and nothing of its followers."""
+    return scenario(
+        "cluster 1 2 3 release cowsql-0.22.1\nat 0ms..2s every 100ms 1 -> 2,3 AppendEntries term=2 prev=5/2 commit=5\n"
+    ).packets
 
 
 def _refused_by_a_running_server() -> list[Packet]:

@@ -11,8 +11,6 @@ import pytest
 from raft_dissect import analyze
 from raft_dissect.dissection import Dissection
 from raft_dissect.results.builder import ReportBuilder
-from raft_dissect.tls.estimates.estimates import estimate
-from raft_dissect.tls.estimates.traffic import SealedTraffic
 from raft_dissect.values import Packet
 from tests.support import captures
 from tests.support.build.packets import FIN, PSH, SECOND, START, Address, Connection
@@ -40,10 +38,7 @@ HEARTBEAT = {
 
 
 def estimates(packets: Iterable[Packet]) -> tuple[SealedFacts, ...]:
-    traffic = SealedTraffic()
-    for packet in packets:
-        traffic.feed(packet)
-    return estimate(traffic)
+    return analyze(packets).sealed
 
 
 @lru_cache
@@ -143,11 +138,9 @@ def _visit(
 @pytest.mark.parametrize("keep_alive", [False, True])
 def test_browsers_are_no_raft_cluster(keep_alive: bool) -> None:
     packets = browsing(5, keep_alive)
-    traffic = SealedTraffic()
-    for packet in packets:
-        traffic.feed(packet)
-    assert sum(connection.is_tls for connection in traffic.connections) == (6 if keep_alive else 30)
-    assert estimate(traffic) == ()
+    report = analyze(packets)
+    assert report.capture.other_streams == {"tls": 6 if keep_alive else 30}
+    assert (report.sealed, report.estimated, report.findings) == ((), (), ())
 
 
 def test_nothing_is_claimed_of_a_second_of_traffic() -> None:

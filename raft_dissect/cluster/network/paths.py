@@ -8,9 +8,11 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import FIRST_EVENTS, PathEvent, PathFact
+from raft_dissect.cluster.network.evidence import RaftLink, Topology, topology
 from raft_dissect.cluster.servers.address_history import Tenants
 from raft_dissect.cluster.tail import lately
 from raft_dissect.util.percentiles import Histogram
+from raft_dissect.values.observations import Connections, Observations
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable
@@ -76,9 +78,10 @@ class _Events:
 class _Path:
     """What is known of the connections from one server to another."""
 
-    __slots__ = ("events", "first", "round_trips", "segments", "times")
+    __slots__ = ("connections", "events", "first", "round_trips", "segments", "times")
 
     def __init__(self) -> None:
+        self.connections = Connections()
         self.events = _Events()
         self.segments = 0
         """Of the streams that are over."""
@@ -133,6 +136,9 @@ class Paths:
         """Whether anything was acknowledged on connections that are over."""
         self._unseen_answers = False
         """Whether connections were opened whose acceptance is not in the capture."""
+        self.observations = Observations()
+        """Those of the capture, which are known from its first stream on."""
+        self._topology: tuple[object, Topology] | None = None
         self._changes = 0
         self._untimed: tuple[object, tuple[PathFact, ...]] = None, ()
         """The facts without round trips as they were given last, and what they depend on."""
@@ -147,6 +153,7 @@ class Paths:
         self.tenants.stream(stream, sender, receiver)
         path = self._path(stream)
         path.seen(place)
+        self._observe(stream, path)
         opening = stream.opening
         if opening is not None:
             self._unseen_answers |= not opening.is_seen
@@ -154,6 +161,22 @@ class Paths:
             failures = self._failures.get((stream.source.host, stream.destination))
             if failures is not None:
                 failures.interrupted = True
+
+    def _observe(self, stream: Stream, path: _Path) -> None:
+        observed = stream.observed
+        if observed is not None:
+            if observed.client != stream.source:
+                observed.reverse()
+            path.connections.add(observed)
+            self.observations = observed.observations
+
+    def topology(self) -> Topology:
+        """Return the links and addresses of the servers, under the names that they have now."""
+        known = len(self._paths), self.tenants.changes, self._servers.identified, self._servers.identities.changes
+        if self._topology is None or known != self._topology[0]:
+            links = (RaftLink(ends[0].name, ends[1].name, path.connections) for ends, path in self._paths.items())
+            self._topology = known, topology(links, *self.tenants.places())
+        return self._topology[1]
 
     def closed(self, stream: Stream, place: Place) -> None:
         """Take note that a stream of Raft is over."""
@@ -222,6 +245,7 @@ class Paths:
             events.kept = [event for event in events.kept if event.last.time_ns >= before_ns]
         for path in self._paths.values():
             del path.times[: bisect_left(path.times, before_ns)]
+            path.connections.forget(before_ns)
 
     @property
     def are_one_way(self) -> bool:

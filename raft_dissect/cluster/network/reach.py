@@ -12,10 +12,16 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
     from raft_dissect.cluster.facts import ServerName, UnreachedKind
-    from raft_dissect.values import HostNotice, TransportEvent
+    from raft_dissect.values import HostNotice, ProcessEvent, TransportEvent
 
 _OF_ATTEMPTS = ("refused", "unanswered", "unresolved", "unreachable")
 """How it shows that nobody is where somebody is looked for."""
+_OF_ERRORS: dict[str, UnreachedKind] = {
+    "refused": "refused",
+    "timeout": "unanswered",
+    "unreachable": "unreachable",
+    "prohibited": "unreachable",
+}
 _MAX_PAIRS = 1000
 """Pairs of a host and an address that it could not reach; a scan of ports makes many."""
 MAX_TIMES = 100
@@ -61,6 +67,13 @@ class Reach:
             address = str(stream.destination)
             new = Unreached("", "", shows, address, times, place, last, None, alive, heard, size, None, None)
             self._add(key, new)
+
+    def process(self, event: ProcessEvent) -> None:
+        """Take a connection attempt that a followed process saw fail."""
+        if event.peer is not None and event.error is not None and event.hosts:
+            kind, place, address = _OF_ERRORS[event.error], event.place, str(event.peer)
+            failed = Unreached("", "", kind, address, 1, place, place, None, kind == "refused", None, None, None, None)
+            self._add((event.hosts[0], *event.peer), failed)
 
     def _loses_all(self, source: str, host: str) -> None:
         """Not even acknowledgements get from one host to another: what is lost on that way is not lost for its size."""

@@ -18,6 +18,8 @@ class Tenants:
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
+        self.changes = 0
+        """Counts the changes to the result of `places`."""
         self._hosts: dict[str, dict[Server, None]] = {}  # the servers whose connections come from a host
         self._listeners: dict[str, Server] = {}  # by the address to which Raft was sent
         self._places: dict[Server, list[tuple[str, str]]] = {}
@@ -25,6 +27,8 @@ class Tenants:
 
     def stream(self, stream: Stream, sender: Server, receiver: Server) -> None:
         """Take note of who is at the ends of a stream."""
+        listener = self._listeners.get(str(stream.destination))
+        self.changes += listener is not receiver or sender not in self._hosts.get(stream.source.host, ())
         self._hosts.setdefault(stream.source.host, {})[sender] = None
         self._listeners[str(stream.destination)] = receiver
         address = "" if stream.handshake is None else stream.handshake.address
@@ -35,11 +39,26 @@ class Tenants:
             if place not in places[-1:]:
                 self._places[sender] = [*(one for one in places if one != place), place]
 
+    def places(self) -> tuple[dict[ServerName, set[str]], dict[ServerName, set[str]]]:
+        """Return the addresses at which each server listens, and the hosts that it connects from."""
+        addresses: dict[ServerName, set[str]] = {}
+        hosts: dict[ServerName, set[str]] = {}
+        for server in self._servers.all():
+            advertised = (address for address in server.addresses if is_place(address) and address != server.host)
+            addresses[server.name] = {address for address in advertised if address not in self._listeners}
+        for address, server in self._listeners.items():
+            addresses.setdefault(server.name, set()).add(address)
+        for host, servers in self._hosts.items():
+            for server in servers:
+                hosts.setdefault(server.name, set()).add(host)
+        return addresses, hosts
+
     def on(self, host: str) -> Server | None:
         """The only server on a host."""
         servers = {server.resolved for server in self._hosts.get(host, ())}
         if not servers:
             servers = {s for s in self._servers.all() for a in s.addresses if split(a)[0] == host}
+            servers |= {s.resolved for address, s in self._listeners.items() if split(address)[0] == host}
         return servers.pop() if len(servers) == 1 else None
 
     def listener(self, address: Endpoint, then: Place | None = None) -> Server | None:
@@ -61,7 +80,11 @@ class Tenants:
         """
         server = self.on(host) if port is None else self.listener(Endpoint(host, port))
         if server is None and port is not None and any(one.endswith(f":{port}") for one in self._listeners):
-            return host
+            tenant = self.on(host)  # one that was only seen to send has no known address yet
+            is_placed = tenant is None or any(
+                split(address)[0] != address and is_place(address) for address in tenant.addresses
+            )
+            return host if tenant is None or is_placed else tenant.name
         return None if server is None else server.name
 
     def gone_from(self, host: str, port: int | None) -> Server | None:

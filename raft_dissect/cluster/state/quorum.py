@@ -8,7 +8,7 @@ from raft_dissect.util.quorum import majority
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import Absence, ClusterFacts, ConfigurationFact, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
     from raft_dissect.values import Place
 
 FEW = 3
@@ -21,7 +21,7 @@ class Quorum(NamedTuple):
 
     voters: tuple[ServerName, ...]
     is_known: bool
-    """Whether a configuration says so; else they are the servers that candidates ask or try to reach, or all."""
+    """Whether a configuration or a member list says so; else they are all servers that were seen or addressed."""
     all_vote: bool
     """Whether all of them vote. Up to three servers do, and those whose votes are asked for; more may have standbys."""
     missing: tuple[Absence, ...]
@@ -51,6 +51,11 @@ class Quorum(NamedTuple):
         return self.up - self.needed
 
     @property
+    def lacking(self) -> int:
+        """How many of the missing voters must return to restore the quorum."""
+        return max(self.needed - len(self.voters) + len(self.missing), 0)
+
+    @property
     def shows_all(self) -> bool:
         """Whether there are no other voters: a capture at a follower shows two servers, however many there are."""
         return self.is_known or self.said_to_be_all or len(self.voters) > _PAIR
@@ -66,45 +71,36 @@ class Quorum(NamedTuple):
 
 
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
-    """The voters in force at a place, and who of them was missing at any moment from then until another place."""
-    configuration = _in_force(facts, first)
-    if configuration is not None:
-        voters: list[ServerName] = [one.id for one in configuration.servers if one.role == table.VOTER]
-        others: list[ServerName] = [one.id for one in configuration.servers if one.role != table.VOTER]
-    else:
-        voters, others = _seen(facts), []
+    """Return the voters at a place, and which of them were missing at any moment from then until another place."""
+    roles = _roles(facts, first)
+    voters, others = roles or (_participants(facts), ())
     missing: dict[ServerName, Absence] = {}
     for absence in facts.absences:
         if absence.server in voters and absence.overlaps(first, last or first):
-            missing.setdefault(absence.server, absence)
-    asked = {name for one in facts.elections for name in (one.candidate, *one.requests)}
-    all_vote = configuration is not None or len(voters) <= FEW or asked.issuperset(voters)
-    return Quorum(tuple(voters), configuration is not None, all_vote, tuple(missing.values()), tuple(others))
+            missing[absence.server] = absence
+    asked = {name for election in facts.elections for name in (election.candidate, *election.requests)}
+    all_vote = roles is not None or len(voters) <= FEW or asked.issuperset(voters)
+    return Quorum(voters, roles is not None, all_vote, tuple(missing.values()), others)
 
 
-def _in_force(facts: ClusterFacts, place: Place) -> ConfigurationFact | None:
-    known = (one for one in facts.configurations if one.committed is not False and one.place <= place)
-    return max(known, key=_index_of, default=None)
+def _roles(facts: ClusterFacts, place: Place) -> tuple[tuple[ServerName, ...], tuple[ServerName, ...]] | None:
+    """The voters and the other members: from a configuration, else a `Cluster` response, else the user's list."""
+    seen = (found for found in facts.configurations if found.committed is not False and found.place <= place)
+    configuration = max(seen, key=lambda found: found.conf_index, default=None)
+    if configuration is not None:
+        voters = tuple(server.id for server in configuration.servers if server.role == table.VOTER)
+        return voters, tuple(server.id for server in configuration.servers if server.role != table.VOTER)
+    rosters = [roster for roster in facts.rosters if roster.place is None or roster.place <= place]
+    return (rosters[-1].voters, rosters[-1].others) if rosters else None
 
 
-def _index_of(configuration: ConfigurationFact) -> int:
-    return configuration.conf_index
-
-
-def _seen(facts: ClusterFacts) -> list[ServerName]:
-    """Who takes part as far as it is known: those that speak, and those that they ask for votes or try to reach."""
-    speaking = {one.name for one in facts.servers if one.first_seen is not None}
-    asked = {name for one in facts.elections for name in one.requests}
-    silent = {one.receiver for one in facts.unreached} | {one.follower for one in facts.replication} | asked
-    return sorted(speaking, key=str) + sorted(silent - speaking, key=str)[_moved(facts) :]
-
-
-def _moved(facts: ClusterFacts) -> int:
-    """How many of those that are looked for in vain speak elsewhere.
-
-    They ask for votes while another leads, and are sent nothing by that leader.
-    """
-    served = {one.follower for one in facts.replication} | {one.leader for one in facts.leaders}
-    refused = (refusal.reason for one in facts.elections for refusal in one.refused)
-    has_leader = bool(facts.leaders) or "has_leader" in refused
-    return len({one.candidate for one in facts.elections} - served) if has_leader else 0
+def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
+    """The servers that send Raft traffic, then those that they address or miss."""
+    sending = {server.name for server in facts.servers if server.first_seen is not None}
+    addressed = {name for election in facts.elections for name in election.requests}
+    addressed |= {absence.server for absence in facts.absences}
+    tried = {sign.receiver for sign in facts.unreached}  # missing, or else the old address of a server that moved
+    addressed |= {pair.follower for pair in facts.replication} - tried
+    addressed |= {name for fault in facts.link_faults for name in (fault.sender, fault.receiver)}
+    addressed |= {server.name for server in facts.servers if facts.estimated}
+    return (*sorted(sending, key=str), *sorted(addressed - sending, key=str))

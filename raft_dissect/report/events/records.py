@@ -4,8 +4,9 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.events.kinds import ConnectionChange, Restart, VoterCount
-from raft_dissect.report.fact_records import FactRecords
+from raft_dissect.diagnosis import Finding
+from raft_dissect.events.kinds import ConnectionChange, EstimatedLeader, Restart, VoterCount
+from raft_dissect.report.fact_records import FactRecords, finding_record
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.values import Diagnostic
 
@@ -41,8 +42,10 @@ class EventRecords:
     def _fact(self, fact: object) -> Record:
         if isinstance(fact, Restart):
             return {"server": fact.server}
-        if isinstance(fact, VoterCount):
+        if isinstance(fact, (VoterCount, EstimatedLeader)):
             return fact._asdict()
+        if isinstance(fact, Finding):
+            return finding_record(fact, self._facts)
         if isinstance(fact, ConnectionChange):
             return {"sender": fact.sender, "receiver": fact.receiver, "stream": fact.event.stream}
         return self._records.diagnostic(fact) if isinstance(fact, Diagnostic) else self._facts.fact(fact)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import ServerFact
+from raft_dissect.diagnosis import Finding
 from raft_dissect.events import KINDS
 from raft_dissect.events.folding import Folding, Repetitions
 from raft_dissect.report.events.sentences import Sentences
@@ -76,6 +77,8 @@ class EventText:
         cluster = f"cluster {event.cluster + 1}: " if self._clusters > 1 else ""
         frame = f" (frame {self._page.frame(event.place)})" if event.place.frame else ""
         sentence = cluster + self._sentences.sentence(KINDS[event.kind], event.fact) + frame
+        if isinstance(event.fact, Finding):
+            sentence = self._page.shortened(sentence, event.fact.servers)
         if isinstance(event.fact, ServerFact):
             self._names.learn([(event.fact.name, event.fact.addresses)])  # it was told where it is
         return sentence

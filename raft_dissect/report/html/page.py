@@ -15,7 +15,7 @@ from raft_dissect.report.html.scale import TimeScale
 from raft_dissect.report.html.style import SCRIPT, STYLE
 from raft_dissect.report.html.tables import TablePart, Tables, missing, table
 from raft_dissect.report.html.timeline import LEFT, RIGHT, Timeline, definitions
-from raft_dissect.report.text.status import sealed_status, status
+from raft_dissect.report.text.status import status
 from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
 from raft_dissect.util.units import counted, duration, size
 
@@ -144,8 +144,8 @@ class _Page:
         for cluster in self._clusters:
             which = f"Cluster {cluster.number}: " if number > 1 else ""
             yield element("p", which + status(cluster.facts, cluster.context), class_="status")
-        for estimated in self._report.sealed:
-            yield element("p", sealed_status(estimated, self._report.unreached, context), class_="status")
+        for estimated in self._report.estimated:
+            yield element("p", status(estimated, context), class_="status")
         if not self._report.clusters:
             others = other_connections(capture.other_streams, capture.tls_ports)
             clear = " in clear" if capture.tls_ports else ""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.report.sections import SEALED, SECTIONS
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
-from raft_dissect.report.text.status import sealed_status, status
+from raft_dissect.report.text.status import status
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, wrapped
 from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
 from raft_dissect.results.model import MAX_DIAGNOSTICS
@@ -50,12 +50,14 @@ def report_text(
     whole = whole or report
     page = Page(clock, style, names_in(whole.clusters, given), width, len(report.capture.files) > 1)
     yield from _status(whole, page)
-    if report.clusters or report.root_causes:
-        yield from _findings(report.root_causes, page, len(report.clusters), None if full else _FIRST_SCREEN)
+    notes = [finding for finding in report.root_causes if finding.kind == "begun_midway"]
+    findings = [finding for finding in report.root_causes if finding not in notes]
+    if report.all_clusters or findings:
+        yield from _findings(findings, page, len(report.all_clusters), None if full else _FIRST_SCREEN)
         yield ""
     first, *others = _capture(report.capture, clock)
     yield from wrapped(first, width, "")
-    for sentence in others:
+    for sentence in (*others, *(page.shortened(note.text, note.servers) for note in notes)):
         yield from wrapped(sentence, width)
     if full:
         yield from _tables(report, page)
@@ -65,14 +67,11 @@ def report_text(
 
 
 def _status(report: Report, page: Page) -> Iterator[str]:
-    several = len(report.clusters) > 1
-    told = [
-        f"{f'Cluster {number}: ' if several else ''}{status(facts, page)}"
-        for number, facts in enumerate(report.clusters, 1)
-    ]
-    for sentence in (*told, *(sealed_status(estimated, report.unreached, page) for estimated in report.sealed)):
-        yield from wrapped(sentence, page.width, "", "  ")
-    if report.clusters or report.sealed:
+    clusters = report.all_clusters
+    for number, facts in enumerate(clusters, 1):
+        label = f"Cluster {number}: " if len(clusters) > 1 else ""
+        yield from wrapped(label + status(facts, page), page.width, "", "  ")
+    if clusters:
         yield ""
 
 
@@ -126,7 +125,7 @@ def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool)
     notes = [page.shortened(finding.advice, finding.servers), _evidence(finding.evidence, page)]
     if with_effects:
         notes += [
-            f"with it: {page.shortened(effect.text, effect.servers)}" for effect in finding.effects[:_MAX_EFFECTS]
+            f"Related: {page.shortened(effect.text, effect.servers)}" for effect in finding.effects[:_MAX_EFFECTS]
         ]
     for text in filter(None, notes):
         yield from page.note(text, " " * len(label))

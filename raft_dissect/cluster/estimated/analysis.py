@@ -1,0 +1,159 @@
+"""The facts about one cluster whose Raft messages cannot be read."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
+from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
+from raft_dissect.cluster.network.evidence import Evidence, RaftLink, Signs, topology
+from raft_dissect.cluster.state.conclusions import concluded
+from raft_dissect.tls.estimates.estimates import heartbeat, leaders
+from raft_dissect.util.addresses import split
+from raft_dissect.values import Endpoint, Place
+from raft_dissect.values.activity import PAUSE_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from raft_dissect.cluster.estimated.discovery import EstimatedClusters
+    from raft_dissect.cluster.facts import LeaderlessEnd, ServerName
+    from raft_dissect.tls.estimates.links import EncryptedLink
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic
+    from raft_dissect.values.observations import Observations
+
+_MIN_REQUESTS = 3
+"""Unanswered requests that make a silence."""
+
+
+class EstimatedAnalysis:
+    """Answers like an `Analysis`. Servers are named by host, and every term is 0."""
+
+    def __init__(self, clusters: EstimatedClusters, observations: Observations) -> None:
+        self._clusters = clusters
+        self._observations = observations
+        self.hosts: set[str] = set()
+        self.ports: set[int] = set()
+        self._links: list[EncryptedLink] = []
+        self._is_confirmed = False
+
+    def update(self, hosts: set[str], ports: set[int], traffic: EncryptedTraffic | None, *, is_confirmed: bool) -> None:
+        """Take the hosts and ports that are now known to belong to the cluster."""
+        self.hosts, self.ports, self._is_confirmed = hosts, ports, is_confirmed
+        links = () if traffic is None else traffic.links.values()
+        self._links = [link for link in links if link.sender in hosts and link.receiver.port in ports]
+        self.hosts |= {link.receiver.host for link in self._links}
+        if not is_confirmed:  # without Raft traffic, the probes for a leader show who else is a member
+            routes = self._observations.all_routes()
+            self.hosts |= {split(to)[0] for client, to, _ in routes if client in hosts and int(split(to)[1]) in ports}
+
+    def evidence(self, end_ns: int) -> Evidence:
+        """Return the observations of this cluster up to a time, in nanoseconds since the epoch."""
+        addresses: dict[ServerName, set[str]] = {host: {self._address(host)} for host in self.hosts}
+        links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
+        return Evidence(self._observations, topology(links, addresses, {}), Place(end_ns, 0), self._is_bulk)
+
+    def facts(self, end_ns: int, *, since_ns: int | None = None) -> ClusterFacts:
+        """Return what is known at a time. With `since_ns`, faults that ended long before it may be left out."""
+        evidence = self.evidence(end_ns)
+        interval_ns, _ = heartbeat(self._links)
+        leaderships = tuple(self._leaderships(interval_ns, end_ns))
+        gaps = list(_gaps(leaderships, Place(self._observations.first_ns, 0), evidence.end))
+        certain = [gap for gap in gaps if self._is_certain(gap, leaderships, evidence)]
+        facts = ClusterFacts(
+            servers=tuple(self._server(host, leaderships, evidence) for host in sorted(self.hosts)),
+            leaders=leaderships,
+            leaderless=tuple(certain),
+            leader_unknown=tuple(_unknown(gap) for gap in gaps if gap not in certain),
+            silences=tuple(sorted(self._silences(evidence), key=lambda silence: silence.place)),
+            unreached=self._clusters.reach.facts(self._name_at),
+            end=evidence.end,
+            election_timeout_seconds=DQLITE if interval_ns is None else from_heartbeat(interval_ns / 1e9).seconds,
+            estimated=True,
+            confirmed=self._is_confirmed,
+        )
+        return concluded(facts, evidence, gaps[-1] if gaps else None, since_ns)
+
+    def _address(self, host: str) -> str:
+        listening = (link.receiver for link in self._links if link.receiver.host == host)
+        return str(next(listening, Endpoint(host, min(self.ports))))
+
+    def _name_at(self, host: str, port: int | None) -> str | None:
+        """A host that a member tries at the cluster's port is a member too, as is one that a member list names."""
+        if port is not None:
+            return host if port in self.ports else None
+        listed = self._observations.supplied_members
+        is_listed = listed is not None and any(split(member.address)[0] == host for member in listed.members)
+        is_tried = any(str(Endpoint(host, known)) in self._observations.routes for known in self.ports)
+        return host if host in self.hosts or is_listed or is_tried else None
+
+    def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
+        links = (link for link in self._links if (link.sender, link.receiver.host) == (sender, receiver))
+        return any(link.last.time_ns - link.last_turn_ns > thresholds.UNANSWERED_NS for link in links)
+
+    def _leaderships(self, interval_ns: int | None, end_ns: int) -> Iterator[Leadership]:
+        for leader in leaders(self._links, interval_ns) if self._is_confirmed else ():
+            is_current = end_ns - leader.last.time_ns <= thresholds.FOLLOWING_NS
+            yield Leadership(
+                0, leader.leader.host, leader.first, leader.last, "capture_end" if is_current else "unknown"
+            )
+
+    def _server(self, host: str, leaderships: Sequence[Leadership], evidence: Evidence) -> ServerFact:
+        links = [link for link in self._links if link.sender == host]
+        first, last = (
+            min((link.first for link in links), default=None),
+            max((link.last for link in links), default=None),
+        )
+        if any(found.ended_by == "capture_end" and found.leader != host for found in leaderships):
+            # Requests from a server that does not lead are pre-votes, not signs of following.
+            last = self._responses(host, evidence).last_until(evidence.end.time_ns) or (
+                None if first is None else Place(0, 0)
+            )
+        return ServerFact(host, (self._address(host),), (), "unknown", "", first, last, host=host)
+
+    def _responses(self, host: str, evidence: Evidence) -> Signs:
+        return Signs((link.responses.timeline() for link in self._links if link.sender == host), evidence.end.time_ns)
+
+    def _is_certain(self, gap: Leaderless, leaderships: Sequence[Leadership], evidence: Evidence) -> bool:
+        """Whether a gap between two leaderships is real. One follower alone may just have missed the heartbeats."""
+        if gap.begins or gap.ended_by == "capture_end":
+            return False
+        if gap.ended_by == "elected":
+            return True
+        leader = next(found.leader for found in leaderships if found.first == gap.last)
+        inside = gap.first.time_ns + PAUSE_NS, gap.last.time_ns - thresholds.IN_FLIGHT_NS
+        followers = sum(link.sender == leader for link in self._links)
+        return followers > 1 and evidence.packets_of_others(()).within(*inside) is not None
+
+    def _silences(self, evidence: Evidence) -> Iterator[Silence]:
+        """The times in which a leader kept sending requests to a follower that sent no response."""
+        for link in self._links:
+            follower = link.receiver.host
+            responses = self._responses(follower, evidence)
+            for run in link.leading():
+                is_bulk = run is link.runs[-1] and self._is_bulk(link.sender, follower)
+                for gap in responses.gaps(run.first.time_ns, run.last.time_ns) if run.turns >= _MIN_REQUESTS else ():
+                    since_ns = max(run.first, gap.since or run.first).time_ns
+                    sent_ns = min(run.last, gap.until or run.last).time_ns
+                    if sent_ns - since_ns >= thresholds.HUNG_NS and not is_bulk:
+                        seconds = ((gap.until or run.last).time_ns - since_ns) / 1e9
+                        shown = Place(since_ns, (gap.since or run.first).frame, run.first.file)
+                        yield Silence(follower, link.sender, 0, seconds, shown, gap.until)
+
+
+def _gaps(leaderships: Sequence[Leadership], start: Place, end: Place) -> Iterator[Leaderless]:
+    """The times in which no leader's requests were seen."""
+    heard, before = start, None
+    for leadership in leaderships:
+        if leadership.first.time_ns - heard.time_ns > PAUSE_NS:
+            ended_by: LeaderlessEnd = "returned" if before == leadership.leader else "elected"
+            yield Leaderless(heard, leadership.first, "heartbeats_absent", ended_by, begins=before is None)
+        if leadership.last >= heard:
+            heard, before = leadership.last, leadership.leader
+    if not any(leadership.ended_by == "capture_end" for leadership in leaderships):
+        yield Leaderless(heard, end, "unknown", "capture_end", begins=before is None)
+
+
+def _unknown(gap: Leaderless) -> LeaderUnknown:
+    return LeaderUnknown(gap.first, gap.last, "begun_midway" if gap.begins else "one_place")

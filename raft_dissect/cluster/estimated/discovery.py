@@ -1,0 +1,120 @@
+"""Finds the clusters in a capture without readable Raft messages."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.network.reach import Reach
+from raft_dissect.cluster.thresholds import MIN_REFUSALS
+from raft_dissect.util.addresses import split
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Endpoint, HostNotice, ProcessEvent, TransportEvent
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.estimated.analysis import EstimatedAnalysis
+    from raft_dissect.cluster.facts import Unreached
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.observations import Observations
+
+_WELL_KNOWN = 1024
+"""Ports below this belong to other services."""
+_MAX_PORTS = 3
+"""A host that tries more ports is scanning."""
+_REJECTION_WEIGHT = 3
+"""An ICMP rejection counts as several attempts: it makes the sender back off."""
+_MANY_ATTEMPTS = 8
+"""Fewer attempts to reach a single host could be any client's."""
+
+
+class EstimatedClusters:
+    """Collects failed attempts, which belong to no cluster yet, and groups hosts into clusters on request."""
+
+    def __init__(self) -> None:
+        self.reach = Reach()
+        self.changes = 0
+        """Counts the failed attempts."""
+        self._known: list[EstimatedAnalysis] = []
+
+    def feed(self, batch: MessageBatch) -> None:
+        """Take the events of a batch."""
+        for _, event in batch.others:
+            if isinstance(event, TransportEvent):
+                self.reach.event(event)
+            elif isinstance(event, HostNotice):
+                self.reach.notice(event)
+            elif isinstance(event, ProcessEvent):
+                self.reach.process(event)
+            else:
+                continue
+            self.changes += 1
+
+    def unreached(self) -> tuple[Unreached, ...]:
+        """Return the failed attempts by host and address."""
+        return self.reach.facts(lambda host, port: host if port is None else str(Endpoint(host, port)))
+
+    def present(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[EstimatedAnalysis]:
+        """Return the clusters so far. Each stays the same object while it gains hosts or is confirmed."""
+        groups = [] if traffic is None else traffic.groups()
+        found = [
+            (
+                {host for link in links for host in (link.sender, link.receiver.host)},
+                {link.receiver.port for link in links},
+            )
+            for links in groups
+        ]
+        found = found or self._suspected(observations, traffic)
+        if not found:
+            return self._known
+        from raft_dissect.cluster.estimated.analysis import (
+            EstimatedAnalysis,  # start-up counts: most captures have none
+        )
+
+        known, self._known = self._known, []
+        for hosts, ports in found:
+            same = (old for old in known if old.hosts & hosts and old.ports & ports and old not in self._known)
+            analysis = next(same, None) or EstimatedAnalysis(self, observations)
+            analysis.update(hosts, ports, traffic, is_confirmed=bool(groups))
+            self._known.append(analysis)
+        return self._known
+
+    def _suspected(
+        self, observations: Observations, traffic: EncryptedTraffic | None
+    ) -> list[tuple[set[str], set[int]]]:
+        """Hosts that keep failing to reach one port of others, as a member does whose peers are down."""
+        attempts: dict[int, dict[tuple[str, str], int]] = {}
+        for client, address, times in self._failures(observations, traffic):
+            host, number = split(address)
+            pairs = attempts.setdefault(int(number), {})
+            pairs[client, host] = pairs.get((client, host), 0) + times
+        found = []
+        for port, pairs in attempts.items():
+            is_scanning = {client for client, _ in pairs if _ports_tried(attempts, client) > _MAX_PORTS}
+            counts = {pair: times for pair, times in pairs.items() if pair[0] not in is_scanning and pair[0] != pair[1]}
+            hosts = {host for pair, times in counts.items() if times >= MIN_REFUSALS for host in pair}
+            if port >= _WELL_KNOWN and (len(hosts) > 2 or (hosts and sum(counts.values()) >= _MANY_ATTEMPTS)):
+                found.append((hosts, {port}))
+        return found
+
+    def _failures(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[tuple[str, str, int]]:
+        """Client, address and number of the attempts that got no response from a process."""
+        found = [
+            (str(sign.sender), sign.address, sign.times * (_REJECTION_WEIGHT if sign.kind == "rejected" else 1))
+            for sign in self.unreached()
+            if sign.kind not in ("unresolved", "too_big")
+            and sign.ended is None
+            and sign.last.time_ns - sign.place.time_ns >= SECOND_NS
+        ]
+        for client, address, route in observations.all_routes() if observations.sees_hellos else ():
+            found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
+        for link in () if traffic is None else traffic.links.values():
+            found.append((link.sender, str(link.receiver), MIN_REFUSALS))
+        return [failure for failure in found if failure[2]]
+
+    def forget(self, before_ns: int) -> None:
+        """Drop the attempts that ended before a time, in nanoseconds since the epoch."""
+        self.reach.forget(before_ns)
+
+
+def _ports_tried(attempts: dict[int, dict[tuple[str, str], int]], client: str) -> int:
+    return sum(any(pair[0] == client for pair in pairs) for pairs in attempts.values())

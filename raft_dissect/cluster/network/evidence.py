@@ -1,0 +1,263 @@
+"""The observations of a capture, by server: when its host, its process and its Raft layer showed signs of life.
+
+A missing observation is never evidence by itself. It counts only where something was sent that needs a response.
+"""
+
+from __future__ import annotations
+
+from functools import cached_property
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.util.addresses import split
+from raft_dissect.values import Endpoint, Place
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
+
+    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.values import ProcessEvent
+    from raft_dissect.values.activity import Timeline
+    from raft_dissect.values.members import MemberList
+    from raft_dissect.values.observations import Connections, Observations, Sign
+
+
+class Gap(NamedTuple):
+    """A time without a sign of life."""
+
+    since: Place | None
+    """The last sign before it; None if the capture has none."""
+    until: Place | None
+    """The first sign after it; None if it lasts to the end."""
+
+
+class Signs:
+    """The union of some timelines, up to the present."""
+
+    __slots__ = ("_end_ns", "_timelines")
+
+    def __init__(self, timelines: Iterable[Timeline], end_ns: int) -> None:
+        self._timelines = list(timelines)
+        self._end_ns = end_ns
+
+    def __or__(self, other: Signs) -> Signs:
+        return Signs((*self._timelines, *other._timelines), self._end_ns)
+
+    def last_until(self, time_ns: int) -> Place | None:
+        """Return the last sign at or before a time."""
+        time_ns = min(time_ns, self._end_ns)
+        return max(filter(None, [timeline.last_until(time_ns) for timeline in self._timelines]), default=None)
+
+    def first_from(self, time_ns: int) -> Place | None:
+        """Return the first sign at or after a time."""
+        found = min(filter(None, [timeline.first_from(time_ns) for timeline in self._timelines]), default=None)
+        return found if found is not None and found.time_ns <= self._end_ns else None
+
+    def within(self, first_ns: int, last_ns: int) -> Place | None:
+        """Return the first sign from one time to another."""
+        found = self.first_from(first_ns)
+        return found if found is not None and found.time_ns <= last_ns else None
+
+    def starts(self, first_ns: int, last_ns: int) -> list[Place]:
+        """Return the first packet of each interval that starts from one time to another."""
+        intervals = (interval for timeline in self._timelines for interval in timeline.intervals(first_ns))
+        return sorted(first for first, _ in intervals if first_ns <= first.time_ns <= last_ns)
+
+    def gap_at(self, time_ns: int) -> Gap | None:
+        """Return the gap that holds the moment just after a time; None if there were signs of life then."""
+        until = self.first_from(time_ns + 1)
+        if until is not None and until.time_ns == time_ns + 1:
+            return None
+        return Gap(self.last_until(time_ns), until)
+
+    def gaps(self, first_ns: int, last_ns: int) -> Iterator[Gap]:
+        """Yield the gaps that overlap the time from one moment to another."""
+        time_ns = first_ns
+        while time_ns <= min(last_ns, self._end_ns):
+            gap = self.gap_at(time_ns)
+            if gap is None:
+                time_ns = max(timeline.end_of(time_ns + 1) for timeline in self._timelines)
+                continue
+            yield gap
+            if gap.until is None:
+                return
+            time_ns = gap.until.time_ns
+
+    def sustained_from(self, time_ns: int, least_ns: int) -> Place | None:
+        """Return the first sign at or after a time that is followed by others for at least so long."""
+        found = [
+            max(first, Place(time_ns, 0))
+            for timeline in self._timelines
+            for first, last in timeline.intervals(time_ns)
+            if min(last.time_ns, self._end_ns) - max(first.time_ns, time_ns) >= least_ns
+        ]
+        return min(found, default=None)
+
+
+class RaftLink(NamedTuple):
+    """The Raft connections that one server opened to another."""
+
+    sender: ServerName
+    receiver: ServerName
+    connections: Connections
+
+
+class Topology(NamedTuple):
+    """Where the servers of a cluster are."""
+
+    links: Mapping[ServerName, Sequence[RaftLink]]
+    """By either end."""
+    addresses: Mapping[ServerName, Collection[str]]
+    """Where each listens."""
+    hosts: Mapping[ServerName, Collection[str]]
+    ports: Collection[int]
+
+
+def topology(
+    links: Iterable[RaftLink], addresses: Mapping[ServerName, set[str]], sources: Mapping[ServerName, set[str]]
+) -> Topology:
+    """Index the links of a cluster, with the addresses at which its servers listen and the hosts they connect from."""
+    by_end: dict[ServerName, list[RaftLink]] = {}
+    for link in links:
+        for name in {link.sender, link.receiver}:
+            by_end.setdefault(name, []).append(link)
+    hosts = {name: {split(address)[0] for address in own} | sources.get(name, set()) for name, own in addresses.items()}
+    ports = {split(address)[1] for own in addresses.values() for address in own}
+    return Topology(by_end, addresses, hosts, {int(port) for port in ports if port.isdecimal() and len(port) < 6})
+
+
+class Evidence:
+    """Answers questions about one cluster at one time."""
+
+    def __init__(
+        self,
+        observations: Observations,
+        where: Topology,
+        end: Place,
+        is_bulk: Callable[[ServerName, ServerName], bool],
+    ) -> None:
+        """`is_bulk` says whether one server is now sending another a long message, which needs no response yet."""
+        self._observations = observations
+        self._where = where
+        self.end = end
+        self.is_bulk = is_bulk
+        self.sees_tcp = observations.sees_tcp
+        self.sees_hellos = observations.sees_hellos
+        self.since_ns = observations.since_ns
+
+    def hosts(self, name: ServerName) -> Collection[str]:
+        """Return the hosts of a server. One that was only ever connected to is named after its host."""
+        return self._where.hosts.get(name) or [str(name)]
+
+    def addresses(self, name: ServerName) -> Collection[str]:
+        """Return the addresses at which a server listens."""
+        known = self._where.addresses.get(name)
+        return known or [str(Endpoint(host, port)) for host in self.hosts(name) for port in self._where.ports]
+
+    def name_at(self, address: str) -> ServerName:
+        """Return the server that listens at an address."""
+        host = split(address)[0]
+        return self._listeners.get(address) or self._tenants.get(host, host)
+
+    def links(self, name: ServerName) -> Sequence[RaftLink]:
+        """Return the Raft links from and to a server."""
+        return self._where.links.get(name, ())
+
+    def packets(self, name: ServerName) -> Signs:
+        """Return when a server's host sent any TCP packet."""
+        return self._of_hosts(self.hosts(name))
+
+    def packets_of_others(self, names: Iterable[ServerName]) -> Signs:
+        """Return when any host sent a packet but those of some servers."""
+        return self._of_hosts(self._observations.hosts.keys() - {host for name in names for host in self.hosts(name)})
+
+    def raft_from(self, name: ServerName, receiver: ServerName | None = None) -> Signs:
+        """Return when a server sent Raft traffic, to any server or to one."""
+        links = (link for link in self.links(name) if link.sender == name and receiver in (None, link.receiver))
+        return self._signs((link.connections for link in links), "sent")
+
+    def raft_to(self, name: ServerName) -> Signs:
+        """Return when a server was sent Raft traffic."""
+        return self._signs((link.connections for link in self.links(name) if link.receiver == name), "sent")
+
+    def at_port(self, name: ServerName, sign: Sign, client: ServerName | None = None) -> Signs:
+        """Return when connections of any role to a server's port showed a sign, from any host or from one server."""
+        return self._signs(self.routes(name, client), sign)
+
+    def requests_from(self, name: ServerName) -> Signs:
+        """Return when a server's host sent payload to any port of the cluster, in a connection of any role."""
+        return self._signs((route for client, _, route in self.contacts if client == name), "sent")
+
+    def process(self, name: ServerName) -> Signs:
+        """Return when a server's process provably existed: it held a connection, whether or not it did any work."""
+        opened = self._signs((link.connections for link in self.links(name) if link.sender == name), "held")
+        return opened | self.at_port(name, "lived")
+
+    def routes(self, name: ServerName, client: ServerName | None = None) -> list[Connections]:
+        """Return the connections to a server's port, from any host or from one server."""
+        wanted = None if client is None else self.hosts(client)
+        found = (self._observations.routes.get(address, {}) for address in self.addresses(name))
+        return [route for clients in found for host, route in clients.items() if wanted is None or host in wanted]
+
+    def is_listed(self, name: ServerName) -> bool:
+        """Whether a member list names a server."""
+        hosts = self.hosts(name)
+        return any(split(member.address)[0] in hosts for listed in self.member_lists for member in listed.members)
+
+    @cached_property
+    def member_lists(self) -> list[MemberList]:
+        """The user's list, then those that servers sent so far."""
+        supplied, end = self._observations.supplied_members, self.end.time_ns
+        sent = [listed for listed in self._observations.member_lists if listed.place and listed.place.time_ns <= end]
+        return sent if supplied is None else [supplied, *sent]
+
+    @cached_property
+    def contacts(self) -> list[tuple[ServerName, ServerName, Connections]]:
+        """Every route from a server's host to a port of the cluster, with the servers at both ends."""
+        found = []
+        for address, clients in self._observations.routes.items():
+            if int(split(address)[1]) in self._where.ports:
+                listener = self.name_at(address)
+                found += [
+                    (self._tenants[host], listener, route) for host, route in clients.items() if host in self._tenants
+                ]
+        return [contact for contact in found if contact[0] != contact[1]]
+
+    @cached_property
+    def lifecycle(self) -> list[tuple[ServerName, ProcessEvent]]:
+        """The starts and exits of followed processes that are servers of this cluster."""
+        events = (event for event in self._observations.lifecycle if event.place.time_ns <= self.end.time_ns)
+        named = ((next((self._tenants[host] for host in e.hosts if host in self._tenants), None), e) for e in events)
+        return [(name, event) for name, event in named if name is not None]
+
+    @cached_property
+    def vantage(self) -> ServerName | None:
+        """The server at which the capture was taken; None if it was taken elsewhere, or that cannot be told."""
+        followed = {name for name, _ in self.lifecycle}
+        if followed:
+            return followed.pop() if len(followed) == 1 else None
+        common: set[ServerName] | None = None
+        for client, listener, _ in self.contacts:
+            common = {client, listener} if common is None else common & {client, listener}
+            if not common:
+                break
+        return common.pop() if common is not None and len(common) == 1 else None
+
+    @cached_property
+    def _listeners(self) -> dict[str, ServerName]:
+        return {address: name for name, addresses in self._where.addresses.items() for address in addresses}
+
+    @cached_property
+    def _tenants(self) -> dict[str, ServerName]:
+        """The server on each host that has only one."""
+        found: dict[str, list[ServerName]] = {}
+        for name, hosts in self._where.hosts.items():
+            for host in hosts:
+                found.setdefault(host, []).append(name)
+        return {host: names[0] for host, names in found.items() if len(names) == 1}
+
+    def _of_hosts(self, hosts: Iterable[str]) -> Signs:
+        known = self._observations.hosts
+        return Signs((known[host].timeline() for host in hosts if host in known), self.end.time_ns)
+
+    def _signs(self, groups: Iterable[Connections], sign: Sign) -> Signs:
+        return Signs((timeline for group in groups for timeline in group.timelines(sign)), self.end.time_ns)

@@ -1,0 +1,56 @@
+"""The one step from evidence to state, for clear text, TLS without keys and `--process` alike."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.state.absences import absences
+from raft_dissect.cluster.state.leaderless import settled
+from raft_dissect.cluster.state.links import blocked_links, lossy_links, outages, silent_links
+from raft_dissect.cluster.state.rosters import rosters
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Silence
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.cluster.state.links import Outage
+
+
+def concluded(
+    facts: ClusterFacts, evidence: Evidence, last_gap: Leaderless | None, since_ns: int | None = None
+) -> ClusterFacts:
+    """Return the facts with the state of each link, each server and the cluster.
+
+    `last_gap` is the latest time in which no leader was seen. With `since_ns`, faults that ended long before that time
+    may be left out.
+    """
+    recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
+    facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, rosters=rosters(facts, evidence))
+    # A server that is looked for at an address that it has left is not missing.
+    current = facts._replace(unreached=tuple(sign for sign in facts.unreached if not sign.elsewhere))
+    losses, failed = lossy_links(evidence), outages(current.unreached, evidence)
+    silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed))
+    faults = (*losses, *blocked_links(current, failed, losses, evidence), *silent_links(current, evidence))
+    current = current._replace(silences=silences, link_faults=tuple(sorted(faults, key=lambda fault: fault.place)))
+    missing = absences(current, failed, evidence, recent_ns)
+    facts = facts._replace(silences=silences, link_faults=current.link_faults, absences=missing)
+    return settled(facts, last_gap, evidence)
+
+
+def _responses_are_stuck(silence: Silence, failed: Sequence[Outage]) -> bool:
+    """Whether a follower did respond, and TCP could not deliver that to the leader."""
+    link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
+    first_ns = shown_ns - thresholds.HUNG_NS
+    return any(
+        outage[:2] == link and outage.overlaps(first_ns, shown_ns) and _is_first(outage, failed) for outage in failed
+    )
+
+
+def _is_first(outage: Outage, failed: Sequence[Outage]) -> bool:
+    """Whether the opposite direction still worked when an outage began."""
+    reverse = (other for other in failed if other[:2] == (outage.receiver, outage.sender))
+    return not any(
+        other.overlaps(0, outage.first.time_ns + thresholds.TOGETHER_NS) and other.ended is None for other in reverse
+    )

@@ -1,0 +1,182 @@
+"""When a server's process did not run: a gap in its connections that holds a refusal, an exit or a restart."""
+
+from __future__ import annotations
+
+from bisect import bisect_left
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import Absence
+from raft_dissect.util.addresses import is_loopback
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterable, Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
+    from raft_dissect.cluster.network.evidence import Evidence, Gap
+    from raft_dissect.values import Place
+
+
+def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Absence]:
+    """Return the times in which a server was down, as far as they touch the time since `since_ns`."""
+    exits = list(_exits(name, evidence))
+    if not exits and any(server == name for server, _ in evidence.lifecycle):
+        return []  # a followed process runs until it is seen to exit
+    server = _Server(facts, name, evidence, since_ns)
+    # Several signs may show one outage; the later ones in this order are the stronger evidence.
+    signs = (*server.disconnected(), *server.refusing_others(), *server.refusing())
+    found = {absence.begun: absence for absence in {absence.ended: absence for absence in signs}.values()}
+    inferred = [
+        absence
+        for absence in found.values()
+        if not any(known.overlaps(absence.begun, absence.ended or evidence.end) for known in exits)
+    ]
+    return sorted([*exits, *inferred], key=lambda absence: absence.begun)
+
+
+def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
+    """A followed process is down from its exit until it has connections again."""
+    for server, event in evidence.lifecycle:
+        if server == name and event.kind == "exited":
+            back = evidence.process(name).first_from(event.place.time_ns + thresholds.IN_FLIGHT_NS)
+            yield Absence(name, "down", event.place, event.place, back, evidence="exited")
+
+
+class _Server:
+    def __init__(self, facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> None:
+        self._facts, self._name, self._evidence = facts, name, evidence
+        self._process = evidence.process(name)
+        self._ends = sorted(
+            (end.place, str(peer), end.by_client == (link.sender == name))
+            for link in evidence.links(name)
+            for peer in [link.receiver if link.sender == name else link.sender]
+            for end in link.connections.ended(since_ns)
+            if evidence.since_ns <= end.place.time_ns <= evidence.end.time_ns
+        )
+        """When its Raft connections ended, with which peer, and whether it ended them itself."""
+
+    def refusing(self) -> Iterator[Absence]:
+        """Gaps in which its host refused connections."""
+        refused = self._evidence.at_port(self._name, "refused")
+        signs = [sign for sign in self._facts.unreached if sign.receiver == self._name and sign.kind == "refused"]
+        for gap, inside in _by_gap(signs, self._gaps_of).items():
+            first = max(inside[0].place, gap.since or inside[0].place)
+            until = gap.until or self._evidence.end
+            refusal = first if first == inside[0].place else refused.within(first.time_ns, until.time_ns)
+            if refusal is None:
+                continue
+            begun = self._last_disconnection(gap, refusal)
+            if begun is not None or sum(sign.times for sign in inside) >= thresholds.MIN_REFUSALS - (not gap.until):
+                ended = self._back(gap, inside)
+                yield Absence(self._name, "down", begun or refusal, begun or refusal, ended, evidence="refused")
+
+    def refusing_others(self) -> Iterator[Absence]:
+        """Gaps in which it refused hosts that are not known as servers, after it had lost its connections."""
+        refused = self._evidence.at_port(self._name, "refused")
+        for gap in dict.fromkeys(self._gap_after(place) for place, _, _ in self._ends):
+            if gap is None or gap.since is None:
+                continue
+            refusal = refused.within(gap.since.time_ns, (gap.until or self._evidence.end).time_ns)
+            if refusal is not None and (begun := self._last_disconnection(gap, refusal)):
+                yield Absence(self._name, "down", begun, begun, gap.until, evidence="refused")
+
+    def _gap_after(self, end: Place) -> Gap | None:
+        """The gap that begins with the end of a connection; the others may end a moment later."""
+        return next(self._process.gaps(end.time_ns, end.time_ns + thresholds.IN_FLIGHT_NS), None)
+
+    def _gaps_of(self, sign: Unreached) -> Iterable[Gap]:
+        return self._process.gaps(sign.place.time_ns, sign.last.time_ns)
+
+    def _back(self, gap: Gap, signs: Sequence[Unreached]) -> Place | None:
+        """When it listened again, or when a new member took its address."""
+        last = max(signs, key=lambda sign: sign.last)
+        accepted = self._evidence.at_port(self._name, "accepted").first_from(last.last.time_ns)
+        return last.back or min(filter(None, (gap.until, accepted)), default=None)
+
+    def _last_disconnection(self, gap: Gap, refusal: Place) -> Place | None:
+        """When it lost the connections that it had before a refusal."""
+        earliest_ns = refusal.time_ns - thresholds.RECONNECT_NS
+        if gap.since is not None:
+            earliest_ns = max(earliest_ns, gap.since.time_ns - thresholds.TOGETHER_NS)
+        ended = [place for place, _, _ in self._between(earliest_ns, refusal.time_ns)]
+        return next((place for place in ended if ended[-1].time_ns - place.time_ns <= thresholds.TOGETHER_NS), None)
+
+    def _between(self, first_ns: int, last_ns: int) -> Sequence[tuple[Place, str, bool]]:
+        return self._ends[bisect_left(self._ends, ((first_ns,),)) : bisect_left(self._ends, ((last_ns + 1,),))]
+
+    def disconnected(self) -> Iterator[Absence]:
+        """Gaps that begin with the end of all its connections, where the capture shows no refusal."""
+        seen: set[Gap] = set()
+        for place, _, _ in self._ends:
+            gap = self._gap_after(place)
+            if gap is None or gap.since is None or gap in seen:
+                continue
+            seen.add(gap)
+            last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
+            ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)
+            if self._was_restarted(gap) or (self._exited(gap, ends) and self._is_watched(place, gap)):
+                yield Absence(self._name, "down", ends[0][0], ends[0][0], gap.until, evidence="closed")
+
+    def _was_restarted(self, gap: Gap) -> bool:
+        server = self._facts.server(self._name)
+        if server is None or gap.until is None:
+            return False
+        number = bisect_left(server.restarts, gap.until)
+        following = server.restarts[number : number + 1]
+        return bool(following) and following[0].time_ns - gap.until.time_ns <= thresholds.TOGETHER_NS
+
+    def _exited(self, gap: Gap, ends: Sequence[tuple[Place, str, bool]]) -> bool:
+        """Whether the ends are those of this server's exit, and neither of a peer's exit nor of a timeout."""
+        first = ends[0][0]
+        spoke = self._evidence.raft_from(self._name).last_until(first.time_ns)
+        if spoke is None or first.time_ns - spoke.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
+            return False
+        timed_out = (
+            s for s in self._facts.unreached if s.sender == self._name and s.kind == "unacknowledged" and not s.ended
+        )
+        if any(sign.place < first for sign in timed_out) or self._has_open_connection(ends[-1][0], gap):
+            return False
+        peers = {peer for _, peer, _ in ends}
+        own = [is_own for _, _, is_own in ends]
+        return all(own) or (any(own) and (len(peers) > 1 or self._is_behind_proxy(first, gap)))
+
+    def _is_behind_proxy(self, since: Place, gap: Gap) -> bool:
+        """Whether its port kept accepting connections that ended at once, which is how a proxy refuses."""
+        brief = self._evidence.at_port(self._name, "brief")
+        return len(brief.starts(since.time_ns, (gap.until or self._evidence.end).time_ns)) >= thresholds.MIN_REFUSALS
+
+    def _has_open_connection(self, place: Place, gap: Gap) -> bool:
+        """Whether a Raft connection that it used just before outlived the others."""
+        recent_ns = place.time_ns - thresholds.FOLLOWING_NS
+        return any(
+            connection.end is None and recent_ns <= connection.sent.last_ns <= (gap.until or place).time_ns - 1
+            for link in self._evidence.links(self._name)
+            if link.sender == self._name
+            for connection in link.connections.open
+        )
+
+    def _is_watched(self, begun: Place, gap: Gap) -> bool:
+        """Whether its return showed, or would show. Without refusals, it may be back and contact no captured host."""
+        evidence, until = self._evidence, gap.until or self._evidence.end
+        leaderless_ns = sum(
+            min(interval.last, until).time_ns - max(interval.first, begun).time_ns
+            for interval in self._facts.leaderless[
+                bisect_left(self._facts.leaderless, begun, key=lambda gap: gap.last) :
+            ]
+            if interval.first < until
+        )
+        return (
+            gap.until is not None
+            or until.time_ns - begun.time_ns <= thresholds.BLOCKED_NS + leaderless_ns
+            or not evidence.sees_tcp
+            or any(map(is_loopback, evidence.hosts(self._name)))
+            or evidence.at_port(self._name, "brief").within(begun.time_ns, until.time_ns) is not None
+        )
+
+
+def _by_gap(signs: Iterable[Unreached], gaps_of: Callable[[Unreached], Iterable[Gap]]) -> dict[Gap, list[Unreached]]:
+    found: dict[Gap, list[Unreached]] = {}
+    for sign in signs:
+        for gap in gaps_of(sign):
+            found.setdefault(gap, []).append(sign)
+    return found

@@ -1,0 +1,131 @@
+"""Whether a time in which no leader was seen is a time without one, given who was missing and where the capture was."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import LeaderUnknown
+from raft_dissect.cluster.intervals import between
+from raft_dissect.cluster.state.links import is_lossy
+from raft_dissect.cluster.state.quorum import quorum
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.facts import ClusterFacts, Leaderless, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+
+
+def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | None = None) -> ClusterFacts:
+    """Return the facts with each gap in `leaderless` or `leader_unknown`; `last` is the latest gap of either sort."""
+    hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap) or _is_stall(facts, gap)]
+    verdict = None
+    if last is not None and last.ended_by == "capture_end":
+        verdict = _no_connected_quorum(facts, last, evidence) or _verdict(facts, last)
+    if last is not None and verdict is False and last in facts.leaderless and last not in hidden:
+        hidden.append(last)
+    leaderless = [gap for gap in facts.leaderless if gap not in hidden] if hidden else list(facts.leaderless)
+    unknown = [*facts.leader_unknown, *(LeaderUnknown(gap.first, gap.last, "one_place") for gap in hidden)]
+    if last is not None and verdict and last not in leaderless:
+        leaderless.append(last)
+        unknown = [gap for gap in unknown if gap.first != last.first]
+    elif not hidden:
+        return facts
+    return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(sorted(unknown)))
+
+
+def _observer_was_missing(facts: ClusterFacts, gap: Leaderless) -> bool:
+    """Whether the capture lost sight of the leader because its own server failed, so that others may have had one."""
+    before = facts.leader_at(gap.first)
+    is_brief = gap.last.time_ns - gap.first.time_ns <= facts.election_timeout_seconds * 2e9
+    observers = _observers(facts)
+    if before is not None and (is_brief or facts.vantage is None):
+        observers -= {before.leader}
+    was_missing = any(
+        absence.overlaps(gap.first, gap.last) and (absence.server in observers or absence.evidence == "isolated")
+        for absence in facts.absences
+    )
+    return was_missing and not _others_kept_campaigning(facts, gap)
+
+
+def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
+    """Whether a server that was not missing asked for votes round after round, up to the end of a gap."""
+    missing = {absence.server for absence in facts.absences if absence.overlaps(gap.first, gap.last)}
+    rounds: dict[ServerName, list[int]] = {}
+    for election in between(facts.elections, gap.first, gap.last):
+        if election.candidate not in missing and election.candidate != facts.vantage:
+            rounds.setdefault(election.candidate, []).append(election.place.time_ns)
+    # Requests that waited in a queue arrive together, and count as one round.
+    return any(
+        len({time_ns // thresholds.TOGETHER_NS for time_ns in times}) > thresholds.MIN_REFUSALS
+        and gap.last.time_ns - times[-1] <= 2e9 * facts.election_timeout_seconds
+        for times in rounds.values()
+    )
+
+
+def _observers(facts: ClusterFacts) -> set[ServerName]:
+    """The servers at which the capture may have been taken; none if it shows a link between two others."""
+    if facts.vantage is not None:
+        return {facts.vantage}
+    configuration = facts.configuration
+    seen = {server.name for server in facts.servers if server.first_seen is not None}
+    return seen if len(seen) == 2 and (configuration is None or len(configuration.servers) > 2) else set()
+
+
+def _is_stall(facts: ClusterFacts, gap: Leaderless) -> bool:
+    """Whether packet loss may just have held back the heartbeats of a leader that stayed in office."""
+    leader = facts.leader_at(gap.first) if gap.ended_by == "returned" else None
+    losses = (fault for fault in facts.link_faults if fault.kind == "loss")
+    return leader is not None and is_lossy(losses, {leader.leader}, gap.first, gap.last)
+
+
+def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
+    """Whether failed servers and blocked links together leave no voter that reaches a majority."""
+    blocked = {
+        frozenset((fault.sender, fault.receiver))
+        for fault in facts.link_faults
+        if fault.ended is None and fault.kind in ("rejected", "filtered", "blocked") and not fault.raft_flows
+    }
+    members = quorum(facts, gap.last)
+    if not blocked or not facts.confirmed or not members.all_vote or not members.shows_all:
+        return False
+    failed = {absence.server for absence in members.missing if absence.kind in ("down", "gone", "hung")}
+    running = [name for name in members.voters if name not in failed]
+    reach = (sum(frozenset((name, other)) not in blocked for other in running) for name in running)
+    are_all = members.is_known or (evidence is not None and _addressed_all(facts, gap, evidence))
+    return are_all and max(reach, default=0) < members.needed
+
+
+def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> bool:
+    """Whether there are no further voters: a leader, a candidate and a client that looks for the leader address all."""
+    if facts.vantage is not None and any(leadership.leader == facts.vantage for leadership in facts.leaders):
+        return True
+    voters, since_ns = set(quorum(facts, gap.last).voters), gap.first.time_ns + thresholds.TOGETHER_NS
+    if any(listener not in voters for _, listener, _ in evidence.contacts):
+        return False
+    return any(
+        all(evidence.at_port(other, "sent", name).first_from(since_ns) for other in voters - {name}) for name in voters
+    )
+
+
+def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
+    """Whether nobody can lead at the end: True, False if the capture cannot show it, None if absences do not decide."""
+    members = quorum(facts, gap.last)
+    if _observer_was_missing(facts, gap) or not facts.confirmed:
+        return False
+    kinds = {absence.kind for absence in members.missing}
+    if members.spare >= 0:
+        # dqlite has three voters by default, so two missing servers explain a long wait where the roles are unknown.
+        is_long = gap.last.time_ns - gap.first.time_ns >= thresholds.ELECTION_NS
+        if not members.all_vote and len(members.missing) > 1 and is_long and facts.leaders:
+            return True
+        sees_two = sum(server.first_seen is not None for server in facts.servers) <= 2
+        # The observer may be the only one that lost the leader, unless another voter is campaigning too.
+        others_ask = any(e.candidate != facts.vantage for e in facts.elections if e.place >= gap.first)
+        is_alone = facts.vantage is not None and not others_ask and not members.missing
+        return False if is_alone or (sees_two and _observers(facts)) else None
+    if kinds == {"unresponsive"} and facts.vantage is not None:
+        return False  # the others may have a quorum without the observer
+    missing = {absence.server for absence in members.missing}
+    asking = {election.candidate for election in facts.elections if election.place >= gap.first}
+    # Two servers may have others, which a capture at one of them does not show unless it asks them for votes.
+    return members.shows_all or bool(asking - missing)

@@ -1,0 +1,230 @@
+"""The state of the links between servers: which were blocked or lossy, when, and how.
+
+A link is blocked only while its receiver's host is demonstrably up. Failed attempts towards a silent host say that the
+host is unreachable, which is an absence.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, NamedTuple
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import LinkFault
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFaultKind, ServerName, Unreached
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values import Place
+    from raft_dissect.values.observations import Loss
+
+_FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
+_MAX_DOUBLINGS = 16
+_SUSTAINED_NS = 1_500_000_000
+"""TCP stops sending new data within a second unless it is acknowledged, so sending for longer proves delivery."""
+
+
+class Outage(NamedTuple):
+    """A time in which one server's attempts to reach another failed."""
+
+    sender: ServerName
+    receiver: ServerName
+    signs: tuple[Unreached, ...]
+    ended: Place | None
+    is_up: bool = False
+    """Whether the receiver's host sent packets while attempts kept failing."""
+
+    @property
+    def first(self) -> Place:
+        """The first failed attempt."""
+        return self.signs[0].place
+
+    @property
+    def last(self) -> Place:
+        """The last attempt."""
+        return max(sign.last for sign in self.signs)
+
+    def overlaps(self, first_ns: int, last_ns: int) -> bool:
+        """Whether it lasted at any moment from one time to another."""
+        return self.first.time_ns <= last_ns and (self.ended is None or self.ended.time_ns >= first_ns)
+
+
+def lossy_links(evidence: Evidence) -> list[LinkFault]:
+    """Return the links that lost a noticeable share of their segments at random."""
+    by_link: dict[tuple[ServerName, ServerName], list[Loss]] = {}
+    for client, listener, route in evidence.contacts:
+        for loss in route.losses:
+            if evidence.since_ns <= loss.place.time_ns <= evidence.end.time_ns:
+                by_link.setdefault((client, listener) if loss.by_client else (listener, client), []).append(loss)
+    found = (_lossy(*link, sorted(losses), evidence.end) for link, losses in by_link.items())
+    return [fault for fault in found if fault is not None]
+
+
+def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end: Place) -> LinkFault | None:
+    measured = [loss.segments for loss in losses if loss.segments]
+    first, last = losses[0].place, losses[-1].place
+    span_ns = last.time_ns - first.time_ns
+    # One outage, or one overflowing queue, loses a whole window at once.
+    seconds = {loss.place.time_ns // thresholds.TOGETHER_NS for loss in losses}
+    if len(seconds) < thresholds.MIN_LOSSES or len(measured) < thresholds.MIN_LOSS_RATE * max(sum(measured), 1):
+        return None
+    is_over = end.time_ns - last.time_ns > max(thresholds.LOSSY_STALL_NS, 10 * span_ns // len(losses))
+    rate = len(measured) / sum(measured)
+    return LinkFault(sender, receiver, "loss", first, last, last if is_over else None, len(losses), loss_rate=rate)
+
+
+def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
+    """Whether random loss at a server, or between two, explains a stall from one place to another.
+
+    It explains a long stall only if other segments kept getting through.
+    """
+    stall_ns = thresholds.LOSSY_STALL_NS
+    return any(
+        names <= {loss.sender, loss.receiver}
+        and loss.place.time_ns - stall_ns <= first.time_ns
+        and last.time_ns <= max(loss.last, first).time_ns + stall_ns
+        and first.time_ns <= loss.last.time_ns + stall_ns
+        for loss in losses
+    )
+
+
+def outages(signs: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
+    """Group failed attempts by link and time; `signs` are in the order of time."""
+    by_link: dict[tuple[ServerName, ServerName], list[Outage]] = {}
+    for sign in signs:
+        if sign.kind not in _FAILURES:
+            continue
+        found = by_link.setdefault((sign.sender, sign.receiver), [])
+        earlier = found.pop().signs if found and found[-1].overlaps(sign.place.time_ns, sign.place.time_ns) else ()
+        together = (*earlier, sign)
+        found.append(Outage(sign.sender, sign.receiver, together, _recovery(together, evidence)))
+    return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]
+
+
+def _recovery(signs: Sequence[Unreached], evidence: Evidence) -> Place | None:
+    """The first proof after the last attempt that the link delivers again."""
+    last = max(signs, key=lambda sign: sign.last)
+    sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
+    proofs = [sign.ended or sign.back for sign in signs if sign.last == last.last]
+    proofs += [sign.ended for sign in signs if sign.ended is not None and sign.ended.time_ns >= after_ns]
+    if not _are_large(signs):
+        answered = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "refused", sender)
+        proofs.append(answered.first_from(after_ns))
+    sending = evidence.raft_from(sender, receiver) if evidence.sees_tcp else evidence.raft_from(receiver, sender)
+    proofs.append(sending.sustained_from(after_ns, _SUSTAINED_NS))
+    return min(filter(None, proofs), default=None)
+
+
+def _are_large(signs: Iterable[Unreached]) -> bool:
+    return all(sign.kind == "unacknowledged" and (sign.size or 0) >= thresholds.LARGE_SEGMENT for sign in signs)
+
+
+def _is_up(outage: Outage, evidence: Evidence) -> bool:
+    """Whether the receiver's host was heard, and a later attempt still failed.
+
+    Being heard after the last failure proves nothing: the host may be back while TCP waits to retransmit.
+    """
+    if any(sign.kind == "rejected" or (sign.kind == "unresolved" and sign.alive) for sign in outage.signs):
+        return True
+    if outage.receiver == evidence.vantage and outage.last > outage.first:
+        return True  # its host is capturing
+    packets = evidence.packets(outage.receiver)
+    failed_ns = max(_last_failure_ns(sign, evidence.end) for sign in outage.signs)
+    if packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
+        return True
+    # A single retransmission belongs to an outage that began before the capture.
+    first = outage.signs[0]
+    is_older = first.kind == "unacknowledged" and first.times == 1
+    return is_older and packets.last_until(first.place.time_ns) is not None
+
+
+def _last_failure_ns(sign: Unreached, end: Place) -> int:
+    """The time of the last attempt that is known to have failed. TCP doubles the pause before each attempt."""
+    verdict = sign.ended or end
+    if sign.kind != "unresolved" and verdict.time_ns - sign.last.time_ns >= thresholds.IN_FLIGHT_NS:
+        return sign.last.time_ns
+    pauses = min(sign.times, _MAX_DOUBLINGS) - 1
+    share = (2 ** (pauses - 1) - 1) / (2**pauses - 1) if sign.kind == "unacknowledged" and pauses > 0 else 0.5
+    return sign.place.time_ns + round(share * (sign.last.time_ns - sign.place.time_ns))
+
+
+def blocked_links(
+    facts: ClusterFacts, found: Sequence[Outage], losses: Sequence[LinkFault], evidence: Evidence
+) -> Iterator[LinkFault]:
+    """Yield a fault for each outage towards a host that was up."""
+    # A process that has stopped reading has stopped accepting too, and the kernel drops SYNs once its backlog is full.
+    stuck = {sign.receiver for sign in facts.unreached if sign.kind == "untaken"}
+    for outage in found:
+        until = outage.ended or evidence.end
+        rejected = next((sign for sign in outage.signs if sign.kind == "rejected"), None)
+        is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found)
+        if not outage.is_up or not evidence.sees_tcp or (rejected is None and outage.receiver in stuck):
+            continue
+        if rejected is None and (is_brief or is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)):
+            continue
+        raft_flows = _raft_flows(outage, evidence)
+        attempts = sum(sign.times for sign in outage.signs if sign.kind == "unanswered")
+        if rejected is None and raft_flows and attempts < thresholds.MIN_REFUSALS:
+            continue
+        yield LinkFault(
+            outage.sender,
+            outage.receiver,
+            "rejected" if rejected else _kind(outage, evidence),
+            outage.first,
+            outage.last,
+            outage.ended,
+            sum(sign.times for sign in outage.signs if rejected is None or sign.kind == "rejected"),
+            size=min(sign.size or 0 for sign in outage.signs) or None,
+            by=rejected.by if rejected else None,
+            raft_flows=raft_flows,
+        )
+
+
+def _least_ns(outage: Outage, others: Iterable[Outage]) -> int:
+    """How long a link must fail to count as blocked. Chance rarely stalls both directions at once."""
+    reverse = (other for other in others if other[:2] == (outage.receiver, outage.sender) and other.is_up)
+    is_mutual = any(other.overlaps(outage.first.time_ns, outage.last.time_ns) for other in reverse)
+    return thresholds.GONE_NS if is_mutual else thresholds.BLOCKED_NS
+
+
+def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
+    """Whether Raft traffic was delivered throughout, so that only other connections failed."""
+    sending = evidence.raft_from(outage.sender, outage.receiver)
+    until_ns = min(outage.last.time_ns + _SUSTAINED_NS, evidence.end.time_ns - _SUSTAINED_NS)
+    return next(sending.gaps(outage.first.time_ns, max(until_ns, outage.first.time_ns)), None) is None
+
+
+def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
+    if any(sign.kind == "unanswered" for sign in outage.signs):
+        return "filtered"
+    if not _are_large(outage.signs):
+        return "blocked"
+    receiver, sender = outage.receiver, outage.sender
+    small = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "selective", sender)
+    passes = small.within(outage.first.time_ns, outage.last.time_ns if outage.ended else evidence.end.time_ns)
+    return "mtu" if passes else "blocked"
+
+
+def silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:
+    """Yield the links of a leader on which no packet at all passed while it kept running and was replaced.
+
+    A blackhole route drops packets before they reach the interface, so there are no failed attempts to capture.
+    """
+    for interval in facts.leaderless:
+        leader = facts.leader_at(interval.first)
+        if leader is None or interval.ended_by != "elected" or interval.cause == "transfer" or not evidence.sees_tcp:
+            continue
+        name = leader.leader
+        gap = evidence.raft_from(name).gap_at(interval.first.time_ns)
+        if gap is None or gap.until is None or gap.until <= interval.last:
+            continue
+        inside = interval.first.time_ns + thresholds.TOGETHER_NS, gap.until.time_ns - thresholds.TOGETHER_NS
+        peers = {link.receiver for link in evidence.links(name) if link.sender == name}
+        serves = evidence.at_port(name, "served").within(*inside)
+        is_addressed = any(evidence.at_port(name, "sent", peer).within(*inside) for peer in peers)
+        is_tried = any(sign.receiver == name and sign.last > interval.first for sign in facts.unreached)
+        if serves and len(peers) > 1 and not is_addressed and not is_tried and interval.seconds >= 1:
+            for peer in sorted(peers, key=str):
+                for ends in ((name, peer), (peer, name)):
+                    yield LinkFault(*ends, "blocked", interval.first, interval.last, gap.until, 0)

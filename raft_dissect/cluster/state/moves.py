@@ -1,0 +1,51 @@
+"""Which servers are at another address than the one where others look for them."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.util.addresses import is_place
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, Unreached
+
+
+def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
+    """Yield each server that has moved, with the first failed attempt at its old address."""
+    for lost in _sought(facts):
+        found = next((server for server in facts.servers if _is_it(facts, server, lost)), None)
+        if found is not None:
+            yield found, lost
+
+
+def reachable_addresses(server: ServerFact) -> list[str]:
+    """Return the addresses of a server that another host can connect to, oldest first."""
+    return [address for address in server.addresses if is_place(address)]
+
+
+def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
+    """The first sign for each address that a leader fails to reach, or that a server is known to have left."""
+    leaders = {leadership.leader for leadership in facts.leaders}
+    there = ("rejected", "untaken")  # it has no other address, but a firewall, or it hangs
+    seen = {sign.address for sign in facts.unreached if sign.kind in there}
+    for sign in facts.unreached:
+        if (sign.elsewhere or sign.sender in leaders) and sign.address not in seen and sign.times > 1:
+            seen.add(sign.address)
+            yield sign
+
+
+def _is_it(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
+    """Whether a server is the one that is looked for elsewhere: it campaigns, and nobody tries to replicate to it."""
+    addresses = reachable_addresses(server)
+    if server.first_seen is None or server.first_seen > lost.last or addresses == [lost.address]:
+        return False
+    if server.name == lost.receiver:
+        is_double = any(double.server == server.name for double in facts.two_hosts)
+        return len(addresses) > 1 and addresses[-1] != lost.address and not is_double
+    is_served = any(pair.follower == server.name for pair in facts.replication)
+    is_tried = any(sign.receiver == server.name for sign in facts.unreached)
+    asks = any(election.candidate == server.name for election in facts.elections)
+    is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
+    return facts.last_seen(lost.receiver) is None and asks and not (is_served or is_tried or is_leader)

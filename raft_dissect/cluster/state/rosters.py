@@ -1,0 +1,45 @@
+"""The member lists that servers sent or the user supplied, under the names that the capture gives the servers."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.facts import Roster
+from raft_dissect.util.addresses import split
+from raft_dissect.values import Place
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.values.members import Member, MemberList
+
+
+def rosters(facts: ClusterFacts, evidence: Evidence) -> tuple[Roster, ...]:
+    """Return each list that differs from the one before it, the user's first."""
+    found: list[Roster] = []
+    previous = None
+    for listed in evidence.member_lists:
+        roster = None if listed.members == previous else _roster(listed, facts, evidence)
+        if roster is not None:
+            found.append(roster)
+            previous = listed.members
+    return tuple(found)
+
+
+def _roster(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> Roster | None:
+    """None for a list without roles, or one that does not fit this cluster: it must name every server that was seen."""
+    names = {member: _name(member, facts, evidence) for member in listed.members}
+    since = listed.place or Place(0, 0)
+    present = {server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since}
+    if any(member.role is None for member in names) or not present or not present <= set(names.values()):
+        return None
+    voters = tuple(name for member, name in names.items() if member.role == "voter")
+    others = tuple(name for member, name in names.items() if member.role != "voter")
+    return Roster(listed.place, voters, others) if voters else None
+
+
+def _name(member: Member, facts: ClusterFacts, evidence: Evidence) -> ServerName:
+    if member.id is not None and facts.server(member.id) is not None:
+        return member.id
+    name = evidence.name_at(member.address)
+    return name if facts.server(name) is not None else split(member.address)[0]

@@ -1,0 +1,241 @@
+"""When a server did not respond, although nothing shows that its process had exited or its link was blocked."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import Absence
+from raft_dissect.values import Place
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import AbsenceKind, ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence, Gap, Signs
+
+
+def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Absence]:
+    """Return the times in which a server left requests unanswered; they may overlap."""
+    server = _Server(facts, name, evidence)
+    return [*server.as_follower(), *server.as_former_leader(), *server.at_the_end(), *server.campaigning()]
+
+
+class _Server:
+    def __init__(self, facts: ClusterFacts, name: ServerName, evidence: Evidence) -> None:
+        self._facts, self._name, self._evidence = facts, name, evidence
+        self._end = evidence.end
+        self._raft = evidence.raft_from(name)
+        self._working = self._raft | evidence.at_port(name, "served")
+
+    def _absence(self, shown: Place, begun: Place, ended: Place | None) -> Absence:
+        """It hung if its host kept sending packets. Without that, process and network cannot be told apart."""
+        first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
+        last_ns -= 0 if ended is None else thresholds.TOGETHER_NS
+        kind: AbsenceKind = "unresponsive"
+        if self._evidence.sees_tcp and self._raft.within(first_ns, last_ns):
+            kind = "cut_off"
+        elif self._evidence.packets(self._name).within(first_ns, max(first_ns + thresholds.TOGETHER_NS, last_ns)):
+            kind = "hung" if self._receives(begun, ended) else kind
+        return Absence(self._name, kind, shown, begun, ended)
+
+    def _receives(self, begun: Place, ended: Place | None) -> bool:
+        """Whether a lost request would show: one that is known only from a system call may never have arrived."""
+        evidence = self._evidence
+        if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
+            return True
+        return not any(
+            connection.is_synthesized and connection.sent.last_ns >= begun.time_ns
+            for link in evidence.links(self._name)
+            if link.receiver == self._name
+            for connection in link.connections.open
+        )
+
+    def as_follower(self) -> Iterator[Absence]:
+        """It left its leader's heartbeats unanswered."""
+        for silence in self._facts.silences:
+            if silence.follower != self._name:
+                continue
+            sending = self._evidence.raft_from(silence.leader, self._name)
+            until = silence.ended or sending.last_until(self._end.time_ns) or self._end
+            begun = Place(min(until.time_ns - round(silence.seconds * 1e9), silence.place.time_ns), 0)
+            # A follower that was demoted meanwhile is sent nothing, and returns only to its clients.
+            stopped = next(sending.gaps(silence.place.time_ns, self._end.time_ns), None)
+            idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
+            served = self._working.first_from(idle_ns + thresholds.FOLLOWING_NS)
+            yield self._absence(silence.place, begun, min(filter(None, (silence.ended, served)), default=None))
+
+    def as_former_leader(self) -> Iterator[Absence]:
+        """Its heartbeats stopped, and it answered neither the candidates nor its clients."""
+        facts, evidence = self._facts, self._evidence
+        for first in [gap.first for gap in facts.leaderless] + [gap.first for gap in facts.leader_unknown]:
+            leader = facts.leader_at(first)
+            gap = self._raft.gap_at(first.time_ns) if leader is not None and leader.leader == self._name else None
+            if gap is None:
+                continue
+            idle = self._working.gap_at(first.time_ns + thresholds.NEW_REQUEST_NS)
+            asked = self._unanswered(evidence.raft_to(self._name), gap)
+            # If it serves clients, only its replacement shows that its Raft thread, and not the link back, was stuck.
+            if asked is not None and (
+                (idle is not None and idle.until == gap.until) or self._was_replaced(first, idle)
+            ):
+                yield self._absence(asked, first, self._returned(gap, idle))
+            elif (vanished := self._vanished(first)) is not None:
+                yield vanished
+            elif idle is not None and (asked := self._unanswered_client(idle)):
+                yield self._absence(asked, first, idle.until)
+
+    def _unanswered_client(self, idle: Gap) -> Place | None:
+        asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
+        until_ns = (idle.until or self._end).time_ns
+        return asked if asked is not None and until_ns - asked.time_ns >= thresholds.UNANSWERED_NS else None
+
+    def _was_replaced(self, last: Place, idle: Gap | None) -> bool:
+        is_idle = idle is not None and (idle.until or self._end).time_ns - last.time_ns >= thresholds.CAMPAIGN_NS
+        return is_idle or any(gap.first == last and gap.ended_by != "capture_end" for gap in self._facts.leaderless)
+
+    def _returned(self, gap: Gap, idle: Gap | None) -> Place | None:
+        """A follower does not see a former leader's Raft traffic, so serving a client shows that it is back."""
+        leader = self._facts.leaders[-1].leader
+        is_addressed = self._evidence.raft_from(leader, self._name).last_until(self._end.time_ns)
+        if gap.since is not None and is_addressed is not None and is_addressed > gap.since and gap.until:
+            return gap.until
+        return (
+            self._working.first_from((gap.since or self._end).time_ns + thresholds.HUNG_NS)
+            if idle is None
+            else (idle.until)
+        )
+
+    def _unanswered(self, requests: Signs, gap: Gap) -> Place | None:
+        """The first request in a gap, if the server left it unanswered for too long."""
+        since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + thresholds.NEW_REQUEST_NS
+        wait_ns = thresholds.UNANSWERED_NS if gap.until is None else thresholds.UNANSWERED_NS // 2
+        return requests.within(since_ns, (gap.until or self._end).time_ns - wait_ns)
+
+    def at_the_end(self) -> Iterator[Absence]:
+        """It is silent at the end of the capture, perhaps since before its start."""
+        gap = self._working.gap_at(self._end.time_ns)
+        assert gap is not None
+        asked, stalled = self._unanswered_raft(gap), self._unanswered_handshake(gap)
+        if asked is not None or stalled is not None:
+            shown = min(filter(None, (asked, stalled)))
+            spoke = self._raft.last_until(self._end.time_ns)
+            was_following = spoke == gap.since and spoke is not None and self._was_addressed_around(spoke)
+            absence = self._absence(shown, spoke if spoke is not None and was_following else shown, None)
+            # The response to a vote request may be stuck in TCP's backoff, behind a firewall at the candidate.
+            yield absence if stalled is not None or self._is_led(shown) else absence._replace(kind="unresponsive")
+        elif (spoke := self._raft.last_until(self._end.time_ns)) and (vanished := self._vanished(spoke)):
+            yield vanished
+        yield from self._full_window()
+
+    def _was_addressed_around(self, place: Place) -> bool:
+        around = place.time_ns - thresholds.FOLLOWING_NS, place.time_ns + thresholds.FOLLOWING_NS
+        return self._evidence.raft_to(self._name).within(*around) is not None
+
+    def _is_led(self, since: Place) -> bool:
+        """Whether a leader kept sending to it after a place, or it had been responding until then."""
+        leaders = {leader.leader for leader in self._facts.leaders if leader.seconds >= 1 and leader.last >= since}
+        return any(self._evidence.raft_from(leader, self._name).first_from(since.time_ns) for leader in leaders)
+
+    def _unanswered_raft(self, gap: Gap) -> Place | None:
+        evidence, name = self._evidence, self._name
+        senders = {link.sender for link in evidence.links(name) if link.receiver == name}
+        # A response needs a connection of its own, which a firewall at the sender blocks.
+        unreachable = {sign.receiver for sign in self._facts.unreached if sign.kind != "refused" and not sign.ended}
+        asked = [
+            self._repeated(evidence.raft_from(sender, name), gap)
+            for sender in senders
+            if not evidence.is_bulk(sender, name) and self._response_would_show(sender) and sender not in unreachable
+        ]
+        first = min(filter(None, asked), default=None)
+        # Inside TLS a connection with few records is not yet known to carry Raft, and may hold the response.
+        is_doubtful = (
+            first is not None
+            and self._facts.estimated
+            and evidence.requests_from(name).first_from(first.time_ns - thresholds.TOGETHER_NS)
+        )
+        return None if is_doubtful else first
+
+    def _repeated(self, requests: Signs, gap: Gap) -> Place | None:
+        """The first unanswered request, if there was another: a single one may be stale, and rightly ignored."""
+        first = self._unanswered(requests, gap)
+        return first if first is not None and requests.first_from(first.time_ns + thresholds.NEW_REQUEST_NS) else None
+
+    def _response_would_show(self, sender: ServerName) -> bool:
+        """Whether the capture has traffic towards a sender: it may hold only one direction."""
+        evidence, end_ns = self._evidence, self._end.time_ns
+        if self._facts.one_way or any(map(self._shares_host, self._facts.servers)):
+            return False
+        was_heard = evidence.raft_from(self._name, sender).last_until(end_ns) is not None
+        acknowledges = evidence.packets(self._name).last_until(end_ns) is not None
+        others_respond = evidence.raft_to(sender).last_until(end_ns) is not None
+        is_candidate = not any(leader.leader == sender for leader in self._facts.leaders)
+        if evidence.sees_tcp:
+            return was_heard or (acknowledges and (others_respond or is_candidate))
+        return True
+
+    def _shares_host(self, other: ServerFact) -> bool:
+        """Whether its responses may be in the capture under another name."""
+        hosts = self._evidence.hosts(self._name)
+        is_anonymous = other.known_by is None and other.first_seen is not None and other.name != self._name
+        return is_anonymous and other.host in hosts
+
+    def _unanswered_handshake(self, gap: Gap) -> Place | None:
+        since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + 1
+        stalled = self._evidence.at_port(self._name, "stalled")
+        return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)
+
+    def _vanished(self, spoke: Place) -> Absence | None:
+        """Its Raft traffic stopped, and soon so did every other packet of its host, even the keep-alives."""
+        evidence, name = self._evidence, self._name
+        has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
+        is_followed = any(server == name for server, _ in evidence.lifecycle)
+        if (
+            not (has_keep_alive or is_followed)
+            or not evidence.sees_tcp
+            or (name == self._facts.vantage and not is_followed)
+        ):
+            return None
+        for gap in evidence.packets(name).gaps(spoke.time_ns, spoke.time_ns + thresholds.HUNG_NS):
+            until_ns = (gap.until or self._end).time_ns
+            if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
+                continue
+            ends = (end for link in evidence.links(name) for end in link.connections.ended(spoke.time_ns))
+            was_closed = any(abs(end.place.time_ns - spoke.time_ns) <= thresholds.HUNG_NS for end in ends)
+            others = evidence.packets_of_others([name]).within(
+                gap.since.time_ns + thresholds.HUNG_NS, until_ns - thresholds.TOGETHER_NS
+            )
+            if (others is not None or is_followed) and not was_closed:
+                return Absence(name, "unresponsive", spoke, spoke, gap.until)
+        return None
+
+    def _full_window(self) -> Iterator[Absence]:
+        """It stopped reading before the capture began, so its TCP window is zero."""
+        for sign in self._facts.unreached:
+            gap = self._working.gap_at(sign.place.time_ns) if sign.kind == "untaken" else None
+            if sign.receiver == self._name and gap is not None and (gap.until is None or gap.until > sign.last):
+                yield Absence(self._name, "hung", sign.place, sign.place, gap.until)
+
+    def campaigning(self) -> Iterator[Absence]:
+        """It keeps asking for votes while another server leads, so the heartbeats do not reach it."""
+        facts = self._facts
+        leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
+        if leader is None or leader.leader == self._name or leader.ended_by != "capture_end":
+            return
+        rounds: list[Place] = []
+        for election in reversed(facts.elections):
+            if election.place < leader.first or (
+                rounds and rounds[-1].time_ns - election.place.time_ns > thresholds.CAMPAIGN_NS
+            ):
+                break
+            if election.candidate == self._name and election.term > leader.term:
+                rounds.append(election.place)
+        if not rounds or self._raft.sustained_from(rounds[0].time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS):
+            return
+        if self._raft.first_from(rounds[0].time_ns + thresholds.TOGETHER_NS) is None and self._is_member():
+            kind: AbsenceKind = "cut_off" if self._evidence.sees_tcp else "unresponsive"
+            yield Absence(self._name, kind, rounds[-1], rounds[-1], None, evidence="campaign")
+
+    def _is_member(self) -> bool:
+        configuration = self._facts.configuration
+        return configuration is None or any(server.id == self._name for server in configuration.servers)

@@ -1,0 +1,35 @@
+"""Servers that accept connections and never complete a handshake, while their older connections work."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.thresholds import HANDSHAKE_NS, MIN_REFUSALS
+from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.words import capital, server
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+    from raft_dissect.cluster.facts import ClusterFacts
+    from raft_dissect.cluster.network.evidence import Evidence
+
+
+def stalled_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Yield the running servers whose latest handshakes all went unanswered."""
+    missing = {absence.server for absence in facts.absences if absence.ended is None}
+    missing |= {end for fault in facts.link_faults if fault.ended is None for end in (fault.sender, fault.receiver)}
+    for name in (known.name for known in facts.servers if evidence.sees_hellos and known.name not in missing):
+        answered = evidence.at_port(name, "greeted").last_until(evidence.end.time_ns)
+        since_ns = evidence.since_ns if answered is None else answered.time_ns + 1
+        stalled = evidence.at_port(name, "stalled").starts(since_ns, evidence.end.time_ns - HANDSHAKE_NS)
+        if len(stalled) >= MIN_REFUSALS and evidence.raft_from(name).first_from(stalled[-1].time_ns + 1):
+            yield Finding(
+                severity="problem",
+                kind="handshakes_stalled",
+                text=f"{capital(server(name))} accepts no new clients: its last {len(stalled)} handshakes got no "
+                "response, although its established connections work.",
+                advice=f"Check whether {server(name)} has run out of file descriptors.",
+                servers=(name,),
+                evidence=tuple(stalled[:10]),
+            )

@@ -1,0 +1,48 @@
+"""Findings about random packet loss: one for each host or link, with the rate."""
+
+from __future__ import annotations
+
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from raft_dissect.diagnosis.findings import Finding
+from raft_dissect.diagnosis.words import server, servers
+from raft_dissect.util.units import counted
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, LinkFault, ServerName
+
+
+def packet_loss(facts: ClusterFacts) -> Iterator[Finding]:
+    """Yield the lossy links; those that share a host are one finding about that host."""
+    faults = [fault for fault in facts.link_faults if fault.kind == "loss"]
+    while faults:
+        links = {frozenset((fault.sender, fault.receiver)) for fault in faults}
+        ends = [end for fault in faults for end in (fault.receiver, fault.sender)]
+        name = max(ends, key=Counter(end for link in links for end in link).__getitem__)
+        own = [fault for fault in faults if name in (fault.sender, fault.receiver)]
+        faults = [fault for fault in faults if fault not in own]
+        yield _finding(name, own)
+
+
+def _finding(name: ServerName, faults: Sequence[LinkFault]) -> Finding:
+    peers = tuple(dict.fromkeys(end for fault in faults for end in (fault.sender, fault.receiver) if end != name))
+    lost = sum(fault.times for fault in faults)
+    rate = lost / sum(fault.times / (fault.loss_rate or 1) for fault in faults)
+    if len(peers) > 1:
+        where, check = f"at {server(name)}, on its links to {servers(peers)}", f"the interface of {server(name)}"
+    else:
+        where, check = f"between {servers((name, *peers))}", "the interfaces of both hosts and the path between them"
+    ends = [fault.ended for fault in faults]
+    return Finding(
+        severity="warning",
+        kind="retransmissions",
+        text=f"Packet loss of about {100 * rate:.0f} % {where}: {counted(lost, 'segment')} arrived only when "
+        "retransmitted.",
+        advice=f"Check {check} for errors and drops, for example with `ip -s link`.",
+        servers=(name, *peers),
+        evidence=tuple(dict.fromkeys(place for fault in faults for place in (fault.place, fault.last)))[:10],
+        ended=None if None in ends else max(filter(None, ends)),
+    )

@@ -1,0 +1,117 @@
+"""Emits the findings of the report as events: each when it has become certain, and again when it is over."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.diagnosis import of_cluster
+from raft_dissect.diagnosis.causes import flattened
+from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.events.kinds import ClusterEvent
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values import Place
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator, Sequence
+
+    from raft_dissect.cluster.facts import ClusterFacts, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.diagnosis import Finding
+
+    _Key = tuple[str, frozenset[ServerName]]
+
+_CERTAIN_NS = 3 * SECOND_NS
+"""A finding must stand this long: the next retransmission or vote request may still change the explanation."""
+_POLL_NS = SECOND_NS
+_NS_PER_ELECTION = SECOND_NS // 2
+"""A poll costs in proportion to the elections in the history, so the time between polls grows with them."""
+_MAX_REMEMBERED = 1000
+
+
+class FindingEvents:
+    """Remembers which findings of one cluster were emitted."""
+
+    def __init__(self) -> None:
+        self.due_ns = 0
+        """No poll is needed before this time."""
+        self._pending: dict[_Key, int] = {}
+        """When each finding that is not certain yet first appeared."""
+        self._open: dict[_Key, Finding] = {}
+        self._closed: dict[_Key, int] = {}
+        """When the last emitted finding of each key ended."""
+        self.lasting: Sequence[Finding] = ()
+        """The root causes at the last poll."""
+
+    @property
+    def is_pending(self) -> bool:
+        """Whether time alone may make a finding certain."""
+        return bool(self._pending)
+
+    def poll(self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool) -> Iterator[ClusterEvent]:
+        """Yield what changed since the last poll. The last poll of a capture waits for nothing."""
+        now = evidence.end
+        self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_ELECTION * len(facts.elections))
+        self.lasting = of_cluster(facts, evidence)
+        found = [finding for finding in flattened(self.lasting) if not KINDS[finding.kind].of_capture]
+        yield from self._ended(found, now, cluster)
+        new = [
+            finding
+            for finding in found
+            if finding.caused_by is None and finding.severity != "note" and self._is_new(finding, facts)
+        ]
+        self._pending = {_key(finding): self._pending.get(_key(finding), now.time_ns) for finding in new}
+        for finding in sorted(new, key=lambda finding: finding.evidence[:1]):
+            # A server behind a firewall looks unreachable until it asks for votes, after two election timeouts at most.
+            wait_ns = max(_CERTAIN_NS, 2e9 * facts.election_timeout_seconds * (finding.kind == "server_gone"))
+            if is_last or now.time_ns - self._pending[_key(finding)] >= wait_ns:
+                yield from self._begin(finding, now, cluster)
+        for key in (*self._open, *(_key(finding) for finding in new if not self._is_new(finding, facts))):
+            self._pending.pop(key, None)
+
+    def _is_new(self, finding: Finding, facts: ClusterFacts) -> bool:
+        keys = [_key(finding), *_former_keys(finding, facts)]
+        if any(key in self._open for key in keys):
+            return False
+        closed_ns = max((self._closed[key] for key in keys if key in self._closed), default=None)
+        return closed_ns is None or finding.ended is None or finding.ended.time_ns > closed_ns + _CERTAIN_NS
+
+    def _begin(self, finding: Finding, now: Place, cluster: int) -> Iterator[ClusterEvent]:
+        finding = finding._replace(cluster=cluster)
+        yield ClusterEvent("finding_begun", finding.evidence[0] if finding.evidence else now, finding, cluster)
+        if finding.ended is None:
+            self._open[_key(finding)] = finding
+        else:
+            yield self._end(_key(finding), finding, finding.ended, cluster)
+
+    def _end(self, key: _Key, finding: Finding, ended: Place, cluster: int) -> ClusterEvent:
+        self._open.pop(key, None)
+        self._closed[key] = max(ended.time_ns, self._closed.pop(key, 0))
+        if len(self._closed) > _MAX_REMEMBERED:
+            del self._closed[next(iter(self._closed))]
+        return ClusterEvent("finding_ended", ended, finding._replace(caused_by=None, cluster=cluster), cluster)
+
+    def _ended(self, found: Sequence[Finding], now: Place, cluster: int) -> Iterator[ClusterEvent]:
+        for key, emitted in list(self._open.items()):
+            same = [finding for finding in found if _key(finding) == key]
+            if any(finding.ended is None for finding in same):
+                continue
+            last = max(same, key=lambda finding: finding.ended or now, default=None)
+            if last is not None and last.ended is not None:
+                yield self._end(key, last, last.ended, cluster)
+            elif not KINDS[emitted.kind].tracks_end:
+                del self._open[key]  # it has left the history
+            elif not any(finding.ended is None and key[1] & set(finding.servers) for finding in found):
+                # A better explanation replaces a finding silently; without one, the trouble is over.
+                yield self._end(key, emitted._replace(ended=now), Place(now.time_ns, 0), cluster)
+
+
+def _key(finding: Finding) -> _Key:
+    """What stays the same while a finding lasts."""
+    return finding.kind, frozenset(() if finding.kind in ("no_leader", "partition") else finding.servers[:1])
+
+
+def _former_keys(finding: Finding, facts: ClusterFacts) -> Iterator[_Key]:
+    """Its key from before the id of its server was known."""
+    server = facts.server(finding.servers[0]) if finding.servers else None
+    if server is not None and server.host is not None:
+        yield finding.kind, frozenset([server.host])

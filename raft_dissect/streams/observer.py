@@ -1,0 +1,125 @@
+"""Writes `Observations` from the packets of the slow path; the fast path only updates their `Activity`."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.streams.directions import UNKNOWN
+from raft_dissect.streams.segments import ACK, FIN, RST, SYN
+from raft_dissect.streams.tls_records import RecordFollower, starts_record
+from raft_dissect.values.observations import End, Loss, Observations, ObservedConnection
+
+if TYPE_CHECKING:
+    from raft_dissect.streams.directions import Direction
+    from raft_dissect.streams.segments import Segment
+    from raft_dissect.values import Place
+    from raft_dissect.values.observations import Connections
+
+_TLS_HANDSHAKE = 22
+_DQLITE_HANDSHAKE = (1).to_bytes(8, "little")
+_MANY_SEGMENTS = 20
+_HEARTBEAT_BYTES = 100
+"""A heartbeat, inside TLS too, is no longer than this."""
+_LARGE_BYTES = 1000
+
+
+class Observer:
+    """Sees every packet that opens or ends a connection, and the first payload in each direction."""
+
+    def __init__(self) -> None:
+        self.observations = Observations()
+
+    def segment(self, direction: Direction, segment: Segment, place: Place) -> None:
+        """Take the flags and options of a segment."""
+        flags = segment.flags
+        observed = direction.stream.observed or self._open(direction, flags)
+        by_client = direction.activity is observed.sent
+        if not self.observations.sees_tcp:
+            self.observations.first_ns = self.observations.first_ns or place.time_ns
+            self.observations.sees_tcp = not segment.has_synthesized_header or bool(flags & ACK and segment.length)
+        observed.is_synthesized = direction.stream.synthesized
+        if not segment.has_synthesized_header or (flags & ACK and not flags & SYN and not observed.is_synthesized):
+            direction.host.activity.note(*place)
+        if flags & (FIN | RST):
+            self._ends(direction, observed, End(place, by_client))
+            observed.is_over |= bool(flags & RST) or direction.peer.fin != UNKNOWN
+        elif flags & ACK and observed.accepted is None and direction.connection.client is not None:
+            observed.accepted = place
+        elif not by_client and segment.sack is not None and not segment.reports_duplicate:
+            self._route(observed).mark("selective", place)
+
+    def payload(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
+        """Take a segment with payload, before the reassembly does."""
+        observed, end = direction.stream.observed, position + segment.length
+        if observed is None or direction.reassembly.has(position, end):
+            return
+        by_client = direction.activity is observed.sent
+        if not direction.activity.last_ns:
+            direction.first_position = position
+            if by_client and observed.accepted is not None:
+                self._first_request(observed, segment.data, place)
+        if position > direction.reassembly.next != UNKNOWN and not direction.reassembly.is_waiting:
+            direction.activity.bridge(place.time_ns)
+        direction.activity.note(*place)
+        records = self.observations.records
+        if direction.records is None and records is not None and self._is_tls(direction, segment):
+            direction.records = RecordFollower(observed, by_client, records)
+        if direction.records is not None:
+            direction.records.segment(position, segment.data, segment.length, place)
+
+    def stuck(self, direction: Direction, position: int, size: int, place: Place) -> None:
+        """Take a retransmission. For the first large segment after many small ones, size is the likely cause."""
+        observed, segments = direction.stream.observed, direction.stream.segments
+        were_small = segments >= _MANY_SEGMENTS and position - direction.first_position <= segments * _HEARTBEAT_BYTES
+        if observed is not None and direction.activity is observed.sent and size >= _LARGE_BYTES and were_small:
+            self._route(observed).mark("selective", place)
+
+    def lost(self, direction: Direction, place: Place) -> None:
+        """A segment of this direction arrived only after a retransmission."""
+        observed, segments = direction.stream.observed, direction.stream.segments
+        if observed is not None:
+            since = segments - direction.segments_at_loss if direction.segments_at_loss else 0
+            self._route(observed).lost(Loss(place, direction.activity is observed.sent, since))
+            direction.segments_at_loss = segments
+            self.observations.changes += 1
+
+    def over(self, direction: Direction) -> None:
+        """The engine has finished with a connection."""
+        if direction.stream.observed is not None:
+            direction.stream.observed.is_over = True
+
+    @staticmethod
+    def _is_tls(direction: Direction, segment: Segment) -> bool:
+        return direction.framer.kind in ("unknown", "tls") and starts_record(segment.data)
+
+    def _first_request(self, observed: ObservedConnection, data: bytes, place: Place) -> None:
+        if (starts_record(data) and data[0] == _TLS_HANDSHAKE) or data.startswith(_DQLITE_HANDSHAKE):
+            observed.hello = place
+            self.observations.sees_hellos = True
+            self.observations.changes += 1
+
+    def _open(self, direction: Direction, flags: int) -> ObservedConnection:
+        stream = direction.stream
+        is_client = not flags & ACK if flags & SYN else stream.source.port >= stream.destination.port
+        client = direction if is_client else direction.peer
+        ends = client.stream.source, client.stream.destination
+        observed = ObservedConnection(self.observations, *ends, client.activity, client.peer.activity)
+        for either in (direction, direction.peer):
+            either.stream.observed = observed
+            self.observations.hosts[either.stream.source.host] = either.host.activity
+        self._route(observed).add(observed)
+        return observed
+
+    def _ends(self, direction: Direction, observed: ObservedConnection, end: End) -> None:
+        if observed.end is not None or observed.is_over:
+            return
+        self.observations.changes += 1
+        if direction.connection.client is not None and observed.accepted is None:
+            observed.is_over = True
+            if not end.by_client:
+                self._route(observed).mark("refused", end.place)
+        else:
+            observed.close(end)
+
+    def _route(self, observed: ObservedConnection) -> Connections:
+        return self.observations.route(observed.client.host, observed.server)

@@ -1,0 +1,76 @@
+"""Which TLS connections carry Raft, and whether a record is a leader's request or a follower's response.
+
+A C-Raft server writes only on connections that it opened, and never reads from them. Every message is a multiple of 8
+bytes long. SQL clients, leader probes and the products' APIs share the port, but their servers respond.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from raft_dissect.values.observations import TlsRecord
+
+MIN_MESSAGE = 48
+"""Bytes of the smallest record that holds a Raft message. Shorter ones are alerts, pings and client headers."""
+_MAX_RESPONSE = 72
+"""A response has at most 48 bytes, and TLS adds at most 24. A heartbeat has 56 or 64 bytes, plus at least 16."""
+_MAX_HEARTBEAT = 88
+_LARGE = 1000
+"""Bytes from which a record holds log entries, or a part of a longer message."""
+_TLS_1_3_OVERHEAD = 17
+"""The AEAD overheads of TLS 1.2, 16 and 24 bytes, are multiples of 8."""
+_RESPONSES = (40, 48)
+_PROOF = 3
+"""Unanswered records of the right sizes after which a connection is taken for Raft."""
+_PROOF_NS = 30_000_000
+"""They must span this time: a client may write several records at once before it waits for the response."""
+_MAX_HELD = 64
+
+
+def _is_aligned(size: int) -> bool:
+    return size % 8 in (0, _TLS_1_3_OVERHEAD % 8)
+
+
+def is_response(size: int, previous: bool | None) -> bool:
+    """Whether a record holds responses. Several in one record can look like a request, so `previous` decides then."""
+    if size <= _MAX_RESPONSE:
+        return True
+    if size <= _MAX_HEARTBEAT or size >= _LARGE:
+        return False
+    overheads = (_TLS_1_3_OVERHEAD, 16, 24)
+    fits = any((size - overhead) % response == 0 for overhead in overheads for response in _RESPONSES)
+    return fits and previous is not False
+
+
+class Candidate:
+    """A connection whose role is not known yet."""
+
+    __slots__ = ("records",)
+
+    def __init__(self) -> None:
+        self.records: list[TlsRecord] = []
+        """What the client sent since the last response, or since its last record that cannot be Raft."""
+
+    def take(self, record: TlsRecord) -> None:
+        """Take the next record of either side."""
+        if record.size < MIN_MESSAGE and record.by_client:
+            return
+        if not record.by_client:
+            # Session tickets may arrive after the first messages, and a close_notify after the last.
+            if record.size >= MIN_MESSAGE or not record.connection.end:
+                self.records.clear()
+        elif not _is_aligned(record.size) and record.size < _LARGE and record.is_turn:
+            self.records.clear()
+        else:
+            self.records.append(record)
+            del self.records[:-_MAX_HELD]
+
+    def is_raft(self, expects_entries: bool) -> bool:
+        """Whether it carries Raft. An upload looks like log entries, which count only where a leader is expected."""
+        proof = [
+            record.place.time_ns
+            for record in self.records
+            if (record.size < _LARGE and _is_aligned(record.size)) or (expects_entries and record.is_turn)
+        ]
+        return len(proof) >= _PROOF and proof[-1] - proof[0] >= _PROOF_NS

@@ -1,0 +1,104 @@
+"""When something was observed, as intervals: the size grows with the number of pauses, not of packets."""
+
+from __future__ import annotations
+
+from bisect import bisect_left, bisect_right
+
+from raft_dissect.values.messages import Place
+
+PAUSE_NS = 1_250_000_000
+"""The shortest pause that is recorded. A dqlite leader is silent for up to two heartbeat intervals, which is 1 s."""
+_PAUSE_NS = PAUSE_NS  # a C constant in the compiled build
+MAX_INTERVALS = 8192
+"""Intervals of one timeline. Beyond that the oldest are merged, so their pauses are no longer evidence."""
+
+
+class Timeline:
+    """Disjoint intervals in the order of time."""
+
+    __slots__ = ("edges",)
+
+    def __init__(self) -> None:
+        self.edges: list[Place] = []
+        """The first and the last packet of each interval, alternating."""
+
+    def add(self, first: Place, last: Place, join_ns: int = 0) -> None:
+        """Add an interval, and merge it with those that are at most `join_ns` away."""
+        edges = self.edges
+        low = bisect_left(edges, (first[0] - join_ns,))
+        high = bisect_right(edges, (last[0] + join_ns + 1,))
+        low, high = low - low % 2, high + high % 2
+        if low < high:
+            first, last = min(first, edges[low]), max(last, edges[high - 1])
+        edges[low:high] = first, last
+        if len(edges) > 2 * MAX_INTERVALS:
+            del edges[1 : MAX_INTERVALS // 2 * 2 - 1]
+
+    def update(self, other: Timeline, join_ns: int = 0) -> None:
+        """Add every interval of another timeline."""
+        for first, last in other.intervals():
+            self.add(first, last, join_ns)
+
+    def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
+        """Return the intervals that end at or after a time."""
+        start = bisect_left(self.edges, (since_ns,)) // 2 * 2
+        return list(zip(self.edges[start::2], self.edges[start + 1 :: 2], strict=True))
+
+    def last_until(self, time_ns: int) -> Place | None:
+        """Return the last moment of activity at or before a time. Inside an interval that is the time, with frame 0."""
+        number = bisect_left(self.edges, (time_ns + 1,))
+        if number % 2 and self.edges[number - 1][0] < time_ns:
+            return Place(time_ns, 0)
+        return self.edges[number - 1] if number else None
+
+    def first_from(self, time_ns: int) -> Place | None:
+        """Return the first moment of activity at or after a time. Inside an interval that is the time, with frame 0."""
+        number = bisect_left(self.edges, (time_ns,))
+        if number % 2 and self.edges[number][0] > time_ns:
+            return Place(time_ns, 0)
+        return self.edges[number] if number < len(self.edges) else None
+
+    def end_of(self, time_ns: int) -> int:
+        """Return when the interval that holds a time ends; the time itself if none holds it."""
+        number = bisect_left(self.edges, (time_ns + 1,))
+        return self.edges[number][0] if number % 2 else time_ns
+
+    def forget(self, before_ns: int) -> None:
+        """Drop the intervals that ended before a time, except the last of them: it starts the following pause."""
+        del self.edges[: max(bisect_left(self.edges, (before_ns,)) // 2 * 2 - 2, 0)]
+
+
+class Activity:
+    """Records packets one by one, cheaply enough for the fast path."""
+
+    __slots__ = ("_first", "_last_file", "_last_frame", "_timeline", "last_ns")
+
+    def __init__(self) -> None:
+        self._timeline: Timeline | None = None
+        self._first: Place | None = None
+        self.last_ns = self._last_frame = self._last_file = 0
+
+    def note(self, time_ns: int, frame: int, file: int) -> None:
+        """Record one packet."""
+        if self._first is None or time_ns > self.last_ns + _PAUSE_NS:
+            if self._first is not None:
+                self.timeline()
+            self._first = Place(time_ns, frame, file)
+        elif time_ns < self.last_ns:
+            return
+        self.last_ns = time_ns
+        self._last_frame = frame
+        self._last_file = file
+
+    def bridge(self, time_ns: int) -> None:
+        """Count the time up to the next packet as active: the capture lacks packets that were sent in it."""
+        if self._first is not None:
+            self.last_ns = max(self.last_ns, time_ns - 1)
+
+    def timeline(self) -> Timeline:
+        """Return all packets so far."""
+        if self._timeline is None:
+            self._timeline = Timeline()
+        if self._first is not None:
+            self._timeline.add(self._first, Place(self.last_ns, self._last_frame, self._last_file))
+        return self._timeline
