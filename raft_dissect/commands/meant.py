@@ -54,12 +54,16 @@ def about(report: Report, meant: Meant) -> Report:
     """What a report says of some servers, and of the cluster as a whole."""
     from raft_dissect.diagnosis.causes import flattened  # `events` uses this module, and loads no diagnosis
 
-    for facts in report.clusters:
+    for facts in report.all_clusters:
         for server in facts.servers:
             hosts = () if server.host is None else (f"{server.host}:",)
             meant.learn(server.name, (*server.addresses, *hosts))
     findings = flattened([one for one in report.root_causes if is_about(one, meant)])
-    return report._replace(findings=findings, clusters=tuple(_facts_about(facts, meant) for facts in report.clusters))
+    return report._replace(
+        findings=findings,
+        clusters=tuple(_facts_about(facts, meant) for facts in report.clusters),
+        estimated=tuple(_facts_about(facts, meant) for facts in report.estimated),
+    )
 
 
 def _facts_about(facts: ClusterFacts, meant: Meant) -> ClusterFacts:

@@ -18,7 +18,7 @@ from raft_dissect.values.period import Period
 
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable
     from typing import TextIO
 
     from raft_dissect.commands.arguments import Commands
@@ -118,7 +118,8 @@ def _print_report(report: Report, whole: Report, options: argparse.Namespace, ru
     from raft_dissect.report.text.as_text import report_text
 
     full = options.full or run.width is None  # only a terminal has a width
-    for line in report_text(report, run.clock, run.style, run.width, run.given, full=full, whole=whole):
+    ports = options.port or ()
+    for line in report_text(report, run.clock, run.style, run.width, run.given, full=full, whole=whole, ports=ports):
         print(line)
 
 
@@ -153,7 +154,7 @@ def _outputs(options: argparse.Namespace, watcher: Watcher | None) -> list[Outpu
     if options.csv is not None:
         outputs += _tables(options.csv)
     if watcher is not None:
-        outputs.append(Output(partial(_write_page, watcher, dict(options.name)), path_of(options.html), shows_all=True))
+        outputs.append(Output(partial(_write_page, watcher, options), path_of(options.html), shows_all=True))
     printed = sum(output.path is None for output in outputs)
     if printed + bool(printed and (options.json or options.at)) > 1:
         usage("only one result can go to standard output: choose of --json, --at, --html -, --trace - and --csv TABLE")
@@ -176,10 +177,10 @@ def _tables(where: str) -> list[Output[Report]]:
     return [Output(writer(name), os.path.join(where, f"{name}.csv")) for name in TABLES]
 
 
-def _write_page(watcher: Watcher, given: Mapping[str, str], report: Report, clock: Clock, file: TextIO) -> None:
+def _write_page(watcher: Watcher, options: argparse.Namespace, report: Report, clock: Clock, file: TextIO) -> None:
     from raft_dissect.report.html import html_page
 
-    file.writelines(html_page(report, clock, watcher.watched(report), given))
+    file.writelines(html_page(report, clock, watcher.watched(report), dict(options.name), options.port or ()))
 
 
 def _write_trace(report: Report, clock: Clock, file: TextIO) -> None:

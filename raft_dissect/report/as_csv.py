@@ -5,12 +5,12 @@ from __future__ import annotations
 import csv
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.report.tables import TABLES
+from raft_dissect.report.tables import ESTIMATED, TABLES, UNREADABLE
 from raft_dissect.util.escape import cell
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Sequence
+    from collections.abc import Collection, Iterable, Sequence
     from typing import Any, TextIO
 
     from raft_dissect.cluster import ClusterFacts
@@ -45,14 +45,17 @@ def write_table(report: Report, clock: Clock, name: str, file: TextIO) -> None:
         writer.writerows(row_of.cells((item,)) for item in of_capture[name])
         return
     writer.writerow(["cluster", *row_of.head()])
-    for number, facts in enumerate(report.clusters, start=1):
-        writer.writerows([number, *row_of.cells(item)] for item in _items(facts, name))
+    for number, facts in enumerate(report.all_clusters if name in ESTIMATED else report.clusters, start=1):
+        empty = UNREADABLE if facts.estimated else ()
+        writer.writerows([number, *row_of.cells((*item, facts), empty)] for item in _items(facts, name))
 
 
 def _items(facts: ClusterFacts, name: str) -> Iterable[Sequence[object]]:
     """What the rows of a table of a cluster are made of: facts, or parts of facts with the whole."""
     if name == "traffic":
         return ((Count(*count), fact) for fact in facts.traffic for count in fact.messages.items())
+    if name == "vantage":
+        return [()]  # the cluster itself is the one row
     if name in _PARTS:
         whole, parts = _PARTS[name]
         return ((part, fact) for fact in getattr(facts, whole) for part in getattr(fact, parts))
@@ -68,9 +71,9 @@ class _Row:
     def head(self) -> list[str]:
         return list(self._columns)
 
-    def cells(self, item: Sequence[object]) -> list[object]:
+    def cells(self, item: Sequence[object], empty: Collection[str] = ()) -> list[object]:
         """The cells of one row; of several objects the first one that has an attribute gives it."""
-        return [cell(self._value(of, item)) for of in self._columns.values()]
+        return [cell(None if name in empty else self._value(of, item)) for name, of in self._columns.items()]
 
     def _value(self, of: str, item: Sequence[object]) -> object:
         name, _, part = of.partition(".")

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Any
 from raft_dissect.diagnosis.words import seconds_between
 from raft_dissect.report.fact_records import FactRecords, finding_record
 from raft_dissect.report.records import MessageRecords
-from raft_dissect.report.tables import FACTS
+from raft_dissect.report.tables import ESTIMATED, FACTS, UNREADABLE
 from raft_dissect.results.model import SCHEMA
 
 if TYPE_CHECKING:
@@ -24,6 +24,8 @@ if TYPE_CHECKING:
     from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.tls.estimates import SealedFacts
     from raft_dissect.values import Place
+
+_LISTS = [name for name, fact in FACTS.items() if fact.type]
 
 
 def report_json(report: Report, clock: Clock) -> Iterator[str]:
@@ -40,6 +42,7 @@ def _record(report: Report, clock: Clock) -> Record:
         "findings": [writer.finding(finding) for finding in report.findings],
         "clusters": [writer.cluster(cluster) for cluster in report.clusters],
         "sealed": [writer.sealed(facts) for facts in report.sealed],
+        "estimated": [writer.estimated(facts) for facts in report.estimated],
     }
 
 
@@ -93,8 +96,17 @@ class _Writer:
         return finding_record(finding, self._facts)
 
     def cluster(self, facts: ClusterFacts) -> Record:
-        lists = {name: partial(self._each, getattr(facts, name)) for name in FACTS if hasattr(facts, name)}
-        return {"servers": lists.pop("servers"), "terms": partial(self._terms, facts), **lists}
+        lists = {name: partial(self._each, getattr(facts, name)) for name in _LISTS if hasattr(facts, name)}
+        terms = partial(self._terms, facts)
+        return {"servers": lists.pop("servers"), "terms": terms, **lists, "vantage": facts.vantage}
+
+    def estimated(self, facts: ClusterFacts) -> Record:
+        """A cluster without readable Raft messages, with those lists of `cluster` that can be estimated."""
+        lists = {name: [*map(self._estimate, getattr(facts, name))] for name in _LISTS if name in ESTIMATED}
+        return {"estimate": True, "confirmed": facts.confirmed, **lists, "vantage": facts.vantage}
+
+    def _estimate(self, fact: object) -> Record:
+        return {key: None if key in UNREADABLE else value for key, value in self._facts.fact(fact).items()}
 
     def _each(self, facts: Sequence[object]) -> list[object]:
         record = self._facts.fact

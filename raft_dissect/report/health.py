@@ -11,6 +11,7 @@ from raft_dissect.util.escape import visible
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
+    from raft_dissect.cluster.facts import ServerName
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.report.fact_records import Record
@@ -29,9 +30,20 @@ def worst(conditions: Sequence[Condition]) -> HealthState:
 def health_lines(conditions: Sequence[Condition], clock: Clock, names: ServerNames) -> Iterator[str]:
     """A line for each cluster."""
     for number, one in enumerate(conditions, start=1):
-        servers = () if one.members is None else one.members.voters
-        line = names.shortened(_line(one, clock), servers)
+        line = names.shortened(_line(one, clock), _servers(one))
         yield visible(f"cluster {number}: {line}" if len(conditions) > 1 else line)
+
+
+def verdict(condition: Condition, names: ServerNames) -> str:
+    """The state and what to do, without the leader and the counts; empty for a healthy cluster."""
+    if condition.state == "healthy":
+        return ""
+    details = "; ".join(filter(None, (condition.reason, condition.next_step)))
+    return visible(names.shortened(f"{condition.state.replace('_', ' ')}: {details}", _servers(condition)))
+
+
+def _servers(condition: Condition) -> tuple[ServerName, ...]:
+    return () if condition.members is None else (*condition.members.voters, *condition.members.others)
 
 
 def _line(one: Condition, clock: Clock) -> str:

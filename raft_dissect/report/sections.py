@@ -30,6 +30,7 @@ from raft_dissect.report.words import (
     ELECTION_CAUSES,
     LEADERLESS_CAUSES,
     LEADERLESS_ENDS,
+    LINK_FAULTS,
     REASONS,
     REJECTIONS,
     SNAPSHOT_OUTCOMES,
@@ -46,6 +47,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import (
         ConfigurationFact,
         Election,
+        LinkFault,
         PathFact,
         Refusal,
         Rejection,
@@ -227,8 +229,26 @@ def _row(fact: Written, writer: Writer, _: object) -> str:
     return writer.nothing if fact.row is None else f"{fact.row} ({fact.row_entries:,} entries)"
 
 
+def link_fault(fact: LinkFault, *_: object) -> str:
+    """What is wrong with a link, with the loss rate where it was measured."""
+    return LINK_FAULTS[fact.kind] + ("" if fact.loss_rate is None else f" ({fact.loss_rate:.0%})")
+
+
 def _lasted(fact: Any, page: Page, _: object) -> str:
     return f"~{page.between(fact.first, fact.last)}"
+
+
+def _endpoint(name: str) -> Cell:
+    """A server inside TLS: the user's name for its host, or else its address; `all` where there is none."""
+
+    def cell(fact: Any, page: Page, _: object) -> str:
+        endpoint = getattr(fact, name)
+        if endpoint is None:
+            return "all"
+        called = page.server(endpoint.host)
+        return str(endpoint) if called == endpoint.host else called
+
+    return cell
 
 
 def _range(first: int, last: int) -> str:
@@ -308,6 +328,16 @@ SECTIONS: dict[str, Section] = {
         *_columns(time, begun="from", ended="to"),
         *_columns(frame, place="#frame"),
         topic="leadership",
+    ),
+    "link_faults": _section(
+        "Link faults",
+        "link_faults",
+        column("link", pair("sender", "receiver")),
+        column("~fault", link_fault),
+        *_columns(time, place="from", ended="to"),
+        *_columns(count, times="|#lost packets"),
+        _FRAME,
+        topic="network",
     ),
     "elections": _section(
         "Elections",
@@ -530,11 +560,42 @@ SECTIONS: dict[str, Section] = {
     ),
 }
 """By their names within the HTML page, in the order of text."""
+ESTIMATED: dict[str, Section] = {
+    "estimated_servers": _section(
+        "Servers (estimated)",
+        attrgetter("servers"),
+        *_columns(server, name="|server"),
+        column("|address", lambda fact, *_: " ".join(fact.addresses)),
+        *_columns(time, first_seen="|first seen"),
+        *_columns(frame, first_seen="|#frame"),
+        topic="leadership",
+    ),
+    "estimated_leaders": _section(
+        "Leaders (estimated)",
+        attrgetter("leaders"),
+        *_columns(server, leader="|seems to lead"),
+        *_columns(time, first="|from", last="|to"),
+        *_columns(duration, seconds="|#for"),
+        *_columns(frame, first="|#frame"),
+        topic="leadership",
+    ),
+    "leaderless": _section(
+        "Without a leader (estimated)",
+        attrgetter("leaderless"),
+        *_columns(time, first="from", last="to"),
+        *_columns(duration, seconds="#for"),
+        *_columns(worded(LEADERLESS_ENDS), ended_by="~ended by"),
+        *_columns(frame, first="#frame"),
+        topic="leadership",
+    ),
+    **{key: SECTIONS[key] for key in ("absences", "link_faults", "unreached")},
+}
+"""The same for a cluster without readable Raft messages. Text has its servers and leaders in `SEALED`."""
 SEALED: dict[str, Section] = {
     "sealed_servers": _section(
         "Inside TLS: servers, by estimate (~) from sizes and times of records alone",
         attrgetter("peers"),
-        *_columns(text, address="server"),
+        column("server", _endpoint("address")),
         *_columns(estimated(count), sent="#records"),
         *_columns(estimated(size), sent_bytes="#bytes"),
         *_columns(estimated(count), connections="#opened", short_connections="#in vain"),
@@ -543,7 +604,7 @@ SEALED: dict[str, Section] = {
     "sealed_leaders": _section(
         "Inside TLS: heartbeats and leaders, by estimate",
         attrgetter("leaders"),
-        *_columns(text, leader="seems to lead"),
+        column("seems to lead", _endpoint("leader")),
         *_columns(time, first="from", last="to"),
         column("#for", _lasted),
         *_columns(estimated(count), rounds="#answered"),
@@ -553,7 +614,10 @@ SEALED: dict[str, Section] = {
         "Inside TLS: bursts, by estimate",
         attrgetter("bursts"),
         *_columns(time, first="time"),
-        column("sender > receiver", lambda fact, *_: f"{fact.sender.host} > {fact.receiver.host}"),
+        column(
+            "sender > receiver",
+            lambda fact, page, _: " > ".join(page.server(end.host) for end in (fact.sender, fact.receiver)),
+        ),
         *_columns(estimated(size), bytes="#bytes"),
         *_columns(worded(BURSTS), looks_like="~looks like"),
         *_columns(frame, first="#frame"),
@@ -561,7 +625,7 @@ SEALED: dict[str, Section] = {
     "sealed_silences": _section(
         "Inside TLS: silence, by estimate",
         attrgetter("silences"),
-        column("silent", lambda fact, *_: str(fact.server or "all")),
+        column("silent", _endpoint("server")),
         *_columns(time, first="from", last="to"),
         column("#for", _lasted),
         *_columns(frame, first="#frame"),

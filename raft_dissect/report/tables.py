@@ -113,6 +113,7 @@ FACTS: dict[str, Fact] = {
         "",
         _csv("severity", "kind", "text", "advice", "servers", frames="evidence.file:frame"),
         _csv("caused_by"),
+        _packet("ended"),
         placed=False,
     ),
     "servers": _fact(
@@ -272,15 +273,33 @@ FACTS: dict[str, Fact] = {
     ),
     "absences": _fact(
         "Absence",
-        "times in which a server was missing, and what its machine still did: `down`, it refused connections, or "
-        "the process was started anew; `gone`, it acknowledged nothing; `hung`, it acknowledged, and the server "
-        "said nothing; `cut_off`, the server spoke, and what the leader sent did not reach it. `ended` is null "
-        "when it did not come back",
+        "times in which a server was missing. `kind` is `down`, its process did not run; `gone`, its host acknowledged "
+        "nothing; `hung`, its host acknowledged requests, but the server did not respond; `cut_off`, it ran, but its "
+        "link to the leader was blocked; `unresponsive`, it did not respond, and the capture cannot show whether its "
+        "process or the network failed. `ended` is null when it did not come back. `evidence` is what shows it: "
+        "connections were `refused`; it `closed` all its connections; the followed process `exited`; segments were "
+        "`unacknowledged`; the capture's host was `isolated` from all others; its `campaign` for votes while another "
+        "server led; or only its `silence`",
         _both("server", "kind"),
         _json(**{"from": "begun.time"}),
         _csv(begun="begun.time"),
         _packet("ended"),
+        _both("evidence"),
     ),
+    "link_faults": _fact(
+        "LinkFault",
+        "times in which packets from one server to another were lost while the receiver's host was up. `kind` is "
+        "`rejected`, a firewall answered with ICMP errors from the host `by`; `filtered`, connection attempts got no "
+        "response; `blocked`, an established connection delivered nothing; `mtu`, large segments were lost while "
+        "small ones arrived; `loss`, segments were lost at random, at a `loss_rate` from 0 to 1. `times` counts the "
+        "failed attempts or lost segments, `size` is the payload of the smallest segment that was never acknowledged, "
+        "and `ended` is null when the link was not seen to recover",
+        _both("sender", "receiver", "kind", "times"),
+        _packet("last"),
+        _packet("ended"),
+        _both("size", "by", "loss_rate"),
+    ),
+    "vantage": _fact("", "", _csv(server="vantage"), placed=False),
     "unreached": _fact(
         "Unreached",
         "times in which one server could not reach another. `kind` is what shows it: `refused` (RST), `unanswered` "
@@ -367,5 +386,13 @@ SEALED = (
     _estimated("SealedSilence", "server"),
 )
 """What is estimated of servers inside TLS, which is not in CSV."""
-TABLES: dict[str, Columns] = {name: fact.columns for name, fact in FACTS.items() if fact.columns}
+ESTIMATED = ("servers", "leaders", "leaderless", "leader_unknown", "absences", "link_faults", "vantage", "unreached")
+"""The facts that an estimated cluster has too. Their tables in CSV end with the column `estimate`."""
+UNREADABLE = ("term", "elections", "last_seen", "last_seen_frame")
+"""Keys and columns that are empty for an estimated cluster, because only Raft messages show them."""
+TABLES: dict[str, Columns] = {
+    name: fact.columns | ({"estimate": "estimated"} if name in ESTIMATED else {})
+    for name, fact in FACTS.items()
+    if fact.columns
+}
 """The tables of CSV and their columns; those of clusters have the number of the cluster before them."""

@@ -87,11 +87,18 @@ LEADER_UNKNOWN: dict[str, str] = {
     "unreadable": "what the last leader sent could not be read",
 }
 ABSENCES: dict[str, str] = {
-    "down": "refuses connections, or was restarted",
-    "gone": "acknowledges nothing",
-    "hung": "acknowledges, and says nothing",
-    "cut_off": "is there, and not reached",
-    "unresponsive": "does not respond",
+    "down": "down: process not running",
+    "gone": "unreachable: no TCP ACKs",
+    "hung": "hung: TCP ACKs, no response",
+    "cut_off": "cut off from the leader",
+    "unresponsive": "unresponsive",
+}
+LINK_FAULTS: dict[str, str] = {
+    "rejected": "rejected by a firewall",
+    "filtered": "connection attempts dropped",
+    "blocked": "blocked",
+    "mtu": "large packets lost",
+    "loss": "packet loss",
 }
 UNREACHED: dict[str, str] = {
     "refused": "refused",

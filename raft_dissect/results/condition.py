@@ -8,6 +8,7 @@ from raft_dissect.cluster.facts import Leaderless
 from raft_dissect.cluster.state.health import health
 from raft_dissect.cluster.state.leaderless import settled
 from raft_dissect.cluster.state.quorum import FEW
+from raft_dissect.diagnosis.kinds import lasts, rank
 from raft_dissect.diagnosis.next_step import about_slow_writes, capture_at, first_sentence, next_step
 from raft_dissect.diagnosis.words import server, servers
 from raft_dissect.util.addresses import split
@@ -16,7 +17,7 @@ from raft_dissect.util.units import counted
 if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, LeaderUnknownCause, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, LeaderUnknownCause, ServerName
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.diagnosis.findings import Finding
@@ -50,6 +51,10 @@ class Condition(NamedTuple):
     """None when nothing has to be done."""
     estimated: bool = False
     """Whether it is estimated from what can be seen of TLS without its keys."""
+    absences: tuple[Absence, ...] = ()
+    """The servers that are still missing, stand-bys and spares included."""
+    findings: tuple[Finding, ...] = ()
+    """The root causes that still last, worst first."""
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) -> tuple[Condition, ...]:
@@ -58,12 +63,23 @@ def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) ->
     `ports` are those that are known to carry Raft. So many servers must be heard at `least` to be taken for all.
     """
     found = [
-        _condition(
-            _confirmed(facts, ports), [finding for finding in report.root_causes if finding.cluster == number], least
-        )
+        condition(facts, [finding for finding in report.root_causes if finding.cluster == number], ports, least)
         for number, facts in enumerate(report.all_clusters)
     ]
     return tuple(found) or (_without_cluster(report.capture),)
+
+
+def condition(
+    facts: ClusterFacts, root_causes: Sequence[Finding], ports: Collection[int] = (), least: int = FEW
+) -> Condition:
+    """Return how one cluster is at the end of its facts; `ports` and `least` are as for `conditions`."""
+    ranked = sorted(root_causes, key=rank)
+    found = _condition(_confirmed(facts, ports), ranked, least)
+    absences = {absence.server: absence for absence in facts.absences if absence.ended is None}
+    return found._replace(
+        absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
+        findings=tuple(filter(lasts, ranked)),
+    )
 
 
 def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
@@ -89,23 +105,23 @@ def _condition(facts: ClusterFacts, findings: Sequence[Finding], least: int) -> 
     found = health(facts, least)
     step = next_step(facts, found, findings)
     leader, term = (None, None) if found.leader is None else (found.leader.leader, found.leader.term or None)
-    condition = Condition(
+    known = Condition(
         found.state, found.members, leader, term, estimated=facts.estimated and facts.confirmed and bool(facts.leaders)
     )
     if found.state == "no_leader":
         gap = next((gap for gap in facts.leaderless if gap.ended_by == "capture_end"), None)
         since = facts.leader_unknown[-1].first if gap is None else None if gap.begins else gap.first
-        return condition._replace(since=since, next_step=step or "wait for the next election")
+        return known._replace(since=since, next_step=step or "wait for the next election")
     if found.leader is None:
         reason, advice = _why_no_leader_is_seen(facts, findings)
-        return condition._replace(reason=reason, next_step=step or advice)
+        return known._replace(reason=reason, next_step=step or advice)
     if found.state == "unknown" and (step is None or found.members.lacking):
         reason = _why_followers_are_unknown(found.leader.leader, found.members)
-        return condition._replace(reason=reason, next_step=step or capture_at(facts, found))
+        return known._replace(reason=reason, next_step=step or capture_at(facts, found))
     was_elected = any(election.candidate == leader and election.term == term for election in facts.elections)
     since = found.leader.first if was_elected or found.leader != facts.leaders[0] else None
     todo = "; ".join(filter(None, (step, about_slow_writes(findings)))) or None
-    return condition._replace(state="degraded" if step else "healthy", since=since, next_step=todo)
+    return known._replace(state="degraded" if step else "healthy", since=since, next_step=todo)
 
 
 def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding]) -> tuple[str, str]:

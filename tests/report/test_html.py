@@ -42,7 +42,7 @@ from tests.support.captures import truth
 from tests.support.drive.browser import WIDTH, Box, Browser
 from tests.support.drive.command import run
 from tests.support.effort import EVERY
-from tests.support.paths import PCAPS
+from tests.support.paths import PCAPS, SITUATIONS
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -599,3 +599,28 @@ def test_messages_are_collected_in_bounded_number(name: str) -> None:
     ladder = watcher.watched(report(cluster(), 10))[0].ladder
     assert 0 < len(ladder.sightings) <= 2000
     assert [s.place.time_ns for s in ladder.sightings] == sorted(s.place.time_ns for s in ladder.sightings)
+
+
+def situation(name: str, browser: Browser, folder: Path) -> None:
+    """Open the page of a capture that tests/data/situations/README.md describes."""
+    assert run("report", "--html", str(folder / "page.html"), str(SITUATIONS / name)).code == 0
+    browser.open(folder / "page.html")
+
+
+def test_encrypted_capture_has_a_timeline_that_is_marked_as_estimated(browser: Browser, tmp_path: Path) -> None:
+    situation("tls-unplugged.pcap", browser, tmp_path)
+    leader = browser.box('.lane[data-server="10.77.0.1"] rect.leader')
+    absent = browser.box('.lane[data-server="10.77.0.2"] rect.absent')
+    finding = browser.box(".drawing rect.incident")
+    assert len(browser.boxes(".lane")) == 3
+    assert len(browser.boxes(".lane rect.leader")) == len(browser.boxes(".lane rect.absent")) == 1
+    assert leader.left < absent.left < leader.right
+    assert finding.right == pytest.approx(absent.right, abs=1)
+    text = browser.run("return document.getElementById('timeline').textContent")
+    assert "leader (estimated)" in text
+    assert "term" not in text
+
+
+def test_link_faults_are_drawn_in_the_lanes_and_listed(browser: Browser, tmp_path: Path) -> None:
+    situation("firewall-reject.pcap", browser, tmp_path)
+    assert len(browser.boxes(".lane rect.fault")) == len(browser.boxes("#link_faults tbody tr")) > 0

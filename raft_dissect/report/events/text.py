@@ -27,6 +27,13 @@ _ENDLESS = 10_000
 """Columns where nothing says how many there are."""
 
 
+def severity(event: ClusterEvent) -> str:
+    """Return how serious an event is, which decides its colour. A finding has a severity of its own."""
+    if event.kind == "finding_begun" and isinstance(event.fact, Finding):
+        return event.fact.severity
+    return KINDS[event.kind].severity
+
+
 class EventText:
     """Makes the lines of events; `width` is where they end, None for no end."""
 
@@ -43,7 +50,7 @@ class EventText:
 
     def lines(self, event: ClusterEvent) -> list[str]:
         """The lines of an event, one unless the terminal is narrow."""
-        return self.timed(event.place.time_ns, self.sentence(event), KINDS[event.kind].severity)
+        return self.timed(event.place.time_ns, self.sentence(event), severity(event))
 
     def folded(self, events: Iterable[ClusterEvent]) -> list[str]:
         """The lines that there are to print when something happens: none where it only repeats what was told."""
@@ -87,11 +94,11 @@ class EventText:
         """The lines of something that no packet proves."""
         return self.timed(time_ns, self._sentences.sentence(kind, fact), kind.severity)
 
-    def timed(self, time_ns: int, sentence: str, severity: str) -> list[str]:
+    def timed(self, time_ns: int, sentence: str, level: str) -> list[str]:
         """The lines of a sentence behind its time."""
         start = f"{self._page.time(time_ns)}  "
         first, *others = wrapped(sentence, self._page.width or _ENDLESS, start, " " * len(start))
-        colour = SEVERITY_COLOURS.get(severity)
+        colour = SEVERITY_COLOURS.get(level)
         if colour is not None:
             first = start + self._page.style.paint(first[len(start) :], colour)
         return [first, *others]

@@ -7,9 +7,11 @@ from collections import defaultdict
 from functools import partial
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from raft_dissect.diagnosis.kinds import lasts
 from raft_dissect.events.kinds import Restart
 from raft_dissect.report.html.presence import united
-from raft_dissect.report.words import ELECTION_CAUSES, REASONS
+from raft_dissect.report.sections import link_fault
+from raft_dissect.report.words import ABSENCES, ELECTION_CAUSES, REASONS
 from raft_dissect.util.units import NEVER_NS, duration
 
 if TYPE_CHECKING:
@@ -17,6 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import Election, Refusal, ServerFact, ServerName, Snapshot
+    from raft_dissect.diagnosis import Finding
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.presence import Interval
     from raft_dissect.values import Place
@@ -92,6 +95,9 @@ class Lane(NamedTuple):
     """What it answered: votes, rejections, entries that it gave up."""
     snapshots: list[Stretch]
     """That were sent to it."""
+    missing: list[Stretch]
+    faults: list[Stretch]
+    """Of the links on which it sends."""
 
 
 class Link(NamedTuple):
@@ -114,7 +120,7 @@ def lanes(
     facts: ClusterFacts, presence: Mapping[ServerName, list[Interval]], context: Context, last_ns: int
 ) -> dict[ServerName, Lane]:
     """One lane for each server; `last_ns` is where the capture ends."""
-    made: defaultdict[ServerName, Lane] = defaultdict(lambda: Lane([], [], [], [], [], [], []))
+    made: defaultdict[ServerName, Lane] = defaultdict(lambda: Lane(*([] for _ in Lane._fields)))
     limit = silence_limit(facts)
     nobody = united((interval.first.time_ns, interval.last.time_ns) for interval in facts.leaderless)
     for server in facts.servers:
@@ -124,12 +130,13 @@ def lanes(
                 back_ns = last_ns if absence.ended is None else absence.ended.time_ns
                 _cut_out(intervals, absence.begun.time_ns, back_ns)
         name = context.server(server.name)
-        text = f"server {name} was seen to send messages"
+        text = f"server {name} was seen to send {'encrypted records' if facts.estimated else 'messages'}"
         made[server.name].seen.extend(Stretch(first, last, text, None) for first, last in intervals)
     _add_terms(made, facts, context)
     _add_elections(made, facts, context)
     _add_events(made, facts, context)
     _add_snapshots(made, facts.snapshots, context)
+    _add_faults(made, facts, context, last_ns)
     return {server.name: made[server.name] for server in facts.servers}
 
 
@@ -140,7 +147,7 @@ def _seen(
     if presence is None:
         if server.first_seen is None or server.last_seen is None:
             return []
-        presence = [(server.first_seen.time_ns, server.last_seen.time_ns)]
+        presence = [(server.first_seen.time_ns, max(server.first_seen, server.last_seen).time_ns)]
     result: list[Interval] = []
     for first, last in united([*presence, (last_ns, last_ns)]):
         if result:
@@ -182,7 +189,7 @@ def _common(intervals: Sequence[Interval], first: int, last: int) -> int:
 def _add_terms(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: Context) -> None:
     for change in facts.term_changes:
         made[change.server].terms.append(Mark("configuration", change.new, change.place))
-    words = partial(context.told, "leader")
+    words = partial(context.told, "leader_estimated" if facts.estimated else "leader")
     for leadership in facts.leaders:
         first, last = leadership.first.time_ns, leadership.last.time_ns
         stretch = Stretch(first, last, leadership, leadership.first, words, leadership.term)
@@ -279,6 +286,35 @@ def _add_snapshots(made: Mapping[ServerName, Lane], snapshots: Sequence[Snapshot
         if last > first:
             text += f" after {duration((last - first) / 1e9)}"
         made[snapshot.follower].snapshots.append(Stretch(first, last, text, snapshot.started))
+
+
+def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: Context, last_ns: int) -> None:
+    for absence in facts.absences:
+        until_ns = last_ns if absence.ended is None else absence.ended.time_ns
+        made[absence.server].missing.append(
+            Stretch(absence.begun.time_ns, until_ns, ABSENCES[absence.kind], absence.place)
+        )
+    for fault in facts.link_faults:
+        until_ns = last_ns if fault.ended is None else fault.ended.time_ns
+        text = f"link to {context.server(fault.receiver)}: {link_fault(fault)}"
+        made[fault.sender].faults.append(Stretch(fault.place.time_ns, until_ns, text, fault.place))
+
+
+def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: int) -> list[Stretch]:
+    """The warnings and problems that packets show, from the first packet until they ended."""
+    found = []
+    for finding in findings:
+        if finding.evidence and finding.severity != "note":
+            first = min(finding.evidence)
+            until_ns = last_ns if lasts(finding) else (finding.ended or max(finding.evidence)).time_ns
+            found.append(
+                Stretch(first.time_ns, max(until_ns, first.time_ns), finding, first, partial(_finding, context))
+            )
+    return found
+
+
+def _finding(context: Context, finding: Finding) -> str:
+    return f"{finding.severity}: {context.shortened(finding.text, finding.servers)}"
 
 
 def links(facts: ClusterFacts, context: Context) -> list[Link]:

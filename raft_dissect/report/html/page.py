@@ -17,10 +17,11 @@ from raft_dissect.report.html.tables import TablePart, Tables, missing, table
 from raft_dissect.report.html.timeline import LEFT, RIGHT, Timeline, definitions
 from raft_dissect.report.text.status import status
 from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
+from raft_dissect.results.condition import conditions
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
     from xml.etree.ElementTree import Element
 
     from raft_dissect.cluster import ClusterFacts
@@ -31,17 +32,25 @@ if TYPE_CHECKING:
 
 _MOST_EVIDENCE = 12
 """Frames of one finding."""
+_ESTIMATE = (
+    "No Raft message could be read: roles are estimated from the sizes and times of TLS records, and faults from TCP, "
+    "ARP and ICMP."
+)
 
 
 def html_page(
-    report: Report, clock: Clock, watched: Sequence[Watched], given: Mapping[str, str] | None = None
+    report: Report,
+    clock: Clock,
+    watched: Sequence[Watched],
+    given: Mapping[str, str] | None = None,
+    ports: Collection[int] = (),
 ) -> Iterator[str]:
     """The page in parts, which are to be written one after another as UTF-8; `watched` is in the order of clusters.
 
-    `given` are names of servers.
+    `given` are names of servers, and `ports` those that are known to carry Raft.
     """
-    context = Context(clock, report.capture.files, names_in(report.clusters, given))
-    page = _Page(report, context, watched)
+    context = Context(clock, report.capture.files, names_in(report.all_clusters, given))
+    page = _Page(report, context, watched, ports)
     yield '<!DOCTYPE html>\n<html lang="en">\n'
     yield serialized(page.head())
     yield "\n<body>\n"
@@ -68,7 +77,8 @@ class _ClusterPart(NamedTuple):
 
     number: int
     facts: ClusterFacts
-    watched: Watched
+    watched: Watched | None
+    """None for an estimated cluster, which has no messages."""
     context: Context
     title: str
     """What headings begin with; empty when there is only one cluster."""
@@ -76,12 +86,14 @@ class _ClusterPart(NamedTuple):
 
 
 class _Page:
-    def __init__(self, report: Report, context: Context, watched: Sequence[Watched]) -> None:
+    def __init__(self, report: Report, context: Context, watched: Sequence[Watched], ports: Collection[int]) -> None:
+        self._conditions = conditions(report, ports)
         self._report = report
         self._context = context
         self._clusters: list[_ClusterPart] = []
-        several = len(report.clusters) > 1
-        for number, (facts, seen) in enumerate(zip(report.clusters, watched, strict=True), start=1):
+        several = len(report.all_clusters) > 1
+        all_watched = [*watched, *(None for _ in report.estimated)]
+        for number, (facts, seen) in enumerate(zip(report.all_clusters, all_watched, strict=True), start=1):
             own = context.within(f"cluster-{number}-") if several else context
             # Tables come first: frames have their place in them, which drawings lead to.
             tables = list(Tables(facts, own).sections())
@@ -143,9 +155,8 @@ class _Page:
         yield element("p", lead, class_="lead")
         for cluster in self._clusters:
             which = f"Cluster {cluster.number}: " if number > 1 else ""
-            yield element("p", which + status(cluster.facts, cluster.context), class_="status")
-        for estimated in self._report.estimated:
-            yield element("p", status(estimated, context), class_="status")
+            condition = self._conditions[cluster.number - 1]
+            yield element("p", which + status(cluster.facts, condition, cluster.context), class_="status")
         if not self._report.clusters:
             others = other_connections(capture.other_streams, capture.tls_ports)
             clear = " in clear" if capture.tls_ports else ""
@@ -167,22 +178,7 @@ class _Page:
         return element("li", link, f": {counted(len(cluster.facts.servers), 'server')}, {', '.join(names)}")
 
     def _tiles(self, facts: ClusterFacts) -> Element:
-        nobody = [interval.seconds for interval in facts.leaderless] or [0.0]
-        terms = [change.new for change in facts.term_changes]
-        votes = sum(not election.pre_vote for election in facts.elections)
-        tiles = [
-            _tile(len(facts.servers), "server"),
-            (
-                f"{min(terms)} to {max(terms)}" if terms and min(terms) < max(terms) else str(*terms[:1]) or NOTHING,
-                "terms",
-            ),
-            _tile(len(facts.leaders), "leadership"),
-            (duration(sum(nobody)) if any(nobody) else "0 s", f"without a leader, longest {duration(max(nobody))}"),
-            _tile(votes, "election", f", and {counted(len(facts.elections) - votes, 'pre-vote')}"),
-            _tile(len(facts.rejections), "rejection"),
-            _tile(len(facts.snapshots), "snapshot"),
-            _tile(len(facts.transfers), "transfer"),
-        ]
+        tiles = _estimated_tiles(facts) if facts.estimated else _decoded_tiles(facts)
         items = (element("li", element("b", value), element("span", text), class_="tile") for value, text in tiles)
         return element("ul", *items, class_="tiles", aria_label="At a glance")
 
@@ -225,7 +221,7 @@ class _Page:
                 "p", element("span", finding.severity, class_="severity"), before + told(finding.text, finding.servers)
             ),
             element("p", told(finding.advice, finding.servers), class_="advice") if finding.advice else None,
-            *(element("p", f"With it: {told(one.text, one.servers)}", class_="advice") for one in finding.effects),
+            *(element("p", f"Related: {told(one.text, one.servers)}", class_="advice") for one in finding.effects),
             element("p", since, *seen, class_="evidence") if since else None,
             class_=f"finding {finding.severity}",
         )
@@ -236,20 +232,29 @@ class _Page:
         capture, context, facts = self._report.capture, cluster.context, cluster.facts
         first, last = capture.first_ns or 0, capture.last_ns or 0
         scale = TimeScale(first, last, LEFT, RIGHT)
-        timeline = Timeline(facts, cluster.watched.diagnostics, cluster.watched.presence, context, scale)
-        zone = context.clock.day(first)[20:]
-        captions = (
-            f"Times of day are {zone or 'local'}. Votes stand at the time of their request. Every item says what it "
-            "is, and its frame, when the pointer rests on it; a click leads to its row below.",
+        watched = cluster.watched
+        findings = [finding for finding in self._report.root_causes if finding.cluster == cluster.number - 1]
+        diagnostics, presence = (
+            (capture.diagnostics, {}) if watched is None else (watched.diagnostics, watched.presence)
         )
-        yield TablePart("timeline", "Timeline", [timeline.figure(captions)])
+        timeline = Timeline(facts, findings, diagnostics, presence, context, scale)
+        caption = (
+            f"Times of day are {context.clock.day(first)[20:] or 'local'}. "
+            f"{_ESTIMATE if facts.estimated else 'Votes are drawn at the time of the request.'} "
+            "Hover over an item for details and its frame; click it for its row below."
+        )
+        yield TablePart(
+            "timeline", "Timeline (estimated)" if facts.estimated else "Timeline", [timeline.figure([caption])]
+        )
+        if watched is None:
+            return
         drawn = list(plots(facts, context, scale))
         if drawn:
             yield TablePart("plots", "Plots", drawn)
-        yield from self._ladder(cluster)
+        yield from self._ladder(cluster, watched)
 
-    def _ladder(self, cluster: _ClusterPart) -> Iterator[TablePart]:
-        ladder, context = cluster.watched.ladder, cluster.context
+    def _ladder(self, cluster: _ClusterPart, watched: Watched) -> Iterator[TablePart]:
+        ladder, context = watched.ladder, cluster.context
         if ladder.sightings:
             names = [server.name for server in cluster.facts.servers]
             yield TablePart("ladder", "Messages one by one", [MessageLadder(ladder, names, context).figure()])
@@ -275,6 +280,36 @@ class _Page:
             *((f"packets passed over: {SKIPPED.get(kind, kind)}", f"{n:,}") for kind, n in facts.skipped.items()),
         ]
         yield table(("what", "#number"), numbers, "Facts about the capture")
+
+
+def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
+    terms = [change.new for change in facts.term_changes]
+    votes = sum(not election.pre_vote for election in facts.elections)
+    return [
+        _tile(len(facts.servers), "server"),
+        (f"{min(terms)} to {max(terms)}" if terms and min(terms) < max(terms) else str(*terms[:1]) or NOTHING, "terms"),
+        _tile(len(facts.leaders), "leadership"),
+        _leaderless_tile(facts),
+        _tile(votes, "election", f", and {counted(len(facts.elections) - votes, 'pre-vote')}"),
+        _tile(len(facts.rejections), "rejection"),
+        _tile(len(facts.snapshots), "snapshot"),
+        _tile(len(facts.transfers), "transfer"),
+    ]
+
+
+def _estimated_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
+    return [
+        _tile(len(facts.servers), "server", " seen"),
+        _tile(len(facts.leaders), "leadership", " (estimated)"),
+        *([_leaderless_tile(facts)] if facts.leaderless else []),
+        _tile(len({absence.server for absence in facts.absences}), "server", " missing at some time"),
+        _tile(len(facts.link_faults), "link fault"),
+    ]
+
+
+def _leaderless_tile(facts: ClusterFacts) -> tuple[str, str]:
+    nobody = [interval.seconds for interval in facts.leaderless] or [0.0]
+    return duration(sum(nobody)) if any(nobody) else "0 s", f"without a leader, longest {duration(max(nobody))}"
 
 
 def _tile(count: int, noun: str, more: str = "") -> tuple[str, str]:

@@ -88,6 +88,8 @@ rect.leader{fill:var(--leader)}
 .leaderless rect.hatch{fill:url(#hatch-leaderless)}
 #hatch-leaderless line{stroke:var(--leaderless-hatch);stroke-width:1.2;stroke-opacity:.55}
 rect.snapshot{fill:var(--snapshot)}
+rect.absent{fill:var(--leaderless);stroke:var(--bad)}rect.fault{fill:var(--target);stroke:var(--warning)}
+rect.incident{fill:var(--panel);stroke:var(--minor)}.on-fault{font-size:11px;pointer-events:none}
 .label{paint-order:stroke;stroke:var(--page);stroke-width:3px;stroke-opacity:.75;stroke-linejoin:round}
 .on-leader{fill:var(--on-leader);stroke:none;font-weight:600}
 .term{stroke:var(--ink);stroke-width:1}

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.report.html.context import NOTHING
 from raft_dissect.report.html.markup import append, element
-from raft_dissect.report.sections import SECTIONS, TOPICS
+from raft_dissect.report.sections import ESTIMATED, SECTIONS, TOPICS
 from raft_dissect.report.words import LEADER_UNKNOWN
 from raft_dissect.util.units import counted, size
 
@@ -72,7 +72,8 @@ class Tables:
 
     def sections(self) -> Iterator[TablePart]:
         """All tables that have rows, topic by topic."""
-        sections = sorted(SECTIONS.items(), key=lambda item: TOPICS.index(item[1].topic))
+        shown = ESTIMATED if self._facts.estimated else SECTIONS
+        sections = sorted(shown.items(), key=lambda item: TOPICS.index(item[1].topic))
         filled = [(key, section, *self._rows(section)) for key, section in sections]  # rows take frames before notes do
         for key, section, rows, more in filled:
             title = section.html_title or section.title

@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.report.html.crowd import bars, crowds, short_count
-from raft_dissect.report.html.lanes import Mark, Stretch, lanes, links
+from raft_dissect.report.html.lanes import Mark, Stretch, finding_stretches, lanes, links
 from raft_dissect.report.html.markup import WIDTH, append, element, figure
 from raft_dissect.util.units import counted, duration, size
 
@@ -16,6 +16,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import Leaderless, ServerName
+    from raft_dissect.diagnosis import Finding
     from raft_dissect.report.html.context import Context
     from raft_dissect.report.html.crowd import Bar
     from raft_dissect.report.html.lanes import Lane, Link
@@ -31,6 +32,9 @@ _ROW = 20
 _LANE = 60
 _BAND = 22
 _SNAPSHOT = 12
+_FAULT = 16
+_MOST_FAULTS = 4
+"""Rows of findings, and of the link faults of one server. Further ones share the last row."""
 _GAP = 14
 _APART = 14
 """Pixels from one mark to the next that does not overlap it."""
@@ -43,6 +47,8 @@ _MANY = 20
 _TERM_APART = 4
 _MOST_TERMS = 60
 """Pixels between two lines that say that a term began, and how many of them do not hide the roles."""
+_LEAST_LABEL = 8
+"""Characters of a label that is worth showing."""
 _CHARACTER = 6.3
 """Pixels of a character of a label; the widest ones of the font are wider, so a label has some room to spare."""
 
@@ -67,6 +73,15 @@ _STRETCHES: dict[str, str] = {
     "unseen": "not seen: sends nothing",
     "leaderless": "no leader",
     "snapshot": "receives a snapshot",
+    "absent": "server missing",
+    "fault": "link fault",
+    "incident": "finding",
+}
+_ESTIMATED_STRETCHES = _STRETCHES | {
+    "leader": "leader (estimated)",
+    "seen": "takes part (estimated)",
+    "unseen": "not seen in this capture",
+    "leaderless": "no leader (estimated)",
 }
 
 
@@ -127,12 +142,14 @@ class Timeline:
     def __init__(
         self,
         facts: ClusterFacts,
+        findings: Sequence[Finding],
         diagnostics: Sequence[Diagnostic],
         presence: Mapping[ServerName, list[Interval]],
         context: Context,
         scale: TimeScale,
     ) -> None:
         self._facts = facts
+        self._findings = finding_stretches(findings, context, scale.last_ns)
         self._diagnostics = diagnostics
         self._context = context
         self._x = scale
@@ -187,6 +204,11 @@ class Timeline:
             append(group, self._marks(marks, self._y + _ROW / 2))
             yield group
             self._y += _ROW
+        if self._findings:
+            group = self._row("findings", "row")
+            append(group, self._stacked(self._findings, "incident", self._y + 2))
+            yield group
+            self._y += _stack_height(self._findings) + 2
         self._y += 6
 
     def _row(self, name: str, class_: str) -> Element:
@@ -234,7 +256,8 @@ class Timeline:
     # A server
 
     def _lane(self, server: ServerName, lane: Lane) -> Element:
-        height = _LANE + (_SNAPSHOT if lane.snapshots else 0)
+        faults = _LANE + (_SNAPSHOT if lane.snapshots else 0)
+        height = faults + _stack_height(lane.faults)
         name = self._context.server(server)
         top = self._y
         band = top + 18
@@ -252,6 +275,7 @@ class Timeline:
         append(group, self._marks(lane.did, top + 9))
         append(group, self._marks(lane.answered, band + _BAND + 9))
         append(group, self._bars(lane.snapshots, "snapshot", top + _LANE - 1, _SNAPSHOT - 3, 4))
+        append(group, self._stacked(lane.faults, "fault", top + faults))
         self._y += height + _GAP
         return group
 
@@ -271,6 +295,23 @@ class Timeline:
         yield from self._bars(lane.seen, "seen", band, _BAND)
         yield from self._bars(lane.candidate, "candidate", band, _BAND, 3)
         yield from self._bars(lane.leader, "leader", band, _BAND, 2)
+        yield from self._labelled(lane.missing, "absent", band + _BAND + 2, _FAULT - 2)
+
+    def _stacked(self, stretches: Sequence[Stretch], kind: str, y: float) -> Iterator[Element]:
+        """Stretches that may overlap, in a row each."""
+        for row in range(min(len(stretches), _MOST_FAULTS)):
+            own = stretches[row:] if row == _MOST_FAULTS - 1 else [stretches[row]]
+            yield from self._labelled(own, kind, y + row * _FAULT, _FAULT - 2)
+
+    def _labelled(self, stretches: Sequence[Stretch], kind: str, y: float, height: float) -> Iterator[Element]:
+        """Bars with as much of their text as fits."""
+        ordered = sorted(stretches, key=lambda stretch: stretch.first_ns)
+        yield from self._bars(ordered, kind, y, height, 3)
+        for bar in bars(ordered, self._x, 0.5, 3):
+            room, text = int((bar.right - bar.left - 8) / _CHARACTER), bar.stretches[0].text
+            if len(bar.stretches) == 1 and room >= _LEAST_LABEL:
+                label = text if len(text) <= room else text[: room - 1] + "\N{HORIZONTAL ELLIPSIS}"
+                yield element("text", label, x=bar.left + 4, y=y + height - 3, class_="on-fault")
 
     def _bars(
         self, stretches: Sequence[Stretch], kind: str, y: float, height: float, least: float = 1
@@ -307,7 +348,8 @@ class Timeline:
             return right <= self._x.right and all(right <= begin or left >= end for begin, end in taken)
 
         for bar in bars(lane.leader, self._x, 0.5, 2):
-            for label in (f"leader, term {bar.stretches[0].term}", f"term {bar.stretches[0].term}"):
+            term = f"term {bar.stretches[0].term}"
+            for label in ("leader (estimated)", "leader?") if self._facts.estimated else (f"leader, {term}", term):
                 width = len(label) * _CHARACTER + 12
                 if len(bar.stretches) == 1 and width < bar.right - bar.left:
                     taken.append((bar.left, bar.left + width))
@@ -392,7 +434,8 @@ class Timeline:
     # Legend
 
     def _legend(self) -> Element:
-        items = [_swatch(kind, text) for kind, text in _STRETCHES.items() if kind in self._used]
+        meanings = _ESTIMATED_STRETCHES if self._facts.estimated else _STRETCHES
+        items = [_swatch(kind, text) for kind, text in meanings.items() if kind in self._used]
         items += [_glyph(kind, text) for kind, (text, _) in _MARKS.items() if kind in self._used]
         if self._together:
             sample = element(
@@ -406,6 +449,10 @@ class Timeline:
 
 
 _SAMPLE: dict[str, str | float] = {"viewBox": "0 0 24 18", "width": 24, "height": 18, "aria-hidden": "true"}
+
+
+def _stack_height(stretches: Sequence[Stretch]) -> int:
+    return min(len(stretches), _MOST_FAULTS) * _FAULT
 
 
 def _nobody(interval: Leaderless) -> str:

@@ -4,17 +4,18 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.report.sections import SEALED, SECTIONS
+from raft_dissect.report.sections import ESTIMATED, SEALED, SECTIONS
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
 from raft_dissect.report.text.status import status
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, wrapped
 from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
+from raft_dissect.results.condition import conditions
 from raft_dissect.results.model import MAX_DIAGNOSTICS
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Mapping, Sequence
+    from collections.abc import Collection, Iterator, Mapping, Sequence
 
     from raft_dissect.diagnosis.findings import Finding
     from raft_dissect.report.times import Clock
@@ -41,15 +42,16 @@ def report_text(
     *,
     full: bool = True,
     whole: Report | None = None,
+    ports: Collection[int] = (),
 ) -> Iterator[str]:
     """The lines of the report; `width` is where they end, None for no end, `given` are names of servers.
 
     Without `full` there is what answers most questions: how the cluster is, and the findings. Where this is a part of a
-    `whole` report, that says how the cluster is.
+    `whole` report, that says how the cluster is. `ports` are those that are known to carry Raft.
     """
     whole = whole or report
-    page = Page(clock, style, names_in(whole.clusters, given), width, len(report.capture.files) > 1)
-    yield from _status(whole, page)
+    page = Page(clock, style, names_in(whole.all_clusters, given), width, len(report.capture.files) > 1)
+    yield from _status(whole, ports, page)
     notes = [finding for finding in report.root_causes if finding.kind == "begun_midway"]
     findings = [finding for finding in report.root_causes if finding not in notes]
     if report.all_clusters or findings:
@@ -61,26 +63,29 @@ def report_text(
         yield from wrapped(sentence, width)
     if full:
         yield from _tables(report, page)
-    elif report.clusters or report.sealed:
+    elif report.clusters:
         yield ""
         yield "--full shows servers, leaders, elections, replication and connections."
+    elif report.estimated or report.sealed:
+        yield ""
+        yield "--full shows the estimated leaders, missing servers and link faults."
 
 
-def _status(report: Report, page: Page) -> Iterator[str]:
+def _status(report: Report, ports: Collection[int], page: Page) -> Iterator[str]:
     clusters = report.all_clusters
-    for number, facts in enumerate(clusters, 1):
+    for number, (facts, condition) in enumerate(zip(clusters, conditions(report, ports), strict=False), 1):
         label = f"Cluster {number}: " if len(clusters) > 1 else ""
-        yield from wrapped(label + status(facts, page), page.width, "", "  ")
+        yield from wrapped(label + status(facts, condition, page), page.width, "", "  ")
     if clusters:
         yield ""
 
 
 def _tables(report: Report, page: Page) -> Iterator[str]:
-    for number, facts in enumerate(report.clusters, 1):
-        if len(report.clusters) > 1:
+    for number, facts in enumerate(report.all_clusters, 1):
+        if len(report.all_clusters) > 1:
             yield ""
-            yield page.style.paint(f"Cluster {number} of {len(report.clusters)}", "bold")
-        for key, section in SECTIONS.items():
+            yield page.style.paint(f"Cluster {number} of {len(report.all_clusters)}", "bold")
+        for key, section in (ESTIMATED if facts.estimated else SECTIONS).items():
             yield from _section(section.title, section_lines(key, section, facts, page), page)
     for estimated in report.sealed:
         for key, section in SEALED.items():

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report.text.page import Page
+from raft_dissect.report.text.status import ESTIMATED
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.words import names_in
 
@@ -12,31 +13,33 @@ if TYPE_CHECKING:
     from collections.abc import Mapping
 
     from raft_dissect.cluster import ClusterFacts
+    from raft_dissect.cluster.facts import Leadership
     from raft_dissect.report.times import Clock
     from raft_dissect.results.model import Report
 
 
 def leader_sentence(report: Report, time_ns: int, clock: Clock, given: Mapping[str, str] | None = None) -> str:
     """Who led at a time, in nanoseconds since the Unix epoch, and how that is known."""
-    page = Page(clock, Style(), names_in(report.clusters, given), None, len(report.capture.files) > 1)
+    page = Page(clock, Style(), names_in(report.all_clusters, given), None, len(report.capture.files) > 1)
     when = f"At {clock.time(time_ns, 3)}"
     capture = report.capture
-    if not report.clusters:
+    if not report.all_clusters:
         return f"{when}: no Raft traffic found."
     if capture.first_ns is None or capture.last_ns is None or not capture.first_ns <= time_ns <= capture.last_ns:
         begin, end = (clock.day(ns) for ns in (capture.first_ns or 0, capture.last_ns or 0))
         return f"{when}, on {clock.day(time_ns)[:10]}, nothing was captured: the capture is from {begin} to {end}."
-    told = [_told(facts, time_ns, page) for facts in report.clusters]
+    told = [_told(facts, time_ns, page) for facts in report.all_clusters]
     if len(told) > 1:
         told = [f"(cluster {number}) {sentence}" for number, sentence in enumerate(told, start=1)]
-    return f"{when} {'; '.join(told)}."
+    estimate = ESTIMATED if any(facts.leaders for facts in report.estimated) else ""
+    return f"{when} {'; '.join(told)}{estimate}."
 
 
 def _told(facts: ClusterFacts, time_ns: int, page: Page) -> str:
     leading = facts.acting_leader(time_ns)
     if leading is not None:
         return (
-            f"{page.server(leading.leader)} led, in term {leading.term}: "
+            f"{page.server(leading.leader)} led{_in_term(leading)}: "
             f"from {page.time(leading.first)} (frame {page.frame(leading.first)}) "
             f"to {page.time(leading.last)} (frame {page.frame(leading.last)})"
         )
@@ -46,12 +49,17 @@ def _told(facts: ClusterFacts, time_ns: int, page: Page) -> str:
     if before:
         last = max(before, key=lambda leader: leader.last.time_ns)
         until = f"until {page.time(last.last)} (frame {page.frame(last.last)})"
-        parts.append(f"the last one was {page.server(last.leader)}, in term {last.term}, {until}")
+        parts.append(f"the last one was {page.server(last.leader)}{_in_term(last)}, {until}")
     if after:
         following = min(after, key=lambda leader: leader.first.time_ns)
         begin = f"from {page.time(following.first)} (frame {page.frame(following.first)})"
-        parts.append(f"the next one was {page.server(following.leader)}, in term {following.term}, {begin}")
+        parts.append(f"the next one was {page.server(following.leader)}{_in_term(following)}, {begin}")
     return "; ".join(parts)
+
+
+def _in_term(leadership: Leadership) -> str:
+    """Empty for an estimated leader, whose term is unknown."""
+    return f", in term {leadership.term}" if leadership.term else ""
 
 
 def leader_record(report: Report, time_ns: int, clock: Clock) -> dict[str, Any]:
@@ -60,10 +68,12 @@ def leader_record(report: Report, time_ns: int, clock: Clock) -> dict[str, Any]:
     Of several clusters there is a record for each, in their order, under `clusters`.
     """
     record: dict[str, Any] = {"time": clock.iso(time_ns), "time_ns": clock.nanoseconds(time_ns)}
-    if len(report.clusters) > 1:
-        return {**record, "clusters": [_leading(facts, time_ns, clock) for facts in report.clusters]}
-    nobody = {"leader": None, "term": None}
-    return {**record, **(_leading(report.clusters[0], time_ns, clock) if report.clusters else nobody)}
+    if report.estimated:
+        record["estimate"] = True
+    clusters = report.all_clusters
+    if len(clusters) > 1:
+        return {**record, "clusters": [_leading(facts, time_ns, clock) for facts in clusters]}
+    return {**record, **(_leading(clusters[0], time_ns, clock) if clusters else {"leader": None, "term": None})}
 
 
 def _leading(facts: ClusterFacts, time_ns: int, clock: Clock) -> dict[str, Any]:
@@ -72,7 +82,7 @@ def _leading(facts: ClusterFacts, time_ns: int, clock: Clock) -> dict[str, Any]:
         return {"leader": None, "term": None}
     return {
         "leader": leading.leader,
-        "term": leading.term,
+        "term": None if facts.estimated else leading.term,
         "frame": leading.first.frame,
         "to": clock.iso(leading.last.time_ns),
         "from": clock.iso(leading.first.time_ns),
