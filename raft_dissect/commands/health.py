@@ -37,12 +37,16 @@ _HISTORY_NS = 600_000_000_000
 """Nanoseconds for which is remembered what happened."""
 _IMPORTED_LATER = (
     "hashlib",
+    "socket",
     "unicodedata",
+    "raft_dissect.diagnosis.clients",
+    "raft_dissect.diagnosis.clocks",
     "raft_dissect.dissection",
     "raft_dissect.results.builder",
     "raft_dissect.results.condition",
     "raft_dissect.report.health",
     "raft_dissect.cluster.estimated.analysis",
+    "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",
     "raft_dissect.wire.client_codec",
@@ -182,5 +186,5 @@ def _print(report: Report, options: argparse.Namespace, clock: Clock) -> int:
     if options.json:
         print(json.dumps(health_record(found, clock)))
     else:
-        print("\n".join(health_lines(found, clock, names_in(report.clusters, dict(options.name)))))
+        print("\n".join(health_lines(found, clock, names_in(report.all_clusters, dict(options.name)))))
     return HEALTH[worst(found)]

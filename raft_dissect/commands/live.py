@@ -15,7 +15,6 @@ from raft_dissect.commands.capturing import add_sources, import_all, open_key_lo
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavailable, usage
 from raft_dissect.commands.members import add_members, load_members
 from raft_dissect.commands.run import screen
-from raft_dissect.report.text.terminal import wrapped
 from raft_dissect.report.times import Clock
 from raft_dissect.values.capture_time import RunningTime
 
@@ -182,7 +181,8 @@ def _watch(
             time=running,
             members=members,
         )
-        return Loop(dissection, views, sources=capture.statistics, now_ns=running.present_ns).run()
+        ports = options.port or ()
+        return Loop(dissection, views, ports=ports, sources=capture.statistics, now_ns=running.present_ns).run()
 
     # Where nobody takes the lines any more, which is an error of the output, the file still gets all that was captured.
     with closing(recording), _ended_after(options.seconds, capture):
@@ -201,13 +201,13 @@ def _watch(
 
 def _show(clock: Clock, capture: Capturing, run: Callable[[View], LiveState], given: Mapping[str, str]) -> None:
     """Show a full screen until somebody leaves it, and then the summary."""
-    from raft_dissect.live.lines import summary
+    from raft_dissect.live.lines import summary_lines
     from raft_dissect.live.screen import ScreenView, run_screen
 
     view = ScreenView(clock, given=given)
     ended = run_screen(view, lambda: run(view), capture.stop)
     if ended.last is not None:
-        print("\n".join(wrapped(summary(ended.last), screen()[1], "", "")))
+        print("\n".join(summary_lines(ended.last, clock, given, screen()[1])))
 
 
 def _lines(options: argparse.Namespace, clock: Clock, capture: Capturing) -> LiveLines:

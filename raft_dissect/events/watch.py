@@ -6,7 +6,6 @@ from bisect import bisect_left
 from operator import attrgetter
 from typing import TYPE_CHECKING, Protocol
 
-from raft_dissect.cluster.state.health import health
 from raft_dissect.events.certain import Listening, begun_snapshot, certain_events
 from raft_dissect.events.estimated import EstimatedWatch
 from raft_dissect.events.finished import Finished
@@ -21,8 +20,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.cluster import Analysis
-    from raft_dissect.cluster.facts import ClusterFacts
-    from raft_dissect.cluster.state.health import Health
+    from raft_dissect.diagnosis import Finding
     from raft_dissect.dissection import Dissection
     from raft_dissect.events.certain import CertainEvent, Endings
     from raft_dissect.events.findings import FindingEvents
@@ -35,8 +33,6 @@ _JOINING_NS = 2 * BEAT_NS
 """Nanoseconds in which a new cluster may turn out to be a part of another one, by the answers to its messages."""
 _PENDING_NS = 500_000_000
 """Nanoseconds between looks, at least, while nothing came but steady traffic: time may still decide what is open."""
-_SETTLED_NS = 10_000_000_000
-"""Nanoseconds after which it does not change any more how a cluster is, if nothing else happens."""
 _OPEN_NS = 2_000_000_000
 """Nanoseconds after which it is decided what an election was, and whether a leader fell silent."""
 HISTORY_NS = 600_000_000_000
@@ -71,8 +67,6 @@ class _Cluster:
         self.looked_ns = 0
         self.missing = Missing()
         self.finished = Finished()
-        self.facts: ClusterFacts | None = None
-        self.health: Health | None = None
         self.findings: FindingEvents | None = None
         self.is_diagnosed = True
         """Whether the findings were polled since the last look."""
@@ -99,7 +93,6 @@ class Watch:
         self._waiting: list[ClusterEvent] = []
         self._gaps: dict[tuple[str, int | None], int] = {}
         self._pace = Pace()
-        self._shows_health = False
         self._forgot_ns = 0
         self._before_ns = 0
         self._whole_ns = 0
@@ -126,7 +119,7 @@ class Watch:
 
     def due_ns(self) -> int:
         """Before this time a look finds nothing, if nothing comes but what the same servers go on to say."""
-        if self._waiting or self._shows_health or not self._clusters:
+        if self._waiting or not self._clusters:
             return 0
         for analysis in self._analyses.present():
             known = self._clusters.get(analysis)
@@ -158,10 +151,8 @@ class Watch:
                 continue
             if analysis.asked != known.asked:
                 known.asked, known.changed_ns = analysis.asked, now_ns
-            elif not is_told:
-                is_settled = is_calm and (not self._shows_health or now_ns - known.changed_ns >= _SETTLED_NS)
-                if is_settled or now_ns < self._next_look_ns(known):
-                    continue
+            elif not is_told and (is_calm or now_ns < self._next_look_ns(known)):
+                continue
             self._waiting += self._look(analysis, known, now_ns, number)
             known.looked_ns, known.is_diagnosed = now_ns, False
         self._waiting += self._diagnose(analyses, now_ns, is_last=is_last)
@@ -197,21 +188,16 @@ class Watch:
         findings = known.findings
         return NEVER_NS if findings is None or (known.is_diagnosed and not findings.is_pending) else findings.due_ns
 
-    def health(self, analysis: Analysis) -> Health | None:
-        """How a cluster was at the last look; None before the first one."""
-        self._shows_health = True
+    def root_causes(self, analysis: Analysis) -> Sequence[Finding]:
+        """Return the root causes in a cluster at the last poll."""
         known = self._clusters.get(analysis)
-        if known is None or known.facts is None:
-            return None
-        known.health = known.health or health(known.facts)
-        return known.health
+        return () if known is None or known.findings is None else known.findings.lasting
 
     def _look(self, analysis: Analysis, known: _Cluster, now_ns: int, number: int) -> Iterator[ClusterEvent]:
         """What has become certain in one cluster."""
         facts = analysis.facts(now_ns, counted=False, since_ns=known.looked_ns - _OPEN_NS)
         if facts is None:
             return
-        known.facts, known.health = facts, None
         listening = Listening(now_ns, self._whole_ns)
         yield from self._new(certain_events(facts, listening, self._endings, known.finished), number)
         yield from self._new(known.missing.events(facts, listening), number)

@@ -14,6 +14,7 @@ from raft_dissect.report.audit.text import FindingText
 from raft_dissect.report.audit.words import level
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.events.text import EventText
+from raft_dissect.report.health import health_lines, health_record
 from raft_dissect.report.text.terminal import wrapped
 from raft_dissect.report.words import ServerNames, about_tls
 from raft_dissect.util.units import counted, duration
@@ -84,6 +85,8 @@ class TextLines(LiveLines):
         super().__init__()
         self._events = EventText(clock, style, width, names=ServerNames(given))
         self._findings = FindingText(clock, style, width, several=False)
+        self._clock = clock
+        self._given = given
         self._width = width
         self._told_tls = False
 
@@ -102,12 +105,12 @@ class TextLines(LiveLines):
             self._print(self._events.at(snapshot.now_ns, LIVE_KINDS[kind], about))
         if snapshot.tls_ports and not self._told_tls and snapshot.now_ns - snapshot.begun_ns >= _PATIENCE_NS:
             self._told_tls = True
-            text = f"no Raft yet; {about_tls(snapshot.tls_ports)}"
+            text = f"no readable Raft yet; {about_tls(snapshot.tls_ports)}"
             self._print(self._events.timed(snapshot.now_ns, text, "warning"))
 
     def finish(self, snapshot: LiveState) -> None:
         self._print(self._events.passed(snapshot.now_ns, is_over=True))
-        self._print(["", *wrapped(summary(snapshot), self._width, "", "")])
+        self._print(["", *summary_lines(snapshot, self._clock, self._given, self._width)])
 
 
 class JsonLines(LiveLines):
@@ -143,6 +146,7 @@ class JsonLines(LiveLines):
             ],
             gaps=snapshot.gaps,
             sources=[source._asdict() for source in snapshot.sources],
+            health=health_record([*snapshot.conditions.values()], self._clock) if snapshot.conditions else None,
         )
 
     def _timed(self, snapshot: LiveState, event: str, **fields: Any) -> None:
@@ -158,6 +162,13 @@ def _fields(about: LiveState | SnapshotInFlight) -> dict[str, object]:
     return {**snapshot, "received": about.received, "bytes": fact.bytes}
 
 
+def summary_lines(snapshot: LiveState, clock: Clock, given: Mapping[str, str] | None, width: int | None) -> list[str]:
+    """The line of `health` for each cluster, and then the totals; `given` are the user's names for servers."""
+    servers = ((server.name, [server.address]) for cluster in snapshot.clusters for server in cluster.servers)
+    states = health_lines([*snapshot.conditions.values()], clock, ServerNames(given).learn(servers))
+    return [line for text in (*states, summary(snapshot)) for line in wrapped(text, width, "", "")]
+
+
 def summary(snapshot: LiveState) -> str:
     """What was seen, in a few sentences."""
     seconds = duration((snapshot.now_ns - snapshot.begun_ns) / 1e9)
@@ -169,14 +180,15 @@ def summary(snapshot: LiveState) -> str:
         if source.dropped
     ]
     if snapshot.tls_ports:
-        parts.append(f"No Raft was found; {about_tls(snapshot.tls_ports)}.")
+        found = "No Raft message could be read" if snapshot.clusters else "No Raft was found"
+        parts.append(f"{found}; {about_tls(snapshot.tls_ports)}.")
     if snapshot.gaps:
         parts.append(f"{counted(snapshot.gaps, 'gap')}.")
     happened = ((snapshot.happened[name], kind.noun) for name, kind in KINDS.items())
     told = [counted(times, noun) for times, noun in happened if times and noun]
     if told:
         parts.append(f"{', '.join(told)}.")
-    if snapshot.clusters:
+    if snapshot.clusters and not snapshot.estimated:
         violations = sum(times for (_, verdict), times in snapshot.findings.items() if verdict == "violation")
         parts.append(f"{counted(violations, 'violation')} of the protocol found.")
     return " ".join(parts)

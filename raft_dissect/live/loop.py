@@ -7,10 +7,10 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.builder import AuditBuilder
 from raft_dissect.clients import Heard, Statement
-from raft_dissect.cluster.state.health import health
 from raft_dissect.events import Watch
 from raft_dissect.events.certain import begun_snapshot
 from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.live.clusters import ClusterPoller
 from raft_dissect.live.view import LiveState, SnapshotInFlight
 from raft_dissect.wire import table
 
@@ -19,8 +19,6 @@ if TYPE_CHECKING:
 
     from raft_dissect.audit import AuditFinding
     from raft_dissect.capture.interfaces import SourceStatistics
-    from raft_dissect.cluster.state.health import Health
-    from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.dissection import Dissection
     from raft_dissect.live.view import View
     from raft_dissect.values import Arrival
@@ -38,12 +36,14 @@ class Loop:
         views: Sequence[View],
         *,
         rules_off: Collection[str] = (),
+        ports: Collection[int] = (),
         sources: Callable[[], Sequence[SourceStatistics]] = tuple,
         now_ns: Callable[[], int] | None = None,
     ) -> None:
         """`rules_off` are the rules of the audit that are not asked; `sources` says what the packets come from.
 
         `now_ns` gives the present where packets are captured now, so that it can be said how late the analysis is.
+        `ports` are those that are known to carry Raft.
         """
         self._dissection = dissection
         self._views = views
@@ -56,15 +56,13 @@ class Loop:
         self._tls_ports: Sequence[int] = ()
         self._looked_ns = 0
         self._clients = Heard() if any(view.wants_statements for view in views) else None
-        self._wants_health = any(view.wants_health for view in views)
-        self._health: dict[int, Health] = {}
-        self._asked_ns = 0
+        self._poller = ClusterPoller(self._audit, self._watch, ports)
+        self._wants_state = any(view.wants_state for view in views)
 
     def run(self) -> LiveState:
         """Go on until there are no more packets; give what is known then."""
         for view in self._views:
             view.begin(self._audit.whereabouts)
-        wants_state = any(view.wants_state for view in self._views)
         for batch, beat_ns in self._dissection.beats(BEAT_NS):
             self._take(batch)
             if self._clients is not None:
@@ -73,7 +71,7 @@ class Loop:
             if beat_ns is not None:
                 arriving = self._dissection.arriving()
                 self._tell(beat_ns, arriving)
-                snapshot = self._snapshot(beat_ns, arriving, self._states(beat_ns) if wants_state else ())
+                snapshot = self._snapshot(beat_ns, arriving)
                 for view in self._views:
                     view.beat(snapshot)
         end_ns = self._dissection.statistics.last_ns or (0 if self._now_ns is None else self._now_ns())
@@ -81,7 +79,7 @@ class Loop:
         if self._clients is not None:
             self._executed(self._clients.close(self._dissection.take_clients()))
         self._tell(end_ns, (), is_last=True)
-        last = self._snapshot(end_ns, (), self._states(end_ns))
+        last = self._snapshot(end_ns, (), is_last=True)
         for view in self._views:
             view.finish(last)
         return last
@@ -119,15 +117,8 @@ class Loop:
         for view in self._views:
             view.found(finding)
 
-    def _states(self, now_ns: int) -> tuple[ClusterState, ...]:
-        found = []
-        for number, (analysis, parts) in enumerate(zip(self._audit.present(), self._audit.parts(), strict=True)):
-            state = analysis.state(now_ns)
-            if state is not None:
-                found.append(state._replace(number=number, parts=parts, health=self._watch.health(analysis)))
-        return tuple(found)
-
-    def _snapshot(self, now_ns: int, arriving: Sequence[Arrival], clusters: tuple[ClusterState, ...]) -> LiveState:
+    def _snapshot(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> LiveState:
+        clusters, conditions = self._poller.poll(now_ns, is_last=is_last) if self._wants_state or is_last else ((), {})
         statistics = self._dissection.statistics
         late_ns = 0 if self._now_ns is None else self._now_ns() - now_ns
         return LiveState(
@@ -143,15 +134,9 @@ class Loop:
             max(late_ns, 0) / 1e9,
             tuple(self._transfers(arriving)),
             self._sealed(now_ns),
-            self._healths(now_ns),
+            conditions,
+            estimated=not self._audit.present(),
         )
-
-    def _healths(self, now_ns: int) -> dict[int, Health]:
-        if self._wants_health and not 0 <= now_ns - self._asked_ns < _LOOK_NS:
-            self._asked_ns = now_ns
-            facts = enumerate(analysis.facts(now_ns, since_ns=now_ns) for analysis in self._audit.present())
-            self._health = {number: health(known) for number, known in facts if known is not None}
-        return self._health
 
     def _sealed(self, now_ns: int) -> Sequence[int]:
         """The ports that carry TLS while there is no Raft; there may be many connections, so they are asked rarely."""

@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from raft_dissect.capture.interfaces import SourceStatistics
     from raft_dissect.clients import Statement
     from raft_dissect.cluster.facts import Snapshot as Facts
-    from raft_dissect.cluster.state.health import Health
     from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.events import ClusterEvent
+    from raft_dissect.results.condition import Condition
     from raft_dissect.values import Stream
     from raft_dissect.values.batches import MessageBatch
     from raft_dissect.values.clients import ClientGap
@@ -43,7 +43,7 @@ class LiveState(NamedTuple):
     """The time of the beat, in nanoseconds since the epoch."""
     begun_ns: int
     clusters: tuple[ClusterState, ...]
-    """Empty at a beat where no view wants them."""
+    """Those whose messages are decoded, or else the estimated ones. Empty at a beat where no view wants them."""
     sources: Sequence[SourceStatistics]
     packets: int
     """All counts are since the beginning."""
@@ -58,8 +58,10 @@ class LiveState(NamedTuple):
     arriving: tuple[SnapshotInFlight, ...]
     tls_ports: Sequence[int] = ()
     """Ports that carry TLS, where no Raft was found: it may be inside."""
-    health: Mapping[int, Health] = MappingProxyType({})
-    """How clusters are, by their number, a second ago at most; only where a view wants it."""
+    conditions: Mapping[int, Condition] = MappingProxyType({})
+    """The condition of each of `clusters` by its number, at most a second old; none before its first message."""
+    estimated: bool = False
+    """Whether no Raft message could be read, so that `clusters` are estimated."""
 
     @property
     def messages(self) -> Counter[str]:
@@ -75,8 +77,6 @@ class View:
 
     wants_messages = False
     """Whether `batch` is to be called."""
-    wants_health = False
-    """Whether snapshots need to know how clusters are."""
     wants_statements = False
     """Whether `executed` and `missed` are to be called."""
     wants_state = True

@@ -159,7 +159,7 @@ def test_a_server_that_was_never_heard_is_not_said_to_do_anything_when_nobody_le
     known = packets[: next(at for at, one in enumerate(packets) if one.time_ns - packets[0].time_ns > 2 * SECOND)]
     stranger = known[-1]._replace(data=bytes(60), time_ns=known[-1].time_ns + 5 * SECOND)
     found = scraped(numbered([*known, stranger]))
-    assert found.one("raft_dissect_cluster_has_leader") == 0
+    assert not any(found.get("raft_dissect_cluster_has_leader").values())
     assert found.one("raft_dissect_server_info", server="4", role="spare") == 1
     states = found.get("raft_dissect_server_state", cluster="1")
     assert {one for one, value in states.items() if value} == {(server, "unknown") for server in "1234"}

@@ -87,18 +87,17 @@ def test_the_line_of_leaders_names_those_that_were_logged_in_their_order() -> No
     look(KILLS, what, size=(120, 40))
 
 
-def test_a_server_that_is_down_is_silent_and_the_others_are_heard() -> None:
+def test_a_server_that_is_down_does_not_count_as_up() -> None:
     """Server 1 is killed 2.1 s after the capture begins, and is back after 4.1 s."""
 
     async def what(view: Shown) -> None:
         _, state, _, _, _, _, lag, heard, unit = row(view, "1")
-        assert (state, unit) == ("silent", "s")
+        assert (state, unit) == ("unknown", "s")
         assert 1.5 < float(heard) < 2
         assert int(lag) > 0
         assert [row(view, server)[1] for server in "23"] == ["LEADER", "follower"]
-        assert "2 of 3 servers heard" in view.panel("cluster")[0]
         await view.end()
-        assert "2 of 3 voters heard, none to spare" in view.panel("cluster")[0]
+        assert "2 of 3 voters up, none to spare" in view.panel("cluster")[0]
 
     look("lo-cowsql-0.22.1.pcap", what, 4.05)
 
@@ -116,15 +115,15 @@ def test_a_server_that_was_removed_has_no_role() -> None:
 
 
 def test_it_is_said_for_how_long_nobody_leads() -> None:
-    """The leader was heard last 9.08 s after the capture began."""
+    """Server 1 is stopped first, and the leader was heard last 9.08 s after the capture began."""
     packets = captures.packets("lo-cowsql-0.22.1.pcap")
     known = packets[: within(packets, 9.2)]
     stranger = known[-1]._replace(data=bytes(60), time_ns=packets[0].time_ns + 13 * SECOND)
 
     async def run() -> None:
         async with shown([*known, stranger]) as view:
-            assert view.panel("cluster")[0].startswith("nobody is heard to lead for 3.9 s")
-            assert [row(view, server)[1] for server in "123"] == ["silent"] * 3
+            assert view.panel("cluster")[0].startswith("no leader for 3.9 s")
+            assert [row(view, server)[1] for server in "123"] == ["down", "unknown", "unknown"]
 
     asyncio.run(run())
 
@@ -347,9 +346,9 @@ def test_a_cluster_without_a_leader_is_named_where_another_one_is_shown() -> Non
         async with shown(packets, len(packets) - 1) as view:
             assert "cluster 1 of 2: leader" in view.panel("cluster")[0]
             assert "c cluster" in view.lines[-1]
-            assert "! nobody is heard to lead cluster 2" in view.panel("notices")[0]
+            assert "! cluster 2 has no leader" in view.panel("notices")[0]
             await view.press("c")
-            assert "cluster 2 of 2: nobody is heard to lead for 4." in view.panel("cluster")[0]
+            assert "cluster 2 of 2: no leader for 4." in view.panel("cluster")[0]
             assert "nobody" not in "".join(view.panel("notices"))
 
     asyncio.run(run())

@@ -23,6 +23,7 @@ from raft_dissect.live.screen.timeline import timeline
 from raft_dissect.live.screen.wanted import understand
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
+from raft_dissect.results.condition import Condition
 from raft_dissect.values import Message, Place
 from raft_dissect.values.batches import MessageBatch
 from raft_dissect.wire import table
@@ -50,7 +51,7 @@ def cluster(*reigns: LeaderSpan) -> ClusterPicture:
 
 def test_the_timeline_has_a_segment_for_each_leader_as_long_as_it_led() -> None:
     known = cluster(
-        LeaderSpan(20 * SECOND, None, None),
+        LeaderSpan(20 * SECOND, None, None, is_unknown=True),
         LeaderSpan(30 * SECOND, 1, 4),
         LeaderSpan(50 * SECOND, None, None),
         LeaderSpan(55 * SECOND, 2, 5),
@@ -99,15 +100,16 @@ def test_servers_with_long_addresses_are_told_apart_and_nothing_is_cut_in_the_mi
     assert all(host[-4:] in line.split(" id ?")[0] for host, line in zip(hosts, found, strict=True))
     said = lines.title(known, 1, 2 * SECOND, width).plain
     assert len(said) <= width
-    assert said.endswith(("1.0 s", "3 of 3 servers heard", "2 entries/s"))
+    assert said.endswith(("1.0 s", "2 entries/s"))
 
 
 @pytest.mark.parametrize(("missing", "told"), [(0, "1 to spare"), (1, "none to spare"), (2, "too few to lead")])
 def test_the_first_line_of_a_cluster_says_how_many_voters_may_fail(missing: int, told: str) -> None:
     away = tuple(Absence(number, "down", Place(1, 1), Place(1, 1), None) for number in range(missing))
-    known = cluster(LeaderSpan(SECOND, 1, 4))._replace(members=Quorum((0, 1, 2), True, True, away, ()))
+    condition = Condition("degraded" if away else "healthy", Quorum((0, 1, 2), True, True, away, ()), leader=1)
+    known = cluster(LeaderSpan(SECOND, 1, 4))._replace(condition=condition)
     said = lines.title(known, 1, 13 * SECOND, 80).plain
-    assert said == f"leader 1, term 4 for at least 12.0 s  0 of 2 servers heard, {told}"
+    assert said == f"leader 1, term 4 for at least 12.0 s  {3 - missing} of 3 voters up, {told}"
 
 
 @given(

@@ -13,7 +13,6 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.commits import LeaderLog
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.cluster.servers.registry import Server
-    from raft_dissect.cluster.state.health import Health
     from raft_dissect.util.percentiles import Histogram
 
 State = Literal["leader", "follower", "candidate", "unknown"]
@@ -61,8 +60,6 @@ class ClusterState(NamedTuple):
     """In the order in which clusters were seen, from 0; as in what happens in it."""
     parts: frozenset[int] = frozenset([0])
     """Numbers that it keeps wherever it stands, with those of clusters that turned out to be parts of it."""
-    health: Health | None = None
-    """Half a second old at most; None where nobody watches for events."""
 
 
 SILENT_NS = 1_500_000_000

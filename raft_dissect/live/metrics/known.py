@@ -53,6 +53,9 @@ class Known:
         clusters = () if beat.snapshot is None else beat.snapshot.clusters[:MOST_CLUSTERS]
         beat_ns, begun_ns = (0, 0) if beat.snapshot is None else (beat.snapshot.now_ns, beat.snapshot.begun_ns)
         self.now_ns = beat_ns if now_ns is None else now_ns
+        self.conditions = {} if beat.snapshot is None else beat.snapshot.conditions
+        """By the number of the cluster."""
+        self.estimated = beat.snapshot is not None and beat.snapshot.estimated
         self.servers = {cluster.number: len(cluster.servers) for cluster in clusters}
         """How many servers each cluster has, by its number."""
         self.clusters = tuple(_shown(cluster, beat_ns, begun_ns) for cluster in clusters)

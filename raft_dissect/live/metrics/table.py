@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from collections import Counter
 from itertools import product
-from typing import TYPE_CHECKING, Literal, NamedTuple
+from typing import TYPE_CHECKING, Literal, NamedTuple, get_args
 
 from raft_dissect import __version__
 from raft_dissect.audit import RULES
+from raft_dissect.cluster.facts import AbsenceKind
+from raft_dissect.cluster.state.health import HealthState
+from raft_dissect.diagnosis.kinds import KINDS as FINDING_KINDS
 from raft_dissect.events import KINDS
 from raft_dissect.live.metrics.clients import OUTCOMES
 
@@ -19,6 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.live.metrics.clients import ClientsKnown
     from raft_dissect.live.metrics.known import Known
+    from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Cumulated
 
     Labels = tuple[str, ...]
@@ -78,17 +82,59 @@ def _of_clusters(value: Callable[[ClusterState], float | None]) -> Callable[[Kno
     return read
 
 
+def _conditions(known: Known) -> Iterator[tuple[ClusterState, Condition]]:
+    for cluster in known.clusters:
+        if cluster.number in known.conditions:
+            yield cluster, known.conditions[cluster.number]
+
+
 def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[Known], Iterator[Sample]]:
-    """A metric with a series for each cluster of which the capture shows how it is."""
+    """A metric with a series for each cluster whose state is known."""
 
     def read(known: Known) -> Iterator[Sample]:
-        for cluster in known.clusters:
-            health = None if known.snapshot is None else known.snapshot.health.get(cluster.number)
-            found = None if health is None or health.state == "unknown" else value(health.members)
+        for cluster, condition in _conditions(known):
+            found = None if condition.members is None or condition.state == "unknown" else value(condition.members)
             if found is not None:
                 yield (label_of(cluster),), found
 
     return read
+
+
+def _has_leader(known: Known) -> Iterator[Sample]:
+    """An unknown value has no series, because 0 would report an outage."""
+    for cluster, condition in _conditions(known):
+        if condition.leader is not None or condition.state == "no_leader":
+            yield (label_of(cluster),), condition.leader is not None
+
+
+def _health(known: Known) -> Iterator[Sample]:
+    for (cluster, condition), state in product(_conditions(known), get_args(HealthState)):
+        yield (label_of(cluster), state), condition.state == state
+
+
+def _estimated(known: Known) -> Iterator[Sample]:
+    return (((label_of(cluster),), known.estimated) for cluster in known.clusters)
+
+
+def _lasting(known: Known) -> Iterator[Sample]:
+    for cluster, condition in _conditions(known):
+        found = Counter({name: 0 for name, kind in FINDING_KINDS.items() if kind.tracks_end})
+        found.update(finding.kind for finding in condition.findings)
+        for kind, count in found.items():
+            yield (label_of(cluster), kind), count
+
+
+def _missing(known: Known) -> Iterator[Sample]:
+    for cluster, condition in _conditions(known):
+        absent = {(absence.server, absence.kind) for absence in condition.absences}
+        for server, kind in product(cluster.servers, get_args(AbsenceKind)):
+            yield (label_of(cluster), str(server.name), kind), (server.name, kind) in absent
+
+
+def _leaderships(known: Known) -> Iterator[Sample]:
+    for cluster in known.clusters:
+        counts = (known.counts.get((kind, cluster.number, ()), 0) for kind in ("leader", "leader_estimated"))
+        yield (label_of(cluster),), sum(counts)
 
 
 def _of_servers(value: Callable[[ServerState, Known], float | None]) -> Callable[[Known], Iterator[Sample]]:
@@ -103,10 +149,13 @@ def _of_servers(value: Callable[[ServerState, Known], float | None]) -> Callable
 
 
 def _counted(kind: str, *begin: Labels) -> Callable[[Known], Iterator[Sample]]:
-    """A metric that counts events; the series that can be foreseen begin with 0, so that the first one shows."""
+    """A metric that counts events; the series that can be foreseen begin with 0, so that the first one shows.
+
+    An estimated cluster has no series, because these events cannot be seen in it.
+    """
 
     def read(known: Known) -> Iterator[Sample]:
-        for cluster in known.clusters:
+        for cluster in () if known.estimated else known.clusters:
             found = dict.fromkeys(begin, 0)
             found |= {key[2]: times for key, times in known.counts.items() if key[:2] == (kind, cluster.number)}
             for labels, times in found.items():
@@ -241,6 +290,14 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
         _states,
     ),
     Metric(
+        "raft_dissect_server_missing",
+        "gauge",
+        "1 while there is evidence that the server is missing in this way, else 0: down, gone, hung, cut_off, "
+        "unresponsive. A server that the capture merely does not see is not missing.",
+        (*_SERVER, "kind"),
+        _missing,
+    ),
+    Metric(
         "raft_dissect_server_term",
         "gauge",
         "The highest term that the server has proven.",
@@ -300,9 +357,31 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
     Metric(
         "raft_dissect_cluster_has_leader",
         "gauge",
-        "1 if the cluster has a leader; 0 if none is known, or if it has been silent for 1.5 seconds.",
+        "1 if the cluster has a leader, 0 if it has none; no series while the capture shows neither.",
         _CLUSTER,
-        _of_clusters(lambda cluster: cluster.leader is not None),
+        _has_leader,
+    ),
+    Metric(
+        "raft_dissect_cluster_health",
+        "gauge",
+        "1 for the state that the command health reports, 0 for the others: healthy, degraded, no_leader, unknown.",
+        (*_CLUSTER, "state"),
+        _health,
+    ),
+    Metric(
+        "raft_dissect_cluster_findings",
+        "gauge",
+        "Warnings and problems of the report that still last, by the kind of their root cause.",
+        (*_CLUSTER, "kind"),
+        _lasting,
+    ),
+    Metric(
+        "raft_dissect_cluster_estimated",
+        "gauge",
+        "1 if no Raft message of the cluster can be read, so that its state is estimated from TLS records and failed "
+        "connections; else 0.",
+        _CLUSTER,
+        _estimated,
     ),
     Metric(
         "raft_dissect_cluster_voters",
@@ -351,9 +430,9 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
     Metric(
         "raft_dissect_leaderships_total",
         "counter",
-        "Terms in which a leader was seen.",
+        "Terms in which a leader was seen; in an estimated cluster, times that a server seemed to begin leading.",
         _CLUSTER,
-        _counted("leader", ()),
+        _leaderships,
     ),
     Metric(
         "raft_dissect_rejections_total",

@@ -30,7 +30,6 @@ class MetricsView(View):
     closes itself.
     """
 
-    wants_health = True
     wants_statements = True
 
     def __init__(

@@ -38,6 +38,8 @@ _SECONDS = 0.2
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 _FOOT = "{}  f filter  {}  s SQL  ? keys"
 _GOING_ON, _ENDED = "q quit  p pause  Tab Up Down Enter look", "the capture has ended: q leaves"
+_HIGH = 32
+"""Lines from which on there is room for findings beside the messages."""
 _OTHERS = 17
 """Lines that everything but the servers needs at least."""
 _SNAPSHOTS = 2
@@ -180,7 +182,8 @@ class ScreenApp(App[None]):
         coming = [one for one in picture.coming if self._is_of(one.stream, cluster)][:_SNAPSHOTS]
         ends = picture.ends
         self._panel("coming").show([lines.coming(one, ends.get(one.stream), cluster, width) for one in coming])
-        told = [(lines.troubles(picture, cluster), "bold red"), (lines.unknown(cluster), "yellow")]
+        told = lines.state(cluster, has_room=self.size.height >= _HIGH)
+        told += [(lines.troubles(picture, cluster), "bold red"), (lines.unknown(cluster), "yellow")]
         self._panel("notices").show(lines.notices(told, width))
         self._show_events(cluster)
         self._show_ladder(cluster)

@@ -8,15 +8,18 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.live.screen.picture import ClusterPicture, LeaderSpan, Rates, ServerRow
 from raft_dissect.live.screen.sampling import Kept
+from raft_dissect.report.health import verdict
 from raft_dissect.util.addresses import split
+from raft_dissect.util.escape import visible
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
 
-    from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.cluster.facts import AbsenceKind, ServerName
     from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.report.words import ServerNames
+    from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Histogram
 
 _REIGNS = 500
@@ -70,18 +73,22 @@ class History:
         self._heard_ns = 0
         """When the last leader was heard last."""
 
-    def picture(self, state: ClusterState, now_ns: int) -> ClusterPicture:
+    def picture(
+        self, state: ClusterState, condition: Condition | None, now_ns: int, *, estimated: bool
+    ) -> ClusterPicture:
         self._rename(state.servers)
-        self._reign(state, now_ns)
+        self._reign(state, now_ns, is_unknown=condition is None or condition.state != "no_leader")
         if self._messages.is_due(now_ns):
             self._sample(state, now_ns)
+        absences = {} if condition is None else {absence.server: absence.kind for absence in condition.absences}
+        findings = () if condition is None else condition.findings
         return ClusterPicture(
             self.key,
             state.parts,
             state.number,
             state.leader,
             state.term,
-            tuple(map(self._row, state.servers)),
+            tuple(self._row(server, absences.get(server.name)) for server in state.servers),
             tuple(self._reigns),
             Rates(
                 self._messages.per_second(),
@@ -90,7 +97,13 @@ class History:
                 self._commits,
             ),
             self.kept.all(),
-            None if state.health is None else state.health.members,
+            condition=condition,
+            verdict="" if condition is None else verdict(condition, self._names),
+            findings=tuple(
+                (finding.severity, visible(self._names.shortened(finding.text, finding.servers)))
+                for finding in findings
+            ),
+            estimated=estimated,
         )
 
     def _rename(self, servers: Sequence[ServerState]) -> None:
@@ -102,7 +115,7 @@ class History:
                 if len(ids) == 1:
                     self._reigns[number] = reign._replace(leader=ids[0])
 
-    def _reign(self, state: ClusterState, now_ns: int) -> None:
+    def _reign(self, state: ClusterState, now_ns: int, *, is_unknown: bool) -> None:
         """Take note of who leads; one who does not any more led until the last message."""
         row = next((server for server in state.servers if server.name == state.leader), None)
         leader, term = (None, None) if row is None else (row.name, row.term)
@@ -110,11 +123,13 @@ class History:
         if last is None or (last.leader, last.term) != (leader, term):
             silent = last is not None and last.leader is not None and now_ns - self._heard_ns >= _SILENT_NS
             if silent:
-                self._reigns.append(LeaderSpan(self._heard_ns, None, None))
+                self._reigns.append(LeaderSpan(self._heard_ns, None, None, is_unknown and leader is None))
             if not silent or leader is not None:
-                self._reigns.append(LeaderSpan(now_ns, leader, term))
-        if row is not None and row.heard_ns is not None:
-            self._heard_ns = row.heard_ns
+                self._reigns.append(LeaderSpan(now_ns, leader, term, is_unknown and leader is None))
+        elif leader is None:  # later evidence decides about the whole gap
+            self._reigns[-1] = last._replace(is_unknown=is_unknown)
+        if row is not None:
+            self._heard_ns = max(row.heard_ns or row.seen_ns or 0, self._reigns[-1].begin_ns)
 
     def _sample(self, state: ClusterState, now_ns: int) -> None:
         """Look at what is costly to look at, once in a second."""
@@ -127,10 +142,10 @@ class History:
         times = [times for leader, times in state.commits if leader == state.leader]
         self._commits = _quantiles(times[0]) if times else None
 
-    def _row(self, server: ServerState) -> ServerRow:
+    def _row(self, server: ServerState, absence: AbsenceKind | None) -> ServerRow:
         return ServerRow(
             server.name,
-            self._names.short(server.name),
+            self._names.short(server.name, [server.address] * isinstance(server.name, str)),
             server.address,
             server.state,
             None if server.role is None else str(server.role),
@@ -140,6 +155,7 @@ class History:
             server.behind,
             server.seen_ns,
             self._acks.get(server.name),
+            absence,
         )
 
 

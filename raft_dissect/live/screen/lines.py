@@ -6,18 +6,16 @@ from typing import TYPE_CHECKING
 
 from rich.text import Text
 
-from raft_dissect.cluster.state.server_states import SILENT_NS
 from raft_dissect.report.rates import rate
-from raft_dissect.report.text.terminal import Style, cut, shortened, table, wrapped
+from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, cut, shortened, table, wrapped
 from raft_dissect.report.words import about_tls
 from raft_dissect.util.escape import visible
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
-    from collections.abc import Sequence
+    from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.live.screen.picture import ClusterPicture, Coming, Ends, Picture, ServerRow
     from raft_dissect.report.times import Clock
 
@@ -31,7 +29,11 @@ _LONGEST = len("255.255.255.255")
 """Characters of a host's name in the table."""
 _HEAD = ("server", "state", "role", "term", "last index", "commit", "lag", "heard")
 _RIGHT = frozenset((3, 4, 5, 6, 7))
-_STYLES = {"leader": "bold green", "candidate": "bold yellow", "silent": "yellow", "unknown": "dim"}
+_STYLES = {"leader": "bold green", "candidate": "bold yellow", "unknown": "dim"}
+_ABSENCES = {"down": "down", "gone": "gone", "hung": "hung", "cut_off": "cut off", "unresponsive": "silent"}
+"""Short enough for the column of states."""
+_ESTIMATED_HEAD = ("server", "state", "role", "heard", "address")
+_MOST_FINDINGS = 2
 
 
 def age(seconds: float) -> str:
@@ -79,43 +81,53 @@ def title(cluster: ClusterPicture | None, count: int, now_ns: int, width: int) -
     """Which cluster it is, and who leads it; then what there is room for."""
     if cluster is None:
         return Text("no Raft message yet", style="bold")
-    reign = cluster.reigns[-1]
-    since = age((now_ns - reign.begin_ns) / 1e9)
-    if cluster.leader is None:
-        ever = any(reign.leader is not None for reign in cluster.reigns)
-        told = f"nobody is heard to lead for {since}" if ever else "leader not known yet"
-        text = Text(f"{which(cluster, count)}{told}", style="bold red")
-    else:
-        midway = "at least " if len(cluster.reigns) == 1 else ""
-        text = Text(
-            f"{which(cluster, count)}leader {name_of(cluster, cluster.leader)}, term {reign.term}", style="bold green"
-        )
-        text.append(f" for {midway}{since}", style="not bold default")
+    text = _leader(cluster, which(cluster, count), now_ns)
     entries = "" if cluster.rates.entries is None else f", {rate(cluster.rates.entries)} entries/s"
-    for part in (f"  {_heard(cluster, now_ns)}", _spare(cluster.members), entries):
+    for part in (*_members(cluster), entries):
         if len(text) + len(part) <= width:
             text.append(part, style="not bold default")
     return text
 
 
-def _heard(cluster: ClusterPicture, now_ns: int) -> str:
-    """Of how many servers something is heard: of the voters, who decide, where it is known who they are."""
-    voters = [row for row in cluster.servers if row.role == "voter"]
-    asked = voters or cluster.servers
-    heard = sum(_is_heard(row, now_ns) for row in asked)
-    return f"{heard} of {counted(len(asked), 'voter' if voters else 'server')} heard"
+def _leader(cluster: ClusterPicture, label: str, now_ns: int) -> Text:
+    reign = cluster.reigns[-1]
+    since = age((now_ns - reign.begin_ns) / 1e9)
+    midway = "at least " if len(cluster.reigns) == 1 else ""
+    if cluster.leader is None and not reign.is_unknown:
+        return Text(f"{label}no leader for {midway}{since}", style="bold red")
+    if cluster.leader is None:
+        known = "not known yet" if midway else f"unknown for {since}"
+        return Text(f"{label}leader {known}", style="bold yellow")
+    term = " (estimated)" if cluster.estimated else f", term {reign.term}"
+    text = Text(f"{label}leader {name_of(cluster, cluster.leader)}{term}", style="bold green")
+    return text.append(f" for {midway}{since}", style="not bold default")
 
 
-def _spare(members: Quorum | None) -> str:
-    """How many more voters may fail before the cluster stops."""
-    if members is None or members.may_fail is None:
-        return ""
-    return ", too few to lead" if members.spare < 0 else f", {members.may_fail or 'none'} to spare"
+def _members(cluster: ClusterPicture) -> Iterator[str]:
+    """How many voters are up, and how many more may fail; nothing unless the capture shows all of them."""
+    condition = cluster.condition
+    if condition is None or condition.members is None or condition.state == "unknown" or condition.members.unseen:
+        return
+    members = condition.members
+    yield f"  {members.up} of {counted(len(members.voters), 'voter' if members.is_known else 'server')} up"
+    if members.may_fail is not None and members.spare < 0:
+        yield ", too few to lead"
+    elif members.may_fail is not None and condition.leader is not None:
+        yield f", {members.may_fail or 'none'} to spare"
+
+
+def state(cluster: ClusterPicture | None, *, has_room: bool) -> list[tuple[str, str]]:
+    """What is wrong with a cluster, and with room for them the findings that still last; each with its style."""
+    if cluster is None or cluster.condition is None:
+        return []
+    style = "bold red" if cluster.condition.state == "no_leader" else "bold yellow"
+    findings = cluster.findings[:_MOST_FINDINGS] if has_room or cluster.estimated else ()
+    return [(cluster.verdict, style), *((f"{level}: {text}", SEVERITY_COLOURS[level]) for level, text in findings)]
 
 
 def trend(cluster: ClusterPicture | None, style: Style, width: int) -> str:
     """Messages per second of the last seconds, as many as fit, with latencies where there is room."""
-    if cluster is None:
+    if cluster is None or cluster.estimated:
         return ""
     rates = cluster.rates
     label, end = "messages/s ", ""
@@ -137,44 +149,51 @@ def sealed(picture: Picture, width: int) -> list[Text]:
 
 def servers(cluster: ClusterPicture, now_ns: int, width: int, most: int) -> list[Text]:
     """The table of the servers, with no more than so many lines below its head."""
-    wide = width >= _WIDE
-    head = (*_HEAD, "ack p50", "ack p99", "address") if wide else _HEAD
-    right = _RIGHT | {8, 9} if wide else _RIGHT
     shown = sorted(cluster.servers, key=lambda row: row.heard_ns is None)
-    is_configured = any(row.role is not None for row in shown)
-    rows = [_row(row, now_ns, is_configured, wide) for row in shown]
-    first, *lines = table(head, rows, Style(), right, width=width, flexible=len(head) - 1 if wide else 0)
+    first, *lines = _estimated_table(shown, now_ns, width) if cluster.estimated else _table(shown, now_ns, width)
     text = [Text(first[1:], style="dim")]
     for row, line in zip(shown, lines, strict=True):
-        text.append(Text(line[1:], style=_STYLES.get(_part(row, now_ns), "")))
-    if len(rows) > most:
-        text[most:] = [Text(f" and {counted(len(rows) - most + 1, 'more server')}: a higher terminal shows them")]
+        text.append(Text(line[1:], style="red" if row.absence else _STYLES.get(row.state, "")))
+    if len(shown) > most:
+        text[most:] = [Text(f" and {counted(len(shown) - most + 1, 'more server')}: a higher terminal shows them")]
     return text
 
 
-def _part(row: ServerRow, now_ns: int) -> str:
-    """What a server is; one that was heard before and is not any more is silent, unless it is a spare, as they are."""
-    was_heard = row.heard_ns is not None and row.role != "spare" and not _is_heard(row, now_ns)
-    return "silent" if row.state == "unknown" and was_heard else row.state
+def _table(servers: Sequence[ServerRow], now_ns: int, width: int) -> list[str]:
+    wide = width >= _WIDE
+    head = (*_HEAD, "ack p50", "ack p99", "address") if wide else _HEAD
+    right = _RIGHT | {8, 9} if wide else _RIGHT
+    is_configured = any(row.role is not None for row in servers)
+    rows = [_row(row, now_ns, is_configured, wide) for row in servers]
+    return table(head, rows, Style(), right, width=width, flexible=len(head) - 1 if wide else 0)
 
 
-def _is_heard(row: ServerRow, now_ns: int) -> bool:
-    return row.heard_ns is not None and now_ns - row.heard_ns <= SILENT_NS
+def _estimated_table(servers: Sequence[ServerRow], now_ns: int, width: int) -> list[str]:
+    rows = [[row.name, _state(row), row.role or "?", _heard(row, now_ns), row.address] for row in servers]
+    return table(_ESTIMATED_HEAD, rows, Style(), frozenset([3]), width=width, flexible=len(_ESTIMATED_HEAD) - 1)
+
+
+def _state(row: ServerRow) -> str:
+    word = row.state if row.absence is None else _ABSENCES[row.absence]
+    return (word.upper() if word in ("leader", "candidate") else word).ljust(len("candidate"))
+
+
+def _heard(row: ServerRow, now_ns: int) -> str:
+    return ("?" if row.heard_ns is None else age((now_ns - row.heard_ns) / 1e9)).rjust(7)
 
 
 def _row(row: ServerRow, now_ns: int, is_configured: bool, wide: bool) -> list[str]:
     """The cells of a server; `is_configured` says whether a configuration is known, in which it may not stand."""
-    part = _part(row, now_ns)
     no_role = "none" if is_configured and row.id_known else "?"
     cells = [
         called(row),
-        part.upper() if part in ("leader", "candidate") else part.ljust(len("candidate")),
+        _state(row),
         no_role if row.role is None else row.role,
         _number(row.term).rjust(5),
         _number(row.last_index).rjust(9),
         _number(row.commit).rjust(9),
         ("-" if row.state == "leader" else _number(row.behind)).rjust(6),
-        ("?" if row.heard_ns is None else age((now_ns - row.heard_ns) / 1e9)).rjust(7),
+        _heard(row, now_ns),
     ]
     if wide:
         cells += ["-", "-"] if row.ack_seconds is None else list(map(duration, row.ack_seconds))
@@ -190,6 +209,8 @@ def unknown(cluster: ClusterPicture | None) -> str:
     """What is not known yet of a cluster, and what would say it; empty when everything is known."""
     if cluster is None:
         return ""
+    if cluster.estimated:
+        return "estimated: no Raft message can be read; use --process or --tls-keys for details"
     parts = []
     hosts = [row.name for row in cluster.servers if not row.id_known]
     if hosts:
@@ -206,9 +227,9 @@ def unknown(cluster: ClusterPicture | None) -> str:
 def troubles(picture: Picture, cluster: ClusterPicture | None) -> str:
     """What makes the picture worse than it could be, and clusters without a leader that are not the one shown."""
     parts = [
-        f"nobody is heard to lead cluster {one.number + 1}"
+        f"cluster {one.number + 1} has no leader"
         for one in picture.clusters
-        if one.leader is None and one != cluster and len(one.reigns) > 1
+        if one != cluster and one.condition is not None and one.condition.state == "no_leader"
     ]
     if picture.late_seconds >= _LATE:
         parts.append(f"the analysis is {duration(picture.late_seconds)} late")

@@ -13,9 +13,9 @@ if TYPE_CHECKING:
     from raft_dissect.capture.interfaces import SourceStatistics
     from raft_dissect.clients.groups import Group
     from raft_dissect.clients.locks import Conflict
-    from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.cluster.state.quorum import Quorum
+    from raft_dissect.cluster.facts import AbsenceKind, ServerName
     from raft_dissect.cluster.state.server_states import State
+    from raft_dissect.results.condition import Condition
     from raft_dissect.values import Place
 
 
@@ -37,6 +37,8 @@ class ServerRow(NamedTuple):
     """When it last sent anything, or tried to connect to another server; None if it was never heard."""
     ack_seconds: tuple[float, float] | None
     """From the present leader's requests to its answers: the median and the 99th percentile."""
+    absence: AbsenceKind | None = None
+    """How it is missing; None if nothing shows that it is."""
 
     @property
     def id_known(self) -> bool:
@@ -51,6 +53,8 @@ class LeaderSpan(NamedTuple):
     leader: ServerName | None
     """None when nobody is known to lead."""
     term: int | None
+    is_unknown: bool = False
+    """Whether there may have been a leader that the capture does not show."""
 
 
 class Rates(NamedTuple):
@@ -79,8 +83,14 @@ class ClusterPicture(NamedTuple):
     rates: Rates
     steps: tuple[Seen, ...] = ()
     """The latest messages that were looked at, oldest first."""
-    members: Quorum | None = None
-    """Who votes, and who of them is missing; None while it is not known."""
+    condition: Condition | None = None
+    """None before its first message."""
+    verdict: str = ""
+    """Unless it is healthy: its state, and what to do."""
+    findings: tuple[tuple[str, str], ...] = ()
+    """Severity and text of the findings that still last."""
+    estimated: bool = False
+    """Whether none of its messages can be read."""
 
 
 class EventLine(NamedTuple):

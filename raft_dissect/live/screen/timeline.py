@@ -49,13 +49,14 @@ def _covering(reigns: tuple[LeaderSpan, ...], times: list[int]) -> list[LeaderSp
 
 
 def _segment(cluster: ClusterPicture, reign: LeaderSpan | None, size: int) -> tuple[str, str]:
-    """Text and style of a segment: blank before the capture, `?` before any leader was heard, `.` without a leader."""
+    """Text and style of a segment: blank before the capture, `?` where it is not known, `.` without a leader."""
     if reign is None:
         return " " * size, ""
     if reign.leader is None:
-        return ("?" if reign is cluster.reigns[0] else ".") * size, "red"
+        return ("?" * size, "yellow") if reign.is_unknown else ("." * size, "red")
     name = name_of(cluster, reign.leader)
-    for label in (f"{name} term {reign.term}", f"{name} t{reign.term}", name):
+    with_term = () if reign.term is None else (f"{name} term {reign.term}", f"{name} t{reign.term}")
+    for label in (*with_term, name):
         if len(label) + 2 <= size:
             return f"[{label.center(size - 2, '=')}]", _colour(cluster, reign)
     return "=" * size if size > 1 else "|", _colour(cluster, reign)

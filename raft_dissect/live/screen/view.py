@@ -6,7 +6,6 @@ import re
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.events import KINDS
 from raft_dissect.events.folding import Repetitions
 from raft_dissect.live.screen.clients import ClientHistory, Listening
 from raft_dissect.live.screen.history import Histories, History, Rate
@@ -14,7 +13,7 @@ from raft_dissect.live.screen.picture import Coming, Ends, EventLine, Picture, S
 from raft_dissect.live.screen.sampling import Sampler
 from raft_dissect.live.view import View
 from raft_dissect.report.audit.words import level
-from raft_dissect.report.events.text import EventText
+from raft_dissect.report.events.text import EventText, severity
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style
 from raft_dissect.report.times import Clock
 from raft_dissect.report.words import ServerNames
@@ -109,7 +108,7 @@ class ScreenView(View):
                 self._event(None, "repetitions", self._text.repetitions(one), None, one.last)
                 continue
             cluster = None if one.kind == "diagnostic" else one.cluster
-            colour = SEVERITY_COLOURS.get(KINDS[one.kind].severity)
+            colour = SEVERITY_COLOURS.get(severity(one))
             self._event(cluster, one.kind, self._text.sentence(one), colour, one.place)
 
     def found(self, finding: AuditFinding) -> None:
@@ -174,7 +173,10 @@ class ScreenView(View):
         self._keep(histories, ends)
         if self._counts_anew:
             self._clients, self._counts_anew = ClientHistory(now_ns), False
-        clusters = tuple(one.picture(state, now_ns) for one, state in zip(histories, snapshot.clusters, strict=True))
+        clusters = tuple(
+            history.picture(state, snapshot.conditions.get(state.number), now_ns, estimated=snapshot.estimated)
+            for history, state in zip(histories, snapshot.clusters, strict=True)
+        )
         return Picture(
             now_ns,
             clusters,

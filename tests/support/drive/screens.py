@@ -134,7 +134,9 @@ def _begun(packets: Sequence[Packet], first: int | None, sources: Sequence[Sourc
     """A view that was told of the first of these packets, or of all of them."""
     tap = Tap(packets, first)
     view = ScreenView()
-    loop = Loop(Dissection(tap, digest_data=True, clients=True), [view], sources=lambda: tuple(sources))
+    loop = Loop(
+        Dissection(tap, digest_data=True, clients=True, watch_sealed=True), [view], sources=lambda: tuple(sources)
+    )
     thread = threading.Thread(target=loop.run, daemon=True)
     thread.start()
     if first is None:

@@ -22,6 +22,8 @@ LISTENING = 9999
 """Servers listen on ports up to this one, and connect from others."""
 BEYOND_EVENTS = ("finding", "snapshot_progress", "late", "on_time", "summary")
 """Lines that `live` has and `events` has not."""
+FINDINGS = ("finding_begun", "finding_ended")
+"""Events that wait until their explanation is certain, and have the time of their first or last evidence."""
 BROKEN = ("CM-03", "REPL-05")
 """Rules that libraft 0.15 breaks: its leaders commit entries of former terms by counting who has them (known defect
 B5), and its followers acknowledge entries that were never compared (B1)."""
@@ -75,7 +77,7 @@ def proven_by_packet(line: Line) -> bool:
         return bool(line["outcome"] == "done")
     if kind == "server_back":
         return bool(line["kind"] != "cut_off")  # that ends as well when nobody tries in vain any more
-    return kind not in ("server_missing", "quorum_lost", "connection_unanswered", "diagnostic")
+    return kind not in ("server_missing", "quorum_lost", "connection_unanswered", "diagnostic", *FINDINGS)
 
 
 def is_settled(lines: Sequence[Line]) -> bool:

@@ -1,0 +1,109 @@
+"""The present state of each cluster, decoded or estimated. Its `Condition` is the one that `health` prints."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.state.server_states import ClusterState, ServerState
+from raft_dissect.cluster.thresholds import FOLLOWING_NS
+from raft_dissect.results.condition import condition
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Collection, Iterator
+
+    from raft_dissect.audit.builder import AuditBuilder
+    from raft_dissect.cluster import Analysis
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
+    from raft_dissect.cluster.state.server_states import State
+    from raft_dissect.diagnosis import Finding
+    from raft_dissect.events import Watch
+    from raft_dissect.results.condition import Condition
+
+_POLL_NS = SECOND_NS
+
+
+class ClusterPoller:
+    """Reads the counters of the servers at each call, and evaluates the conditions once a second."""
+
+    def __init__(self, audit: AuditBuilder, watch: Watch, ports: Collection[int]) -> None:
+        """`ports` are those that are known to carry Raft."""
+        self._audit = audit
+        self._watch = watch
+        self._ports = ports
+        self._polled_ns = 0
+        self._cache: dict[Analysis, tuple[object, Condition | None]] = {}
+        """Each condition, and the leader and servers that it was evaluated with: a change of them does not wait."""
+
+    def poll(self, now_ns: int, *, is_last: bool) -> tuple[tuple[ClusterState, ...], dict[int, Condition]]:
+        """Return the clusters, and their conditions by number. The leader of a cluster is that of its condition."""
+        if is_last or not 0 <= now_ns - self._polled_ns < _POLL_NS:
+            self._polled_ns, self._cache = now_ns, {}
+        found = [*self._decoded(now_ns)] or [*self._estimated()]
+        conditions = {state.number: present for state, present in found if present is not None}
+        return tuple(
+            state if present is None else _led_by(state, present.leader) for state, present in found
+        ), conditions
+
+    def _decoded(self, now_ns: int) -> Iterator[tuple[ClusterState, Condition | None]]:
+        for number, (analysis, parts) in enumerate(zip(self._audit.present(), self._audit.parts(), strict=True)):
+            state = analysis.state(now_ns)
+            if state is not None:
+                yield state._replace(number=number, parts=parts), self._condition(analysis, state, now_ns)
+
+    def _condition(self, analysis: Analysis, state: ClusterState, now_ns: int) -> Condition | None:
+        """None before the first message."""
+        key = state.leader, [server.name for server in state.servers]
+        cached_key, found = self._cache.get(analysis, (None, None))
+        if found is None or key != cached_key:
+            facts = analysis.facts(now_ns, since_ns=now_ns)
+            # The findings are polled less often, so an election may have ended since.
+            causes = [
+                cause for cause in self._watch.root_causes(analysis) if state.leader is None or not _is_outage(cause)
+            ]
+            found = None if facts is None else condition(facts, causes, self._ports)
+            self._cache[analysis] = key, found
+        return found
+
+    def _estimated(self) -> Iterator[tuple[ClusterState, Condition]]:
+        clusters = () if self._watch.estimated is None else self._watch.estimated.clusters.values()
+        for number, cluster in enumerate(clusters):
+            found = condition(cluster.facts, cluster.findings.lasting, self._ports)
+            servers = tuple(_estimated_server(server, cluster.facts, found) for server in cluster.facts.servers)
+            yield ClusterState(None, None, servers, (), (), (), number, frozenset([number])), found
+
+
+def _is_outage(finding: Finding) -> bool:
+    return finding.kind == "no_leader" and finding.ended is None
+
+
+def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition) -> ServerState:
+    """Encrypted traffic shows who follows, but neither terms nor indexes."""
+    seen_ns = (server.last_seen and server.last_seen.time_ns) or None
+    is_recent = seen_ns is not None and facts.end is not None and facts.end.time_ns - seen_ns <= FOLLOWING_NS
+    is_absent = any(absence.server == server.name for absence in found.absences)
+    is_voter = found.members is not None and found.members.is_known and server.name in found.members.voters
+    return ServerState(
+        name=server.name,
+        address=server.addresses[0],
+        state="follower" if found.leader is not None and is_recent and not is_absent else "unknown",
+        role="voter" if is_voter else None,
+        term=None,
+        last_index=None,
+        commit=None,
+        behind=None,
+        heard_ns=None,
+        seen_ns=seen_ns,
+    )
+
+
+def _led_by(cluster: ClusterState, leader: ServerName | None) -> ClusterState:
+    """Return the cluster with this leader, and no other."""
+    if cluster.leader == leader:
+        return cluster
+
+    def state(server: ServerState) -> State:
+        return "leader" if server.name == leader else "unknown" if server.state == "leader" else server.state
+
+    servers = tuple(server._replace(state=state(server)) for server in cluster.servers)
+    return cluster._replace(leader=leader, servers=servers)

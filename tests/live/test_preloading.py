@@ -1,0 +1,51 @@
+"""`live` and `health` import all that they need before they drop privileges: Python may be unreadable afterwards."""
+
+from __future__ import annotations
+
+import subprocess
+import sys
+
+import pytest
+
+from tests.support.drive.command import environment
+from tests.support.paths import SITUATIONS
+
+PROGRAM = """
+import sys
+from raft_dissect.commands import {command} as command
+from raft_dissect.report.times import Clock
+command.import_all(command._IMPORTED_LATER)
+from raft_dissect.dissection import Dissection
+packets = [list(Dissection(file).capture) for file in sys.argv[1:]]
+before = set(sys.modules)
+for source in packets:
+    dissection = Dissection(source, watch_sealed=True, digest_data=True)
+{work}
+sys.exit(", ".join(sorted(set(sys.modules) - before)) or 0)
+"""
+WORK = {
+    "live": """
+    from raft_dissect.live import lines, loop
+    from raft_dissect.report.text.terminal import Style
+    loop.Loop(dissection, [lines.TextLines(Clock(), Style(), 80), lines.JsonLines(Clock(), ())]).run()
+""",
+    "health": """
+    from raft_dissect.report.health import health_lines
+    from raft_dissect.report.words import ServerNames
+    from raft_dissect.results import builder, condition
+    building = builder.ReportBuilder()
+    for batch, _ in dissection.beats(10**9):
+        building.feed(batch)
+    print(*health_lines(condition.conditions(building.report(dissection)), Clock(), ServerNames()))
+""",
+}
+
+
+@pytest.mark.parametrize("command", WORK)
+def test_nothing_is_imported_while_packets_are_analysed(command: str) -> None:
+    files = [SITUATIONS / name for name in ("tls-two-of-three-down.pcap", "watched-follower-killed.pcapng.xz")]
+    program = PROGRAM.format(command=command, work=WORK[command])
+    done = subprocess.run(
+        [sys.executable, "-c", program, *files], capture_output=True, text=True, env=environment(), check=False
+    )
+    assert (done.returncode, done.stderr) == (0, "")
