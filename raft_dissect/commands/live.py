@@ -25,6 +25,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.writer import CaptureWriter
     from raft_dissect.commands.arguments import Commands
     from raft_dissect.live.lines import LiveLines
+    from raft_dissect.live.metrics import MetricsView
     from raft_dissect.live.metrics.address import Address
     from raft_dissect.live.view import LiveState, View
     from raft_dissect.tls.keylog import KeyLog
@@ -116,6 +117,8 @@ def run(options: argparse.Namespace) -> int:
             key_log = open_key_log(options)
             import_all((*_IMPORTED_LATER, *(_SCREEN if options.screen else ())))
             drop_privileges(options.user, is_loaded=not (options.screen or options.metrics))
+            for view in metrics:
+                view.start()  # only now: capabilities are per thread, and an earlier thread would keep them
             writer = _writer(options, capture)
             code = _watch(options, capture, running, writer, metrics, key_log, members)
     except UnavailableError as error:
@@ -125,14 +128,14 @@ def run(options: argparse.Namespace) -> int:
     return code
 
 
-def _metrics(options: argparse.Namespace, running: RunningTime, stack: ExitStack) -> list[View]:
+def _metrics(options: argparse.Namespace, running: RunningTime, stack: ExitStack) -> list[MetricsView]:
     if options.metrics is None:
         return []
     from raft_dissect.capture.errors import UnavailableError
     from raft_dissect.live.metrics import MetricsError, MetricsView
 
     try:
-        view = stack.enter_context(MetricsView(options.metrics, clock=running.present_ns))
+        view = stack.enter_context(MetricsView(options.metrics, clock=running.present_ns, start=False))
     except MetricsError as error:
         raise UnavailableError("--metrics", str(error)) from error
     complain(f"metrics are at {view.url}")

@@ -6,12 +6,13 @@ import socket
 import subprocess
 import sys
 import threading
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from typing import TYPE_CHECKING
 from urllib.request import Request, urlopen
 
 import pytest
 
+from raft_dissect.cli import main
 from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.metrics import Address, MetricsError, MetricsView, parse_address
@@ -212,3 +213,17 @@ def test_more_connections_than_anybody_needs_are_closed_at_once() -> None:
                 break
         for client in clients:
             client.close()
+
+
+def test_live_starts_no_thread_before_it_drops_privileges(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Linux keeps capabilities per thread, so such a thread would keep CAP_NET_RAW."""
+    before, started = set(threading.enumerate()), []
+
+    def drop_privileges(*_: object, **__: object) -> None:
+        started.append(set(threading.enumerate()) - before)
+        raise KeyboardInterrupt
+
+    monkeypatch.setattr("raft_dissect.commands.live.open_source", lambda *_, **__: nullcontext())
+    monkeypatch.setattr("raft_dissect.capture.interfaces.privileges.drop_privileges", drop_privileges)
+    assert main(["live", "-i", "lo", "--metrics", "127.0.0.1:0"]) == 130
+    assert started == [set()]

@@ -135,6 +135,9 @@ class MetricsEndpoint:
         self._server = _Server(family, at, handler)
         self.address = Address(address.host, self._server.server_port)
         self._thread = Thread(target=self._server.serve_forever, args=(_POLL_SECONDS,), name="metrics", daemon=True)
+
+    def start(self) -> None:
+        """Begin to answer; until then connections wait in the listen queue."""
         self._thread.start()
 
     def check(self) -> None:

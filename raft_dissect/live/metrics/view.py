@@ -33,12 +33,17 @@ class MetricsView(View):
     wants_statements = True
 
     def __init__(
-        self, address: Address, *, clock: Callable[[], int] | None = None, rules_off: Collection[str] = ()
+        self,
+        address: Address,
+        *,
+        clock: Callable[[], int] | None = None,
+        rules_off: Collection[str] = (),
+        start: bool = True,
     ) -> None:
         """`clock` gives the present in nanoseconds since the epoch; without it the time of the capture counts.
 
         `rules_off` are the rules of the audit that are not asked. Raises MetricsError when nothing can be served there,
-        or prometheus-client is not installed.
+        or prometheus-client is not installed. Without `start` it only binds the address, and serves after `start()`.
         """
         try:
             from raft_dissect.live.metrics.endpoint import MetricsEndpoint  # an optional package is needed there
@@ -57,6 +62,11 @@ class MetricsView(View):
             self._endpoint = MetricsEndpoint(address, self._known)
         except OSError as error:
             raise MetricsError(f"metrics cannot be served at {address}: {error.strerror or error}") from error
+        if start:
+            self.start()
+
+    def start(self) -> None:
+        self._endpoint.start()
 
     @property
     def address(self) -> Address:
