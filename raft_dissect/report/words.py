@@ -141,7 +141,7 @@ _LONGEST = 21
 """Characters of a host or an address that stand for an id: those of any IPv4 address with its port."""
 
 
-_NAMED = re.compile(r"\b(?:servers?|leader) [^ ,]+(?:(?:,| and| or) (?!server)[^ ,]+)*", re.IGNORECASE)
+_NAMED = re.compile(r"\b(?:servers?|leader) (?!\(?server)[^ ,]+(?:(?:,| and| or) (?!server)[^ ,]+)*", re.IGNORECASE)
 _ONE = re.compile(r"[\w.:\[\]-]*\w\]?")
 """A name in a sentence: a number, a host or an address, without what ends the sentence behind it."""
 

@@ -408,3 +408,8 @@ def test_a_time_outside_the_capture_is_said_to_be_that() -> None:
     done = run("report", "--at", "2020-01-01T00:00", "s3-cowsql-0.22.1.pcap")
     assert "nothing was captured: the capture is from 2026-11-23 02:41:34 UTC" in " ".join(done.out.split())
     assert done.code == 0
+
+
+def test_server_in_brackets_behind_the_word_leader_gets_its_name() -> None:
+    names = ServerNames({"7": "alpha"})
+    assert names.shortened("capture on the leader (server 7)", [7]) == "capture on the leader (server alpha)"

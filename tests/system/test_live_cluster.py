@@ -151,12 +151,15 @@ def test_the_written_file_tells_the_same(lively: Lively) -> None:
 
 
 def test_text_tells_the_same(lively: Lively) -> None:
-    """Beside what `events` prints there are findings of the audit, and the summary behind an empty line."""
+    """Beside what `events` prints there are findings of the audit, lateness on a busy host, and the summary."""
     printed = run("events", str(lively.text_file)).lines
     told = lively.text[: lively.text.index("")]
     assert [line for line in told if line in printed] == printed
-    assert all(line.startswith("  ") for line in told[: told.index(printed[-1])] if line not in printed)
-    assert " packets with " in lively.text[len(told) + 1]
+    others = [line for line in told[: told.index(printed[-1])] if line not in printed]
+    assert not [line for line in others if not line.startswith("  ") and "  the analysis " not in line]
+    summary = " ".join(lively.text[len(told) + 1 :])
+    assert summary.startswith(run("health", str(lively.text_file)).out.partition(":")[0])
+    assert " packets with " in summary
 
 
 def test_metrics_say_what_servers_logged(lively: Lively) -> None:

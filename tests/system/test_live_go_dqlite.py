@@ -11,7 +11,7 @@ import pytest
 from tests.support.drive.command import run
 from tests.support.drive.live_process import Live
 from tests.support.rig.go_dqlite import GoCluster
-from tests.support.rig.live_hosts import leaders, members, missed, restarted
+from tests.support.rig.live_hosts import host_of, leaders, members, missed, restarted
 from tests.support.rig.live_truth import SECOND, violations
 from tests.support.rig.live_watching import shared_folder
 from tests.support.rig.needs import missing_for_go, skip_module
@@ -30,6 +30,7 @@ HEALTHY = {"server", "term_change", "connection_opened", "configuration", "confi
 OF_THE_KILL = {
     *("connection_closed", "connection_reset", "leader_ended", "server_missing", "server_back", "restart"),
     *("election_begun", "election_ended", "leader", "rejection", "catch_up_begun", "catch_up_ended"),
+    *("finding_begun", "finding_ended"),
 }
 Talk = dict[tuple[str, str], list[tuple[int, dict[str, Any]]]]
 """By the ends of each connection: its messages, with the nanoseconds since the epoch at which each was seen."""
@@ -96,7 +97,10 @@ def test_a_running_cluster_is_read_through_the_loss_of_its_leader(seen: Seen) ->
     assert leaders(seen.lines) == list(zip(seen.elected, seen.terms, strict=True))
     assert members(seen.lines) == seen.members == {1, 2, 3}
     assert restarted(seen.lines) == missed(seen.lines) == [seen.killed]
-    assert {line["event"] for line in seen.lines} - {"finding"} <= HEALTHY | OF_THE_KILL
+    assert {line["event"] for line in seen.lines} - {"finding", "late", "on_time"} <= HEALTHY | OF_THE_KILL
+    found = [line for line in seen.lines if line["event"] == "finding_begun"]
+    assert {line["kind"] for line in found} <= {"no_leader", "server_down"}
+    assert all(host_of(seen.lines, line["servers"][0]) == seen.killed for line in found)
     assert not violations(seen.lines)
     assert (seen.lines[-1]["gaps"], seen.lines[-1]["sources"][0]["dropped"]) == (0, 0)
 
