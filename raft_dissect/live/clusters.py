@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
 
 _POLL_NS = SECOND_NS
+_OF_ABSENCES = ("server_down", "server_gone", "server_unresponsive", "silent_follower")
 
 
 class ClusterPoller:
@@ -57,11 +58,9 @@ class ClusterPoller:
         cached_key, found = self._cache.get(analysis, (None, None))
         if found is None or key != cached_key:
             facts = analysis.facts(now_ns, since_ns=now_ns)
-            # The findings are polled less often, so an election may have ended since.
-            causes = [
-                cause for cause in self._watch.root_causes(analysis) if state.leader is None or not _is_outage(cause)
-            ]
-            found = None if facts is None else condition(facts, causes, self._ports)
+            if facts is not None:
+                causes = [cause for cause in self._watch.root_causes(analysis) if not _is_outdated(cause, facts, state)]
+                found = condition(facts, causes, self._ports)
             self._cache[analysis] = key, found
         return found
 
@@ -73,8 +72,13 @@ class ClusterPoller:
             yield ClusterState(None, None, servers, (), (), (), number, frozenset([number])), found
 
 
-def _is_outage(finding: Finding) -> bool:
-    return finding.kind == "no_leader" and finding.ended is None
+def _is_outdated(finding: Finding, facts: ClusterFacts, state: ClusterState) -> bool:
+    """Whether a leader was elected, or a server came back, since the findings were polled."""
+    if finding.ended is not None:
+        return False
+    if finding.kind in _OF_ABSENCES:
+        return not any(absence.ended is None and absence.server in finding.servers for absence in facts.absences)
+    return finding.kind == "no_leader" and state.leader is not None
 
 
 def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition) -> ServerState:

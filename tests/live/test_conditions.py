@@ -113,6 +113,15 @@ def test_finding_that_ended_leaves_the_metrics() -> None:
     assert (lasting[0], max(lasting), lasting[-1]) == (0, 1, 0)
 
 
+def test_server_that_is_back_has_no_lasting_finding_of_its_absence() -> None:
+    with MetricsView(ANYWHERE) as metrics:
+        scraper = Scraper(metrics, 3)
+        watch("hung-leader.pcap", metrics, scraper)
+    hung = [scrape for scrape in scraper.scrapes if scrape.sum("raft_dissect_cluster_findings", kind="silent_follower")]
+    assert hung
+    assert all(scrape.sum("raft_dissect_server_missing") for scrape in hung)
+
+
 def test_screen_of_an_encrypted_cluster_has_its_servers_and_findings() -> None:
     title, _, *rest = screen_text(outputs(UNPLUGGED).picture)
     assert title.startswith("leader 10.77.0.1 (estimated)")

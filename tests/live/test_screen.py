@@ -410,8 +410,8 @@ def test_everything_has_its_place_in_80_columns_and_24_lines(file: str) -> None:
 
 def test_where_there_is_only_tls_it_is_said_what_opens_it() -> None:
     async def what(view: Shown) -> None:
-        assert "no Raft message yet" in view.text
-        assert "port 9443 carries TLS, to be read with --tls-keys" in view.text
+        assert "(estimated)" in view.panel("cluster")[0]
+        assert "use --process or --tls-keys" in view.text
 
     look("tls13-cowsql-0.22.1.pcap", what, 3)
 
