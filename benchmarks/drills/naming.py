@@ -23,7 +23,8 @@ def misses(scene: Scene, evident: Sequence[Fault], output: Output) -> Iterator[s
         candidates = output.findings if kind == "restart" else first  # a planned restart may be only a note
         if not any(_names(scene, fault, finding) for fault in faults for finding in candidates):
             yield f"{kind} of {', '.join(str(victim) for fault in faults for victim in fault.victims)}"
-    if shows_lost_quorum(scene) and not any(finding["kind"] in NO_QUORUM_KINDS for finding in first):
+    kinds = {part["kind"] for finding in first for part in (finding, *finding["effects"])}
+    if shows_lost_quorum(scene) and kinds.isdisjoint(NO_QUORUM_KINDS):
         yield "the lost quorum"
 
 
@@ -47,6 +48,8 @@ def _accepted(scene: Scene, fault: Fault) -> tuple[set[str], list[str]]:
     kinds = {kind for cause in causes for kind in cause.naming}
     if fault.kind in ("kill", "stop") and fault.end is not None:
         kinds.add("server_restarted")
+    if not scene.sees_wire and sees_own_exit(scene, fault):
+        kinds.add("server_down")  # the recording ends with the first exit of a crash loop
     if not scene.sees_wire:
         kinds -= NEED_THE_WIRE
     elif is_only_silence:
