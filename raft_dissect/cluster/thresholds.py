@@ -34,7 +34,7 @@ LOSSY_STALL_NS = 15 * SECOND_NS
 """Random loss stalls a connection for up to this long: at 25 % loss, six lost retransmissions in a row do occur."""
 VANISHED_NS = 17 * SECOND_NS
 """A host with open connections sends a packet this often: Go's TCP keep-alive period is 15 s."""
-RECENT_NS = 60 * SECOND_NS
+RECENT_NS = 15 * SECOND_NS
 """A poll re-evaluates the evidence of this long before the previous poll."""
 
 MIN_REFUSALS = 3

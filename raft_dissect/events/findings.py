@@ -23,8 +23,8 @@ if TYPE_CHECKING:
 _CERTAIN_NS = 3 * SECOND_NS
 """A finding must stand this long: the next retransmission or vote request may still change the explanation."""
 _POLL_NS = SECOND_NS
-_NS_PER_ELECTION = SECOND_NS // 2
-"""A poll costs in proportion to the elections in the history, so the time between polls grows with them."""
+_NS_PER_FACT = SECOND_NS // 10
+"""A poll costs in proportion to the history, so the time between polls grows with it."""
 _MAX_REMEMBERED = 1000
 
 
@@ -44,13 +44,14 @@ class FindingEvents:
 
     @property
     def is_pending(self) -> bool:
-        """Whether time alone may make a finding certain."""
-        return bool(self._pending)
+        """Whether time alone may make a finding certain, or end one."""
+        return bool(self._pending) or any(KINDS[finding.kind].tracks_end for finding in self._open.values())
 
     def poll(self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool) -> Iterator[ClusterEvent]:
         """Yield what changed since the last poll. The last poll of a capture waits for nothing."""
         now = evidence.end
-        self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_ELECTION * len(facts.elections))
+        history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
+        self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
         self.lasting = of_cluster(facts, evidence)
         found = [finding for finding in flattened(self.lasting) if not KINDS[finding.kind].of_capture]
         yield from self._ended(found, now, cluster)
