@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.servers.addresses import own_alone
 from raft_dissect.cluster.state.moves import moves, reachable_addresses
+from raft_dissect.cluster.thresholds import RECONNECT_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, server
 from raft_dissect.util.addresses import is_loopback
@@ -51,6 +52,7 @@ def moved(facts: ClusterFacts) -> Iterator[Finding]:
             _how_to_find(facts, found, lost.sender, address),
             tuple(dict.fromkeys((found.name, lost.receiver, lost.sender))),
             (lost.place,),
+            ended=None if leads or (facts.end or lost.last).time_ns - lost.last.time_ns < RECONNECT_NS else lost.last,
         )
 
 

@@ -46,7 +46,7 @@ class Kind(NamedTuple):
     tracks_end: bool = False
     """Whether a finding without `ended` still lasts. One that does makes `health` degraded, and comes first."""
     observed_by: Callable[[ClusterFacts, Evidence], Iterator[Finding]] | None = None
-    """Finds it in the observations below Raft, instead of `found_by`."""
+    """Finds it in the observations below Raft."""
 
 
 _OF_MISSING = (
@@ -81,7 +81,13 @@ KINDS: dict[str, Kind] = {
         ("server_down", "server_restarted", "connections_lost", *_OF_MISSING),
         tracks_end=True,
     ),
-    "server_down": Kind("a server does not run", missing.missing_servers, _OF_MISSING, tracks_end=True),
+    "server_down": Kind(
+        "a server does not run",
+        missing.missing_servers,
+        _OF_MISSING,
+        tracks_end=True,
+        observed_by=restarts.unwatched_exits,
+    ),
     "server_gone": Kind(
         "a host is unreachable: it acknowledges nothing", missing.missing_servers, _OF_MISSING, tracks_end=True
     ),

@@ -234,7 +234,11 @@ def _explains(absence: Absence, interval: Leaderless) -> bool:
 
 def _unseated(facts: ClusterFacts, interval: Leaderless, leader: Leadership | None) -> Why | None:
     """A server that had been away asked for votes in a later term, which makes any leader step down."""
-    if leader is None:
+    blocked = (f for f in facts.link_faults if f.kind != "loss" and f.place <= interval.last)
+    lost = {
+        f.receiver for f in blocked if leader and f.sender == leader.leader and (f.ended or f.last) >= interval.first
+    }
+    if leader is None or len(lost) > 1:
         return None
     from_ns, until_ns = interval.first.time_ns - _NEAR_NS, interval.first.time_ns + _NEAR_NS
     for election in between(facts.elections, Place(from_ns + 1, 0), Place(until_ns, 0)):

@@ -140,10 +140,13 @@ def stalled_receivers(facts: ClusterFacts) -> Iterator[Finding]:
 
 def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
     """Paths whose round trip is long against election timeouts."""
+    missing = {absence.server for absence in facts.absences}
     for path in facts.paths:
         spread = path.round_trip_seconds
         if spread is None or spread.samples < _FEW_SEGMENTS or spread.p95 < _STALL_SECONDS:
             continue
+        if spread.p50 < _STALL_SECONDS and not missing.isdisjoint((path.sender, path.receiver)):
+            continue  # the outage explains the few late ACKs
         yield Finding(
             "warning",
             "slow_network",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.kinds import lasts
+from raft_dissect.diagnosis.replication import backlog_peak
 from raft_dissect.diagnosis.words import bring_back, server, servers
 
 if TYPE_CHECKING:
@@ -36,7 +37,6 @@ _HINDERED = (
     "snapshot_too_large",
     "failed_snapshots",
     "slow_catch_up",
-    "lagging_follower",
     "write_failed",
 )
 """Findings about a follower that may not catch up by itself."""
@@ -60,10 +60,11 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
     covered = {absence.server for absence in members.missing}
     for finding in lasting:
         if covered.isdisjoint(finding.servers):
-            cause = _CAUSES.get(finding.kind)
+            # Only the finding knows whether a server that looks at an old address is still a member.
+            cause = None if finding.kind == "server_moved" else _CAUSES.get(finding.kind)
             steps.append(f"{server(finding.servers[0])} {cause}" if cause else first_sentence(finding.advice))
             covered.add(finding.servers[0])
-    steps += [_about_behind(name, findings) for name in members.behind if name not in covered]
+    steps += [_about_behind(facts, name, findings) for name in members.behind if name not in covered]
     return "; ".join(steps) or None
 
 
@@ -97,8 +98,10 @@ def first_sentence(text: str) -> str:
     return sentence[:1].lower() + sentence[1:]
 
 
-def _about_behind(name: ServerName, findings: Sequence[Finding]) -> str:
-    is_hindered = any(one.kind in _HINDERED and one.ended is None and one.servers[0] == name for one in findings)
+def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Finding]) -> str:
+    kinds = {finding.kind for finding in findings if finding.ended is None and finding.servers[:1] == (name,)}
+    is_gaining = any(pair.follower == name and backlog_peak(pair) for pair in facts.replication)
+    is_hindered = not kinds.isdisjoint(_HINDERED) or ("lagging_follower" in kinds and not is_gaining)
     advice = "look at its log and its disk" if is_hindered else "wait until it has caught up"
     return f"{server(name)} answers and is not up to date: {advice}"
 

@@ -6,6 +6,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
+from raft_dissect.cluster.state.down import unwatched_exit
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
@@ -16,6 +17,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, ClusterFacts, ServerName
+    from raft_dissect.cluster.network.evidence import Evidence
 
 _START_SECONDS = 0.05
 """No process is back sooner: a proxy in front of it took the connection."""
@@ -91,6 +93,23 @@ def restarted_servers(facts: ClusterFacts) -> Iterator[Finding]:
             yield _soon_back(facts, name, restarts, was_restarted=True)
         if others := [outage for outage in brief if outage not in proven]:
             yield _soon_back(facts, name, others, was_restarted=False)
+
+
+def unwatched_exits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
+    """Yield the servers that stopped, and whose return would not show in this capture."""
+    for known in facts.servers:
+        place = unwatched_exit(facts, known.name, evidence)
+        if place is not None:
+            yield Finding(
+                severity="note",
+                kind="server_down",
+                text=f"{capital(server(known.name))} stopped: it closed all its connections. This capture cannot show "
+                "whether it is back.",
+                advice="Capture on the leader to see every server.",
+                servers=(known.name,),
+                evidence=(place,),
+                ended=place,
+            )
 
 
 def _soon_back(facts: ClusterFacts, name: ServerName, times: Sequence[Absence], *, was_restarted: bool) -> Finding:

@@ -24,6 +24,8 @@ MAX_ROUTES = 20_000
 MAX_MARKS = 10_000
 """Connection ends, and lost segments, that are kept for one pair; the oldest are dropped."""
 _MAX_REPORTS = 1000
+_PATIENCE_NS = 900_000_000
+"""A handshake that is given up sooner says nothing about the server."""
 _ALERT_NS = 50_000_000
 """`close_notify`, the response to it and the first FIN follow each other within this time."""
 _BRIEF_NS = 200_000_000
@@ -150,9 +152,16 @@ class ObservedConnection:
         if sign == "held":
             return self._lifetime(self.sent, of_client=True)
         if sign in ("greeted", "stalled"):
-            return [self.hello] if self.hello is not None and bool(self.served.last_ns) == (sign == "greeted") else []
+            return [self.hello] if self.hello is not None and self._outcome_of_hello() == sign else []
         applies = sign == "accepted" or (sign == "brief" and self.is_brief)
         return [self.accepted] if applies and self.accepted is not None else []
+
+    def _outcome_of_hello(self) -> Sign | None:
+        """None if the connection ended before the server had time to respond."""
+        if self.served.last_ns:
+            return "greeted"
+        assert self.hello is not None
+        return None if self.end and self.end.place.time_ns - self.hello.time_ns < _PATIENCE_NS else "stalled"
 
     def _lifetime(self, payload: Activity, of_client: bool) -> list[Place]:
         """The places at which the process on one side provably had the connection."""

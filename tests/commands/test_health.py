@@ -66,8 +66,8 @@ LINES = {
     "server 1 is down: start it",
     "cable-pulled": "unknown: server 3 leads, but only server 2 is seen to follow; capture on the leader "
     "(server 3), or for 2 minutes if this capture is from there",
-    "member-moved.moved": "unknown: a voter says that it has a leader, which the capture lacks; server 2 has moved: "
-    "give the cluster its new address",
+    "member-moved.moved": "unknown: a voter says that it has a leader, which the capture lacks; give the cluster "
+    "the new address of server 2, or the old address back to the server",
 }
 
 

@@ -105,6 +105,12 @@ class EstimatedClusters:
             and sign.ended is None
             and sign.last.time_ns - sign.place.time_ns >= SECOND_NS
         ]
+        for sign in self.unreached():
+            # Hosts that connect to the same port of each other are peers, so one rejection is enough.
+            host, port = split(sign.address)
+            is_rejected = sign.kind == "rejected" and port.isdecimal()
+            if is_rejected and host in observations.routes.get(str(Endpoint(str(sign.sender), int(port))), ()):
+                found.append((str(sign.sender), sign.address, _MANY_ATTEMPTS))
         for client, address, route in observations.all_routes() if observations.sees_hellos else ():
             found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
         for link in () if traffic is None else traffic.links.values():

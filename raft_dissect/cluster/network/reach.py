@@ -120,9 +120,9 @@ class Reach:
         else:
             times = old.times + new.times - before
             size = old.size if old.size == 0 else new.size
-            joined = new._replace(
-                times=times, place=old.place, alive=old.alive or new.alive, heard=old.heard, size=size
-            )
+            # An attempt that was given up is reported late, after newer ones.
+            joined = new._replace(times=times, place=min(old.place, new.place), last=max(old.last, new.last))
+            joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size)
             kept[kept.index(old)] = joined
         if len(self._found) > _MAX_PAIRS:
             del self._found[next(iter(self._found))]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from bisect import bisect_left
+from functools import cached_property
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
@@ -13,8 +14,11 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
-    from raft_dissect.cluster.network.evidence import Evidence, Gap
+    from raft_dissect.cluster.network.evidence import Evidence, Gap, Signs
     from raft_dissect.values import Place
+
+_SAME_MOMENT_NS = 10_000_000
+"""The connections of a process that exits end within this time."""
 
 
 def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Absence]:
@@ -34,6 +38,21 @@ def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: in
     return sorted([*exits, *inferred], key=lambda absence: absence.begun)
 
 
+def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Place | None:
+    """Return when a server closed all its connections, if the capture cannot show whether it has returned since.
+
+    That is no absence: a former leader that is back as a follower sends nothing to the other followers.
+    """
+    if any(server == name for server, _ in evidence.lifecycle):
+        return None
+    closings = _Server(facts, name, evidence, evidence.end.time_ns - thresholds.RECENT_NS).closings()
+    begun = next((begun for gap, begun in closings if gap.until is None), None)
+    if begun is None or evidence.end.time_ns - begun.time_ns < thresholds.BLOCKED_NS:
+        return None
+    is_known = any(absence.server == name and absence.overlaps(begun, evidence.end) for absence in facts.absences)
+    return None if is_known else begun
+
+
 def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
     """A followed process is down from its exit until it has connections again."""
     for server, event in evidence.lifecycle:
@@ -45,7 +64,6 @@ def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
 class _Server:
     def __init__(self, facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> None:
         self._facts, self._name, self._evidence = facts, name, evidence
-        self._process = evidence.process(name)
         self._ends = sorted(
             (end.place, str(peer), end.by_client == (link.sender == name))
             for link in evidence.links(name)
@@ -54,6 +72,14 @@ class _Server:
             if evidence.since_ns <= end.place.time_ns <= evidence.end.time_ns
         )
         """When its Raft connections ended, with which peer, and whether it ended them itself."""
+
+    @cached_property
+    def _process(self) -> Signs:
+        return self._evidence.process(self._name)
+
+    @cached_property
+    def _raft(self) -> Signs:
+        return self._evidence.raft_from(self._name)
 
     def refusing(self) -> Iterator[Absence]:
         """Gaps in which its host refused connections."""
@@ -73,16 +99,27 @@ class _Server:
     def refusing_others(self) -> Iterator[Absence]:
         """Gaps in which it refused hosts that are not known as servers, after it had lost its connections."""
         refused = self._evidence.at_port(self._name, "refused")
-        for gap in dict.fromkeys(self._gap_after(place) for place, _, _ in self._ends):
-            if gap is None or gap.since is None:
-                continue
+        if not self._ends or refused.first_from(self._ends[0][0].time_ns - thresholds.TOGETHER_NS) is None:
+            return
+        for gap in self._disconnections:
+            assert gap.since is not None
             refusal = refused.within(gap.since.time_ns, (gap.until or self._evidence.end).time_ns)
             if refusal is not None and (begun := self._last_disconnection(gap, refusal)):
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="refused")
 
-    def _gap_after(self, end: Place) -> Gap | None:
-        """The gap that begins with the end of a connection; the others may end a moment later."""
-        return next(self._process.gaps(end.time_ns, end.time_ns + thresholds.IN_FLIGHT_NS), None)
+    @cached_property
+    def _disconnections(self) -> dict[Gap, Place]:
+        """The gaps that begin with the end of a connection, and that end; the others may end a moment later."""
+        found: dict[Gap, Place] = {}
+        until_ns = 0
+        for place, _, _ in self._ends:
+            if place.time_ns < until_ns:
+                continue
+            gap = next(self._process.gaps(place.time_ns, place.time_ns + thresholds.IN_FLIGHT_NS), None)
+            if gap is not None and gap.since is not None:
+                found.setdefault(gap, place)
+                until_ns = (gap.until or self._evidence.end).time_ns
+        return found
 
     def _gaps_of(self, sign: Unreached) -> Iterable[Gap]:
         return self._process.gaps(sign.place.time_ns, sign.last.time_ns)
@@ -106,16 +143,20 @@ class _Server:
 
     def disconnected(self) -> Iterator[Absence]:
         """Gaps that begin with the end of all its connections, where the capture shows no refusal."""
-        seen: set[Gap] = set()
-        for place, _, _ in self._ends:
-            gap = self._gap_after(place)
-            if gap is None or gap.since is None or gap in seen:
-                continue
-            seen.add(gap)
+        for gap, begun in self.closings():
+            if self._is_watched(begun, gap):
+                yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
+
+    def closings(self) -> Iterator[tuple[Gap, Place]]:
+        """The gaps that begin with its exit, and the first connection that ended."""
+        for gap, place in self._disconnections.items():
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
             ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)
-            if self._was_restarted(gap) or (self._exited(gap, ends) and self._is_watched(place, gap)):
-                yield Absence(self._name, "down", ends[0][0], ends[0][0], gap.until, evidence="closed")
+            peers = {peer for _, peer, _ in ends}
+            if not ends or (len(peers) == 1 and self._peer_lost_others(peers.pop(), place)):
+                continue
+            if self._was_restarted(gap) or self._exited(gap, ends):
+                yield gap, ends[0][0]
 
     def _was_restarted(self, gap: Gap) -> bool:
         server = self._facts.server(self._name)
@@ -128,7 +169,7 @@ class _Server:
     def _exited(self, gap: Gap, ends: Sequence[tuple[Place, str, bool]]) -> bool:
         """Whether the ends are those of this server's exit, and neither of a peer's exit nor of a timeout."""
         first = ends[0][0]
-        spoke = self._evidence.raft_from(self._name).last_until(first.time_ns)
+        spoke = self._raft.last_until(first.time_ns)
         if spoke is None or first.time_ns - spoke.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
             return False
         timed_out = (
@@ -138,7 +179,26 @@ class _Server:
             return False
         peers = {peer for _, peer, _ in ends}
         own = [is_own for _, _, is_own in ends]
-        return all(own) or (any(own) and (len(peers) > 1 or self._is_behind_proxy(first, gap)))
+        if len(peers) > 1:
+            return any(own)
+        if any(own) and self._is_behind_proxy(first, gap):
+            return True
+        return all(own) or self._left_its_leader(first, gap)
+
+    def _left_its_leader(self, begun: Place, gap: Gap) -> bool:
+        """Whether a leader stayed in office while the server had no connection; it would reconnect within a second."""
+        leader, until = self._facts.leader_at(begun), gap.until
+        if leader is None or until is None or leader.leader == self._name:
+            return False
+        return leader.last >= until and until.time_ns - begun.time_ns >= thresholds.BLOCKED_NS
+
+    def _peer_lost_others(self, peer: str, place: Place) -> bool:
+        """Whether its only peer lost a third server at the same moment, and so may be the one that exited."""
+        evidence = self._evidence
+        name = next((server.name for server in self._facts.servers if str(server.name) == peer), peer)
+        links = (link for link in evidence.links(name) if self._name not in (link.sender, link.receiver))
+        ends = (end for link in links for end in link.connections.ended(place.time_ns - _SAME_MOMENT_NS))
+        return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
 
     def _is_behind_proxy(self, since: Place, gap: Gap) -> bool:
         """Whether its port kept accepting connections that ended at once, which is how a proxy refuses."""

@@ -53,8 +53,9 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
 
 
 def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
-    """Whether a server sent a message, or tried to open a connection, since a place."""
-    attempts = (sign for sign in facts.unreached if sign.sender == name and sign.kind in ("refused", "unanswered"))
+    """Whether a server sent a message since a place, or tried to connect without being cut off itself."""
+    kinds = ("refused", "unanswered") if name == facts.vantage else ("refused",)
+    attempts = (sign for sign in facts.unreached if sign.sender == name and sign.kind in kinds)
     return (facts.last_seen(name) or Place(0, 0)) >= since or any(sign.last >= since for sign in attempts)
 
 

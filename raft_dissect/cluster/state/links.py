@@ -159,6 +159,8 @@ def blocked_links(
         until = outage.ended or evidence.end
         rejected = next((sign for sign in outage.signs if sign.kind == "rejected"), None)
         is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found)
+        # One late retransmission that is then acknowledged may have waited for the receiver's window.
+        is_brief |= outage.ended is not None and sum(sign.times for sign in outage.signs) < thresholds.MIN_REFUSALS
         if not outage.is_up or not evidence.sees_tcp or (rejected is None and outage.receiver in stuck):
             continue
         if rejected is None and (is_brief or is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)):

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 
 def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
-    """Yield each server that has moved, with the first failed attempt at its old address."""
+    """Yield each server that has moved, with the latest failed attempts at its old address."""
     for lost in _sought(facts):
         found = next((server for server in facts.servers if _is_it(facts, server, lost)), None)
         if found is not None:
@@ -26,11 +26,11 @@ def reachable_addresses(server: ServerFact) -> list[str]:
 
 
 def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
-    """The first sign for each address that a leader fails to reach, or that a server is known to have left."""
+    """The latest sign for each address that a leader fails to reach, or that a server is known to have left."""
     leaders = {leadership.leader for leadership in facts.leaders}
     there = ("rejected", "untaken")  # it has no other address, but a firewall, or it hangs
     seen = {sign.address for sign in facts.unreached if sign.kind in there}
-    for sign in facts.unreached:
+    for sign in reversed(facts.unreached):
         if (sign.elsewhere or sign.sender in leaders) and sign.address not in seen and sign.times > 1:
             seen.add(sign.address)
             yield sign
@@ -43,7 +43,7 @@ def _is_it(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
         return False
     if server.name == lost.receiver:
         is_double = any(double.server == server.name for double in facts.two_hosts)
-        return len(addresses) > 1 and addresses[-1] != lost.address and not is_double
+        return lost.elsewhere and addresses[-1] != lost.address and not is_double
     is_served = any(pair.follower == server.name for pair in facts.replication)
     is_tried = any(sign.receiver == server.name for sign in facts.unreached)
     asks = any(election.candidate == server.name for election in facts.elections)

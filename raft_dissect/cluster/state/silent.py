@@ -71,7 +71,7 @@ class _Server:
         for first in [gap.first for gap in facts.leaderless] + [gap.first for gap in facts.leader_unknown]:
             leader = facts.leader_at(first)
             gap = self._raft.gap_at(first.time_ns) if leader is not None and leader.leader == self._name else None
-            if gap is None:
+            if gap is None or self._closed_a_connection(first):
                 continue
             idle = self._working.gap_at(first.time_ns + thresholds.NEW_REQUEST_NS)
             asked = self._unanswered(evidence.raft_to(self._name), gap)
@@ -89,6 +89,14 @@ class _Server:
         asked = self._unanswered(self._evidence.at_port(self._name, "sent"), idle)
         until_ns = (idle.until or self._end).time_ns
         return asked if asked is not None and until_ns - asked.time_ns >= thresholds.UNANSWERED_NS else None
+
+    def _closed_a_connection(self, last: Place) -> bool:
+        """Whether it closed a Raft connection right after its last message, which a hung process cannot do."""
+        return any(
+            end.by_client == (link.sender == self._name) and 0 <= end.place.time_ns - last.time_ns <= thresholds.HUNG_NS
+            for link in self._evidence.links(self._name)
+            for end in link.connections.ended(last.time_ns)
+        )
 
     def _was_replaced(self, last: Place, idle: Gap | None) -> bool:
         is_idle = idle is not None and (idle.until or self._end).time_ns - last.time_ns >= thresholds.CAMPAIGN_NS
@@ -116,7 +124,8 @@ class _Server:
         """It is silent at the end of the capture, perhaps since before its start."""
         gap = self._working.gap_at(self._end.time_ns)
         assert gap is not None
-        asked, stalled = self._unanswered_raft(gap), self._unanswered_handshake(gap)
+        is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= thresholds.UNANSWERED_NS
+        asked, stalled = (self._unanswered_raft(gap), self._unanswered_handshake(gap)) if is_idle else (None, None)
         if asked is not None or stalled is not None:
             shown = min(filter(None, (asked, stalled)))
             spoke = self._raft.last_until(self._end.time_ns)
@@ -141,7 +150,8 @@ class _Server:
         evidence, name = self._evidence, self._name
         senders = {link.sender for link in evidence.links(name) if link.receiver == name}
         # A response needs a connection of its own, which a firewall at the sender blocks.
-        unreachable = {sign.receiver for sign in self._facts.unreached if sign.kind != "refused" and not sign.ended}
+        lasting = (sign for sign in self._facts.unreached if not sign.ended)
+        unreachable = {s.receiver for s in lasting if s.kind != "refused" or s.last >= (gap.since or s.last)}
         asked = [
             self._repeated(evidence.raft_from(sender, name), gap)
             for sender in senders
@@ -188,6 +198,8 @@ class _Server:
     def _vanished(self, spoke: Place) -> Absence | None:
         """Its Raft traffic stopped, and soon so did every other packet of its host, even the keep-alives."""
         evidence, name = self._evidence, self._name
+        if self._end.time_ns - spoke.time_ns < thresholds.VANISHED_NS:
+            return None
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
         is_followed = any(server == name for server, _ in evidence.lifecycle)
         if (
@@ -201,7 +213,8 @@ class _Server:
             if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
                 continue
             ends = (end for link in evidence.links(name) for end in link.connections.ended(spoke.time_ns))
-            was_closed = any(abs(end.place.time_ns - spoke.time_ns) <= thresholds.HUNG_NS for end in ends)
+            after_ns = (end.place.time_ns - spoke.time_ns for end in ends)
+            was_closed = any(-thresholds.RECONNECT_NS <= time_ns <= thresholds.HUNG_NS for time_ns in after_ns)
             others = evidence.packets_of_others([name]).within(
                 gap.since.time_ns + thresholds.HUNG_NS, until_ns - thresholds.TOGETHER_NS
             )
@@ -230,7 +243,12 @@ class _Server:
                 break
             if election.candidate == self._name and election.term > leader.term:
                 rounds.append(election.place)
-        if not rounds or self._raft.sustained_from(rounds[0].time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS):
+        # Away from the leader its responses do not show, and one lost heartbeat or a restart explains a few rounds.
+        is_addressed = self._evidence.raft_from(leader.leader, self._name).last_until(self._end.time_ns)
+        least = 1 if is_addressed or facts.vantage == leader.leader else thresholds.MIN_REFUSALS
+        if len(rounds) < least or self._end.time_ns - rounds[0].time_ns > thresholds.CAMPAIGN_NS:
+            return
+        if self._raft.sustained_from(rounds[0].time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS):
             return
         if self._raft.first_from(rounds[0].time_ns + thresholds.TOGETHER_NS) is None and self._is_member():
             kind: AbsenceKind = "cut_off" if self._evidence.sees_tcp else "unresponsive"
