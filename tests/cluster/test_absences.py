@@ -350,3 +350,10 @@ def test_a_server_that_comes_back_behind_a_firewall_is_cut_off_from_then_on() ->
         (2, "down", False),
         (2, "cut_off", True),
     ]
+
+
+def test_a_server_is_not_down_from_when_a_peer_exited_just_before_it() -> None:
+    """Server 2 exits at 1000 ms; its leader sends one more heartbeat to server 3, and exits at 1150 ms."""
+    script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1100, 1150).at(1150).kill(1)
+    script.at(3000).ask(3, 2, 3, pre=1)
+    assert [absence[2] for absence in missing(facts(script)) if absence[0] == 1] == [1150]

@@ -153,10 +153,12 @@ class _Server:
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
             ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)
             peers = {peer for _, peer, _ in ends}
-            if not ends or (len(peers) == 1 and self._peer_lost_others(peers.pop(), place)):
+            if not ends or (len(peers) == 1 and self._peer_may_have_exited(peers.pop(), place)):
                 continue
             if self._was_restarted(gap) or self._exited(gap, ends):
-                yield gap, ends[0][0]
+                # A connection that a peer ended while it was still sending is no part of its exit.
+                spoke = self._raft.last_until(ends[-1][0].time_ns) or ends[0][0]
+                yield gap, next((end for end, _, _ in ends if end >= spoke), ends[0][0])
 
     def _was_restarted(self, gap: Gap) -> bool:
         server = self._facts.server(self._name)
@@ -192,10 +194,13 @@ class _Server:
             return False
         return leader.last >= until and until.time_ns - begun.time_ns >= thresholds.BLOCKED_NS
 
-    def _peer_lost_others(self, peer: str, place: Place) -> bool:
-        """Whether its only peer lost a third server at the same moment, and so may be the one that exited."""
+    def _peer_may_have_exited(self, peer: str, place: Place) -> bool:
+        """Whether its only peer refused a connection just then, or lost a third server at the same moment."""
         evidence = self._evidence
         name = next((server.name for server in self._facts.servers if str(server.name) == peer), peer)
+        around = place.time_ns - thresholds.TOGETHER_NS, place.time_ns + thresholds.TOGETHER_NS
+        if evidence.at_port(name, "refused").within(*around):
+            return True
         links = (link for link in evidence.links(name) if self._name not in (link.sender, link.receiver))
         ends = (end for link in links for end in link.connections.ended(place.time_ns - _SAME_MOMENT_NS))
         return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
