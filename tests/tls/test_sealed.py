@@ -180,3 +180,12 @@ def test_with_the_secrets_nothing_is_estimated() -> None:
     report = analyze(PCAPS / f"{RUN}.dsb.pcapng")
     assert report.clusters
     assert not report.sealed
+
+
+def test_the_connections_of_a_restarted_server_are_listed_with_their_ends() -> None:
+    """By the log of the run, the server on 10.77.77.1 was killed 2.14 s after the first packet."""
+    report = analyze(PCAPS / "tls13-cowsql-0.22.1.pcap")
+    (found,) = report.sealed
+    first = next(connection for connection in found.connections if connection.client == "10.77.77.1")
+    assert (first.ended.time_ns - report.capture.first_ns) / 1e9 == pytest.approx(2.14, abs=0.01)
+    assert ("10.77.77.1", first.ended.time_ns) in [(host, last_ns) for host, _, last_ns in found.ran]

@@ -5,7 +5,14 @@ from __future__ import annotations
 from itertools import pairwise
 from typing import TYPE_CHECKING
 
-from raft_dissect.tls.estimates.facts import SealedBurst, SealedFacts, SealedLeader, SealedPeer, SealedSilence
+from raft_dissect.tls.estimates.facts import (
+    SealedBurst,
+    SealedConnection,
+    SealedFacts,
+    SealedLeader,
+    SealedPeer,
+    SealedSilence,
+)
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.values import Endpoint
 from raft_dissect.values.activity import PAUSE_NS, Timeline
@@ -43,7 +50,18 @@ def estimate(links: Sequence[EncryptedLink], first_ns: int, last_ns: int, droppe
         silences=_silences(links, addresses, _silent_ns(interval_ns)),
         first_ns=first_ns,
         last_ns=last_ns,
+        connections=tuple(
+            SealedConnection(link.sender, link.receiver, connection.accepted, connection.end and connection.end.place)
+            for link in links
+            for connection in link.latest
+        ),
         dropped_records=dropped,
+        ran=tuple(
+            (link.sender, first.time_ns, last.time_ns)
+            for link in links
+            for timeline in link.connections.timelines("held")
+            for first, last in timeline.intervals()
+        ),
     )
 
 

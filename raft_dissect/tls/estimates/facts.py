@@ -88,4 +88,4 @@ class SealedFacts(NamedTuple):
     dropped_records: int = 0
     """Records that were not looked at, for there were too many."""
     ran: tuple[tuple[str, int, int], ...] = ()
-    """Hosts whose processes ran from one time to another: a connection of any kind lasted so long. In nanoseconds."""
+    """Hosts whose processes ran from one time to another: they held a Raft connection. In nanoseconds."""

@@ -11,11 +11,12 @@ from raft_dissect.values.observations import Connections
 
 if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place
-    from raft_dissect.values.observations import TlsRecord
+    from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 MAX_KEPT = 10_000
 """Runs of requests, and bursts, that are kept for one link; the oldest are dropped."""
 _MAX_INTERVALS = 1000
+_MAX_LISTED = 1000
 _MIN_INTERVAL_NS = 1_000_000
 _MIN_REQUESTS = 3
 _MIN_RUN_NS = 900_000_000
@@ -62,6 +63,8 @@ class EncryptedLink:
     def __init__(self, sender: str, receiver: Endpoint, first: Place) -> None:
         self.sender, self.receiver = sender, receiver
         self.connections = Connections()
+        self.latest: deque[ObservedConnection] = deque(maxlen=_MAX_LISTED)
+        """The connections that are listed in the results."""
         self.opened = 0
         self.proven = 0
         """Connections that carried more than a few records."""
@@ -137,5 +140,7 @@ class EncryptedLink:
             self.runs.popleft()
         while self._bursts and self._bursts[0].last.time_ns < before_ns:
             self._bursts.popleft()
+        while self.latest and (end := self.latest[0].end) and end.place.time_ns < before_ns:
+            self.latest.popleft()
         self.responses.timeline().forget(before_ns)
         self.connections.forget(before_ns)

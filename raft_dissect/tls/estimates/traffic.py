@@ -68,6 +68,7 @@ class EncryptedTraffic:
             return
         link = self.links.setdefault(pair, EncryptedLink(pair[0], connection.server, candidate.records[0].place))
         link.connections.add(connection)
+        link.latest.append(connection)
         link.opened += 1
         self._raft = _bounded(self._raft)
         known = self._raft[connection] = link, link.records
