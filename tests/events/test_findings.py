@@ -1,0 +1,52 @@
+"""`events` emits the findings of the report when they are certain, and again when they are over."""
+
+import json
+
+import pytest
+
+from tests.support.build.absences import refused, without_server_2
+from tests.support.build.capture_files import pcap
+from tests.support.build.heartbeats import beat, ms
+from tests.support.build.scripts import Script
+from tests.support.build.tcp_fields import sent_at
+from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
+from tests.support.build.transformations import by_time
+from tests.support.drive.command import run
+
+
+def outage(path, *, is_encrypted, until):
+    """Server 2 is killed at 3 s and returns at 15 s."""
+    script = without_server_2(beat(Script(), 0, 3000, 2, 3).at(3000).kill(2), 3000, min(until, 15_000))
+    packets = beat(script, 15_000, until, 2, 3).packets()
+    packets = sealed(packets, None, Sealing(TLS_1_3)) if is_encrypted else packets
+    path.write_bytes(pcap(*by_time([*packets, *sent_at(*refused(*range(3500, min(until, 15_000), 1000)))])))
+    return str(path)
+
+
+def finding_events(file):
+    events = map(json.loads, run("events", "--json", file).lines)
+    return [(event["event"], event["kind"], ms(event["time_ns"])) for event in events if "severity" in event]
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_an_outage_is_emitted_once_when_it_begins_and_once_when_it_ends(tmp_path, is_encrypted):
+    found = finding_events(outage(tmp_path / "outage.pcap", is_encrypted=is_encrypted, until=25_000))
+    assert found == [
+        ("finding_begun", "server_down", 3000),
+        ("finding_ended", "server_down", pytest.approx(15_000, abs=10)),
+    ]
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_an_outage_that_lasts_is_not_ended_by_the_end_of_the_capture(tmp_path, is_encrypted):
+    found = finding_events(outage(tmp_path / "outage.pcap", is_encrypted=is_encrypted, until=12_000))
+    assert found == [("finding_begun", "server_down", 3000)]
+
+
+@pytest.mark.parametrize("is_encrypted", [False, True])
+def test_the_report_keeps_an_outage_that_has_ended(tmp_path, is_encrypted):
+    file = outage(tmp_path / "outage.pcap", is_encrypted=is_encrypted, until=25_000)
+    (finding,) = json.loads(run("report", "--json", file).out)["findings"]
+    assert finding["kind"] == "server_down"
+    assert " was down for 12 s" in finding["text"]
+    assert run("health", file).code == 0
