@@ -69,7 +69,8 @@ class Following:
             yield from self._pass_to(min(batch.times[row], last_ns) if row < ordinary else last_ns)
         self._clusters.feed_batch(batch, row)
         self._watch.note(batch, begin)
-        self._next_ns = last_ns + BEAT_NS
+        if now_ns:  # a diagnostic can precede the first packet, and beats must not be counted from 1970
+            self._next_ns = last_ns + BEAT_NS
 
     def _leap(self, batch: MessageBatch, row: int, end: int, last_ns: int) -> tuple[int, int]:
         """Take messages from a row on while nothing can be told of them.

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from itertools import islice
 from random import Random
 from typing import TYPE_CHECKING
 
@@ -12,7 +13,7 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
 from raft_dissect.events.following import Following
 from raft_dissect.events.watch import BEAT_NS
-from tests.support.build.capture_files import pcap
+from tests.support.build.capture_files import enhanced, interface, pcap, section
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.scripts import Script
 from tests.support.drive.events import told
@@ -85,3 +86,15 @@ def test_few_beats_are_looked_at_when_a_connection_was_lost_and_is_back(tmp_path
     path.write_bytes(pcap(*script.packets()))
     _, looks = followed(path)
     assert looks < 1200 / 5
+
+
+def test_damage_before_the_first_packet_does_not_start_the_beats_in_1970(tmp_path: Path) -> None:
+    packets = heartbeats(1).packets()
+    blocks = [enhanced(packet.data, packet.time_ns // 1000) for packet in packets]
+    path = tmp_path / "damaged.pcapng"
+    path.write_bytes(b"".join([section(), interface(), enhanced(bytes(60), 2**63), *blocks]))
+    dissection, clusters = Dissection(path), Clusters(Analysis)
+    following = Following(clusters, Watch(clusters), dissection)
+    looks = (look for beat in dissection.beats(BEAT_NS, together=True) for look in following.take(*beat))
+    times = [now_ns for now_ns, _ in islice(looks, 1000)]
+    assert packets[0].time_ns <= times[0]
