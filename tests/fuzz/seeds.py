@@ -1,0 +1,160 @@
+"""Seed inputs, all cut out of the captures in this repository."""
+
+from __future__ import annotations
+
+import bz2
+import gzip
+import lzma
+import re
+from functools import cache
+from itertools import islice
+from typing import TYPE_CHECKING, get_args
+
+import lz4.frame
+import zstandard
+
+from raft_dissect import wire
+from raft_dissect.capture import open_capture
+from raft_dissect.dissection import messages
+from raft_dissect.values import Packet, ProcessEventKind
+from tests.fuzz.mutators import PROCESS, Frame, decode, encode, payload_offset
+from tests.support.paths import PCAPS, TEST_DATA
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+    from pathlib import Path
+
+_CAPTURES = sorted(
+    path for folder in (PCAPS, TEST_DATA) for path in folder.rglob("*.pcap*") if "fuzz" not in path.parent.parts[-2:]
+)
+_CLIENTS = [path for path in _CAPTURES if path.parent.name in ("clients", "sql") or path.name.startswith("dq1")]
+_DQLITE = [*_CLIENTS, *(path for path in _CAPTURES if path.parent.name == "content" or path.name.startswith("dq7"))]
+
+
+@cache
+def _packets(path: Path) -> list[Packet]:
+    with open_capture([str(path)]) as capture:
+        return list(islice((item for item in capture if isinstance(item, Packet)), 3000))
+
+
+def _payload(packet: Packet) -> bytes:
+    return packet.data[payload_offset(packet.link_type, packet.data) :]
+
+
+def _excerpt(packets: Iterable[Packet], size: int) -> bytes:
+    """A capture of the first of these packets, of about `size` bytes."""
+    frames, link_type = [], 1
+    for packet in packets:
+        size -= len(packet.data) + 32
+        if size < 0:
+            break
+        frames.append(Frame(packet.time_ns, packet.data, packet.original_length))
+        link_type = packet.link_type
+    return encode(link_type, frames)
+
+
+def _excerpts(paths: Iterable[Path], size: int) -> Iterator[bytes]:
+    """The start of each capture, and its second half without bare ACKs, which fits more messages into `size`."""
+    for path in paths:
+        packets = _packets(path)
+        yield _excerpt(packets, size)
+        yield _excerpt(filter(_payload, packets[len(packets) // 2 :]), size)
+
+
+def _distinct(inputs: Iterable[bytes]) -> list[bytes]:
+    """One input for each combination of first bytes and approximate length."""
+    return list({(data[:8], len(data) // 8): data for data in inputs}.values())[:400]
+
+
+def capture_files() -> Iterator[bytes]:
+    for path in _CAPTURES[::8]:
+        yield path.read_bytes()[:1500]
+    yield from sorted(process_captures(), key=len)[:2]
+    for path in PCAPS.glob("*.pcapng"):
+        start = path.read_bytes()[:1500]
+        yield start
+        for compress in (gzip.compress, bz2.compress, lzma.compress, lz4.frame.compress, zstandard.compress):
+            yield compress(start)
+
+
+def single_packets() -> list[bytes]:
+    packets = (packet for path in _CAPTURES for packet in _packets(path))
+    kinds = {
+        (packet.link_type, packet.data[12:15], packet.data[23:24], packet.data[46:48]): packet for packet in packets
+    }
+    return [packet.link_type.to_bytes(2, "little") + packet.data[:300] for packet in kinds.values()][:400]
+
+
+def short_captures() -> Iterator[bytes]:
+    return _excerpts(_CAPTURES, 8_000)
+
+
+def cluster_captures() -> Iterator[bytes]:
+    """Every third excerpt, because each start of the fuzzer runs all seeds through several commands."""
+    return islice(_excerpts(_CAPTURES, 40_000), 0, None, 3)
+
+
+def client_captures() -> Iterator[bytes]:
+    for path in _CLIENTS:
+        packets = [packet for packet in _packets(path) if len(packet.data) < 1000]
+        yield from (_excerpt(packets[start:], 30_000) for start in range(0, len(packets), 300))
+
+
+def dqlite_captures() -> Iterator[bytes]:
+    return _excerpts(_DQLITE, 120_000)
+
+
+def process_captures() -> Iterator[bytes]:
+    """Excerpts of files of `live --process`, each as recorded and with one process event of every kind."""
+    for path in _CAPTURES:
+        packets = [packet for packet in _packets(path) if packet.link_type == 101 and ".pcapng" in path.suffixes]
+        if len(packets) > 1:
+            frames = decode(_excerpt(packets, 20_000))[1]
+            yield encode(PROCESS, frames)
+            source, peer = (".".join(map(str, packets[0].data[at : at + 4])) for at in (12, 16))
+            for number, kind in enumerate(get_args(ProcessEventKind)):
+                text = f"{kind} hosts={source} peer={peer}:8443 error=refused".encode()
+                at = len(frames) * number // len(get_args(ProcessEventKind))
+                frames.insert(at, Frame(frames[at].time_ns, text, len(text), is_event=True))
+            yield encode(PROCESS, frames)
+
+
+def member_files() -> list[bytes]:
+    return [path.read_bytes() for path in (TEST_DATA / "members").iterdir() if ".pcap" not in path.name]
+
+
+def payloads() -> list[bytes]:
+    return _distinct(_payload(packet)[:600] for path in _CAPTURES for packet in _packets(path)[:150])
+
+
+def raft_messages() -> list[bytes]:
+    found = (message for path in _CAPTURES[::3] for message in messages(_packets(path)))
+    return _distinct(
+        wire.encode_preamble(message.type, message.preamble.version, message.preamble.header_length) + message.header
+        for message in found
+    )
+
+
+def client_messages() -> list[bytes]:
+    found = (_payload(packet) for path in _CLIENTS for packet in _packets(path))
+    return _distinct(data for data in found if len(data) == 8 + 8 * int.from_bytes(data[:4], "little"))
+
+
+def sql_texts() -> set[bytes]:
+    return {text for message in client_messages() for text in re.findall(rb"[ -~\n]{8,}", message)}
+
+
+def dqlite_payloads() -> list[bytes]:
+    found = (message.payload for path in _DQLITE for message in messages(_packets(path), keep_payload=True))
+    return _distinct(payload for payload in found if payload and len(payload) < 40_000)
+
+
+def sqlite_pages() -> list[bytes]:
+    commands = (payload for payload in dqlite_payloads() if payload[:2] == b"\1\2")
+    return [command[end - 4096 : end] for command in commands for end in range(len(command), 4096, -4096)][:200]
+
+
+def key_logs() -> Iterator[bytes]:
+    for path in PCAPS.glob("*.keys"):
+        lines = "".join(path.read_text().splitlines(keepends=True)[:5])
+        yield from (lines.encode(), lines.encode("utf-16"))
