@@ -26,6 +26,7 @@ from typing import TYPE_CHECKING, NamedTuple, get_args
 ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 
+from docs.limits import limit_rows  # noqa: E402 (as below)
 from docs.man_page import PAGE, man_page  # noqa: E402 (as below)
 from raft_dissect.api import audit  # noqa: E402 (as below)
 from raft_dissect.audit import REASONS, RULES, Tally, Verdict  # noqa: E402 (as below)
@@ -422,6 +423,7 @@ def session(command: str) -> str:
 
 PARTS: dict[str, Callable[[], str]] = {
     "layouts": layouts,
+    "limits": lambda: _table(("subject", "limit", "beyond the limit"), limit_rows()),
     "structures": structures,
     "messages": messages,
     "client messages": client_messages,
