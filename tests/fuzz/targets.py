@@ -9,17 +9,18 @@ from contextlib import contextmanager, redirect_stderr, redirect_stdout, suppres
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING, NamedTuple, NoReturn
-from unittest.mock import patch
+from unittest.mock import Mock, patch
 
 from raft_dissect import cli, wire
 from raft_dissect.capture import CaptureError, open_capture
 from raft_dissect.capture.member_files import read_members
 from raft_dissect.clients import errors, normal, sql
+from raft_dissect.content.payloads import Payloads
 from raft_dissect.streams import Engine
 from raft_dissect.streams.segments import decode_segment
 from raft_dissect.tls import keylog, records
 from raft_dissect.values import Packet
-from raft_dissect.wire import MalformedError, btree, client_codec, client_rows, dqlite, sqlite
+from raft_dissect.wire import MalformedError, btree, client_codec, client_rows, dqlite, table
 from tests.fuzz import mutators, seeds
 from tests.support import captures
 
@@ -120,10 +121,11 @@ def sql_text(data: bytes) -> None:
 def dqlite_payload(data: bytes) -> None:
     with suppress(MalformedError):
         dqlite.decode_command(data)
-    with suppress(MalformedError):
-        for database in dqlite.decode_snapshot(data):
-            sqlite.begins_database(database.main)
-            sqlite.committed_pages(database.wal)
+    for type_ in (table.INSTALL_SNAPSHOT, table.APPEND_ENTRIES):
+        message = Mock(type=type_, entries=[wire.EntryHeader(1, 1, len(data))])
+        stream = Payloads().open(message)
+        stream.feed(data[:20])
+        stream.feed(data[20:])
 
 
 def sqlite_page(data: bytes) -> None:
