@@ -14,6 +14,8 @@ if TYPE_CHECKING:
     from benchmarks.drills.scene import Json, Output, Scene
     from benchmarks.drills.truth import Fault
 
+_LAST_SECONDS = 10
+
 
 def misses(scene: Scene, evident: Sequence[Fault], output: Output) -> Iterator[str]:
     """Yield what should have been named and was not. Each further kind of fault adds one to the first two findings."""
@@ -48,8 +50,10 @@ def _accepted(scene: Scene, fault: Fault) -> tuple[set[str], list[str]]:
     kinds = {kind for cause in causes for kind in cause.naming}
     if fault.kind in ("kill", "stop") and fault.end is not None:
         kinds.add("server_restarted")
-    if not scene.sees_wire and sees_own_exit(scene, fault):
-        kinds.add("server_down")  # the recording ends with the first exit of a crash loop
+    view = scene.view
+    at_follower = view.member not in (*fault.victims, scene.timeline.steady_leader(view.end - _LAST_SECONDS, view.end))
+    if fault.kind == "crashloop" and (at_follower or (not scene.sees_wire and sees_own_exit(scene, fault))):
+        kinds |= {"server_down", "server_restarted"}  # such a view holds only the first exit
     if not scene.sees_wire:
         kinds -= NEED_THE_WIRE
     elif is_only_silence:
