@@ -531,6 +531,8 @@ class Absence(NamedTuple):
     """What shows it. `refused`, `closed`, `exited`: its host refused connections, it closed all its connections, or the
     followed process exited. `isolated`: the capture's host reached no other host either. `campaign`: it asks for votes
     while another server leads."""
+    unwatched: Place | None = None
+    """The last evidence, if the server may have returned after it without the capture showing that."""
 
     @property
     def seconds(self) -> float | None:

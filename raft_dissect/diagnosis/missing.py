@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, Rejection, ServerName
+    from raft_dissect.values import Place
 
 RESTART_SECONDS = 5.0
 """A server that is back within this time was restarted, which is a note."""
@@ -58,10 +59,13 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
     last = times[-1]
     name, longest = last.server, max(seconds_of(facts, absence) for absence in times)
     subject, state = capital(server(name)), STATES[last.kind]
+    if last.ended is None and last.unwatched is not None:
+        return _unwatched(last, last.unwatched)
     if last.ended is None:
         what = f"{subject} has been {state} for {duration(longest)}" if longest >= 1 else f"{subject} is {state}"
     elif len(times) == 1:
-        what = f"{subject} was {state} for {'up to ' * (last.evidence == 'closed')}{duration(longest)}"
+        is_bound = last.evidence == "closed" or last.unwatched is not None
+        what = f"{subject} was {state} for {'up to ' * is_bound}{duration(longest)}"
     else:
         what = f"{subject} was {state} {how_often(facts, times)}, for up to {duration(longest)}"
     evidence, advice = _DESCRIBED[last.kind](facts, last)
@@ -74,6 +78,20 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
         servers=tuple(dict.fromkeys((name, *_observers(facts, name)))),
         evidence=tuple(absence.place for absence in times[:10]),
         ended=last.ended and max(last.ended, last.reached or last.ended),
+    )
+
+
+def _unwatched(absence: Absence, last: Place) -> Finding:
+    name, seconds = server(absence.server), seconds_between(absence.begun, last)
+    return Finding(
+        severity="warning",
+        kind="server_down",
+        text=f"{capital(name)} was down for at least {duration(seconds)}: its host refused connections. This capture "
+        "cannot show whether it is back.",
+        advice=f"Check the log of {name}, or capture on the leader.",
+        servers=(absence.server,),
+        evidence=(absence.place, last),
+        ended=last,
     )
 
 

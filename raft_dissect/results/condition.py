@@ -75,7 +75,7 @@ def condition(
     """Return how one cluster is at the end of its facts; `ports` and `least` are as for `conditions`."""
     ranked = sorted(root_causes, key=rank)
     found = _condition(_confirmed(facts, ports), ranked, least)
-    absences = {absence.server: absence for absence in facts.absences if absence.ended is None}
+    absences = {absence.server: absence for absence in facts.absences if not (absence.ended or absence.unwatched)}
     return found._replace(
         absences=tuple(absence for absence in absences.values() if absence.server != found.leader),
         findings=tuple(filter(lasts, ranked)),

@@ -124,18 +124,28 @@ def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
             other for other in blocked if other.place <= until and (other.ended or evidence.end) >= fault.place
         ]
         hub = _hub(fault, concurrent)
+        # The observer cannot tell its own isolation from that of all its peers.
+        is_ambiguous = hub is not None and hub == facts.vantage and _fails_to_send(hub, concurrent, facts)
         if hub is not None and _is_alone(hub, concurrent, evidence):
-            if hub == facts.vantage and any(other.sender == hub for other in concurrent):
-                # The observer cannot tell its own isolation from that of all its peers.
+            if is_ambiguous:
                 peer = fault.receiver if fault.sender == hub else fault.sender
                 yield Absence(peer, "unresponsive", fault.place, fault.place, fault.ended, evidence="isolated")
                 continue
             name: ServerName | None = hub
         else:
             name = _without_leader(fault, hub, facts, evidence)
-        if name is not None:
+        if name is not None and not (is_ambiguous and name == hub):
             ended = fault.ended or _follows_another(name, fault, facts, evidence)
             yield Absence(name, "cut_off", fault.place, fault.place, ended)
+
+
+def _fails_to_send(name: ServerName, concurrent: Sequence[LinkFault], facts: ClusterFacts) -> bool:
+    """Whether a server's own packets are lost too; the first retransmissions are no link fault yet."""
+    lost = (
+        sign for sign in facts.unreached if sign.sender == name and sign.kind == "unacknowledged" and not sign.ended
+    )
+    peers = {sign.receiver for sign in lost if any(sign.last >= fault.place for fault in concurrent)}
+    return any(fault.sender == name for fault in concurrent) or peers >= _peers(name, concurrent)
 
 
 def _peers(name: ServerName, faults: Iterable[LinkFault]) -> set[ServerName]:

@@ -94,7 +94,23 @@ class _Server:
             begun = self._last_disconnection(gap, refusal)
             if begun is not None or sum(sign.times for sign in inside) >= thresholds.MIN_REFUSALS - (not gap.until):
                 ended = self._back(gap, inside)
-                yield Absence(self._name, "down", begun or refusal, begun or refusal, ended, evidence="refused")
+                absence = Absence(self._name, "down", begun or refusal, begun or refusal, ended, evidence="refused")
+                yield absence._replace(unwatched=self._unwatched(max(sign.last for sign in inside), ended))
+
+    def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
+        """The last refusal, if it may have returned unseen long before the end of the absence."""
+        if (ended or self._evidence.end).time_ns - refusal.time_ns <= thresholds.RECONNECT_NS:
+            return None
+        # An interface shows the next connection of any client, and a leader keeps trying.
+        return refusal if ended is not None or not (self._evidence.sees_tcp or self._is_at_its_leader) else None
+
+    @cached_property
+    def _is_at_its_leader(self) -> bool:
+        """Whether the capture would show the last leader's messages to it."""
+        leader = max(self._facts.leaders, key=lambda leadership: leadership.last, default=None)
+        if leader is None or leader.leader in (self._name, self._facts.vantage):
+            return True
+        return self._evidence.raft_from(leader.leader, self._name).first_from(leader.first.time_ns) is not None
 
     def refusing_others(self) -> Iterator[Absence]:
         """Gaps in which it refused hosts that are not known as servers, after it had lost its connections."""
@@ -135,7 +151,13 @@ class _Server:
         earliest_ns = refusal.time_ns - thresholds.RECONNECT_NS
         if gap.since is not None:
             earliest_ns = max(earliest_ns, gap.since.time_ns - thresholds.TOGETHER_NS)
-        ended = [place for place, _, _ in self._between(earliest_ns, refusal.time_ns)]
+        ends = self._between(earliest_ns, refusal.time_ns)
+        soon_ns = refusal.time_ns - thresholds.UNANSWERED_NS
+        ended = [
+            place
+            for place, peer, is_own in ends
+            if is_own or place.time_ns >= soon_ns or not self._peer_may_have_exited(peer, place)
+        ]
         return next((place for place in ended if ended[-1].time_ns - place.time_ns <= thresholds.TOGETHER_NS), None)
 
     def _between(self, first_ns: int, last_ns: int) -> Sequence[tuple[Place, str, bool]]:
@@ -153,6 +175,8 @@ class _Server:
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
             ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)
             peers = {peer for _, peer, _ in ends}
+            if gap.until is not None and gap.until.time_ns - place.time_ns < _SAME_MOMENT_NS:
+                continue
             if not ends or (len(peers) == 1 and self._peer_may_have_exited(peers.pop(), place)):
                 continue
             if self._was_restarted(gap) or self._exited(gap, ends):
@@ -233,7 +257,7 @@ class _Server:
         return (
             gap.until is not None
             or until.time_ns - begun.time_ns <= thresholds.BLOCKED_NS + leaderless_ns
-            or not evidence.sees_tcp
+            or (not evidence.sees_tcp and self._is_at_its_leader)
             or any(map(is_loopback, evidence.hosts(self._name)))
             or evidence.at_port(self._name, "brief").within(begun.time_ns, until.time_ns) is not None
         )

@@ -39,7 +39,8 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
     missing = {absence.server for absence in members.missing if absence.kind != "cut_off"}
     leading = (found for found in facts.leaders if _leads(found, end) and found.leader not in missing)
     leader = max(leading, key=lambda found: (found.term, found.first), default=None)
-    if leader is not None:
+    has_exited = any(absence.evidence == "exited" and absence.server == facts.vantage for absence in members.missing)
+    if leader is not None and not has_exited:
         return _led(facts, leader, members, least)
     nobody = any(gap.ended_by == "capture_end" for gap in facts.leaderless)
     # The user who says that there are no other servers knows more than the capture.

@@ -86,9 +86,15 @@ def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidenc
         if fault.ended is None and fault.kind in ("rejected", "filtered", "blocked") and not fault.raft_flows
     }
     members = quorum(facts, gap.last)
-    if not blocked or not facts.confirmed or not members.all_vote or not members.shows_all:
+    if not blocked or not facts.confirmed or not members.shows_all:
         return False
     failed = {absence.server for absence in members.missing if absence.kind in ("down", "gone", "hung")}
+    if not members.all_vote:
+        # A leader that steps down after losing just two servers had at most four voters, and these were among them.
+        leader = facts.leader_at(gap.first)
+        lost = failed | {name for link in blocked if facts.vantage in link for name in link if name != facts.vantage}
+        is_long = gap.last.time_ns - gap.first.time_ns >= thresholds.ELECTION_NS
+        return leader is not None and leader.leader == facts.vantage and bool(failed) and len(lost) == 2 and is_long
     running = [name for name in members.voters if name not in failed]
     reach = (sum(frozenset((name, other)) not in blocked for other in running) for name in running)
     are_all = members.is_known or (evidence is not None and _addressed_all(facts, gap, evidence))

@@ -96,7 +96,9 @@ def outages(signs: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
         if sign.kind not in _FAILURES:
             continue
         found = by_link.setdefault((sign.sender, sign.receiver), [])
-        earlier = found.pop().signs if found and found[-1].overlaps(sign.place.time_ns, sign.place.time_ns) else ()
+        # A sender that gives up a connection soon tries to open another.
+        since_ns = sign.place.time_ns - thresholds.BLOCKED_NS * (sign.kind == "unanswered")
+        earlier = found.pop().signs if found and found[-1].overlaps(since_ns, sign.place.time_ns) else ()
         together = (*earlier, sign)
         found.append(Outage(sign.sender, sign.receiver, together, _recovery(together, evidence)))
     return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]

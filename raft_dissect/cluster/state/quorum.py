@@ -76,7 +76,8 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
     voters, others = roles or (_participants(facts), ())
     missing: dict[ServerName, Absence] = {}
     for absence in facts.absences:
-        if absence.server in voters and absence.overlaps(first, last or first):
+        is_current = absence.unwatched is None or absence.ended is not None or absence.unwatched >= first
+        if absence.server in voters and is_current and absence.overlaps(first, last or first):
             missing[absence.server] = absence
     asked = {name for election in facts.elections for name in (election.candidate, *election.requests)}
     all_vote = roles is not None or len(voters) <= FEW or asked.issuperset(voters)

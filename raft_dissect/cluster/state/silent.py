@@ -31,9 +31,12 @@ class _Server:
     def _absence(self, shown: Place, begun: Place, ended: Place | None) -> Absence:
         """It hung if its host kept sending packets. Without that, process and network cannot be told apart."""
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
-        last_ns -= 0 if ended is None else thresholds.TOGETHER_NS
+        # What is heard only later shows its return: from a pause, or from being off the network.
+        soon_ns = shown.time_ns + thresholds.CAMPAIGN_NS
+        spoke = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
+        last_ns = min(last_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
         kind: AbsenceKind = "unresponsive"
-        if self._evidence.sees_tcp and self._raft.within(first_ns, last_ns):
+        if self._evidence.sees_tcp and spoke:
             kind = "cut_off"
         elif self._evidence.packets(self._name).within(first_ns, max(first_ns + thresholds.TOGETHER_NS, last_ns)):
             kind = "hung" if self._receives(begun, ended) else kind
@@ -248,6 +251,8 @@ class _Server:
         least = 1 if is_addressed or facts.vantage == leader.leader else thresholds.MIN_REFUSALS
         if len(rounds) < least or self._end.time_ns - rounds[0].time_ns > thresholds.CAMPAIGN_NS:
             return
+        if self._end.time_ns - rounds[-1].time_ns < thresholds.HUNG_NS:
+            return  # a process that wakes up asks for votes just before it responds again
         if self._raft.sustained_from(rounds[0].time_ns - thresholds.HUNG_NS, thresholds.HUNG_NS):
             return
         if self._raft.first_from(rounds[0].time_ns + thresholds.TOGETHER_NS) is None and self._is_member():
