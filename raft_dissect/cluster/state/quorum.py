@@ -52,8 +52,8 @@ class Quorum(NamedTuple):
 
     @property
     def lacking(self) -> int:
-        """How many of the missing voters must return to restore the quorum."""
-        return max(self.needed - len(self.voters) + len(self.missing), 0)
+        """How many of the missing voters must return to restore the quorum; 0 in a configuration without voters."""
+        return max(self.needed - len(self.voters) + len(self.missing), 0) if self.voters else 0
 
     @property
     def shows_all(self) -> bool:
