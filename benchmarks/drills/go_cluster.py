@@ -67,13 +67,17 @@ class GoDrillCluster(Rig[_Node]):
     def writes(self, host: int) -> list[Write]:
         return [Write(line["t"], line["ok"]) for line in self.log(host, "write")]
 
+    def _last_members(self) -> list[dict]:
+        """The latest list that member 1 got; a poll that timed out has none."""
+        return next(poll["members"] for poll in reversed(self.log(1, "poll")) if poll["members"])
+
     def identities(self) -> dict[int, tuple[int, str | None]]:
-        members = self.log(1, "poll")[-1]["members"]
+        members = self._last_members()
         return {self._hosts[member["Address"]]: (member["ID"], None) for member in members}
 
     def save_member_list(self, folder: Path) -> str:
         """Write what the nodes will write at their next refresh: their own files lag by up to 30 s."""
-        members = self.log(1, "poll")[-1]["members"]
+        members = self._last_members()
         (folder / "cluster.yaml").write_text("".join(_YAML_ITEM.format_map(member) for member in members))
         return "cluster.yaml"
 
