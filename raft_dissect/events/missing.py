@@ -187,6 +187,8 @@ def _last_of(leadership: Leadership) -> Place:
 
 def _nobody_leads(facts: ClusterFacts, members: Quorum, listening: Listening) -> bool:
     """Whether leaders are silent, and all voters known: from a configuration, or as somebody has asked for votes."""
+    if facts.estimated and not any(gap.ended_by == "capture_end" for gap in facts.leaderless):
+        return False
     silent_ns = min((listening.silence(one.last) for one in facts.leaders), default=_SILENCE_NS)
     since = min(one.begun for one in members.missing)
     asked = any(one.place > since and listening.silence(one.place) >= _SILENCE_NS for one in facts.elections)

@@ -155,6 +155,7 @@ class Transport:
         """
         stream, reassembly = direction.stream, direction.reassembly
         is_alone = stream.segments == 1 and not direction.peer.stream.segments and reassembly.acknowledged == UNKNOWN
+        is_alone = is_alone and (stream.observed is None or stream.observed.end is None)  # a FIN or RST is a response
         if is_alone and self._sees_acknowledgements and not stream.synthesized and direction.unacknowledged is None:
             place, size = direction.last, direction.sent_end - direction.sent
             waits = direction.unacknowledged = Unacknowledged(direction.sent, place, NO_STAMP)

@@ -88,7 +88,7 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     """The silence of a host around the attempts that failed to reach it."""
     name, first = outage.receiver, outage.first
     if not evidence.sees_tcp:
-        if sum(sign.times for sign in outage.signs) > 1 or evidence.links(name):
+        if name != evidence.vantage and (sum(sign.times for sign in outage.signs) > 1 or evidence.links(name)):
             yield Absence(name, "unresponsive", first, first, outage.ended)
         return
     gap = evidence.packets(name).gap_at(first.time_ns + thresholds.IN_FLIGHT_NS)

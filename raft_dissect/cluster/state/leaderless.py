@@ -113,10 +113,25 @@ def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> 
     )
 
 
+def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
+    """Whether the capture only seems to be at the last leader: a switch floods the packets for a host that is gone.
+
+    At the leader, that host's responses would have been captured until then.
+    """
+    leader = facts.leader_at(gap.first)
+    return leader is not None and any(
+        absence.kind == "gone"
+        and facts.last_seen(absence.server) is None
+        and abs(absence.begun.time_ns - gap.first.time_ns) <= thresholds.CAMPAIGN_NS
+        and absence.begun.time_ns - leader.first.time_ns >= thresholds.CAMPAIGN_NS
+        for absence in facts.absences
+    )
+
+
 def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
     """Whether nobody can lead at the end: True, False if the capture cannot show it, None if absences do not decide."""
     members = quorum(facts, gap.last)
-    if _observer_was_missing(facts, gap) or not facts.confirmed:
+    if _observer_was_missing(facts, gap) or not facts.confirmed or _is_flooded(facts, gap):
         return False
     kinds = {absence.kind for absence in members.missing}
     if members.spare >= 0:

@@ -18,7 +18,8 @@ if TYPE_CHECKING:
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Absence]:
     """Return the times in which a server left requests unanswered; they may overlap."""
     server = _Server(facts, name, evidence)
-    return [*server.as_follower(), *server.as_former_leader(), *server.at_the_end(), *server.campaigning()]
+    unanswered = (found for found in (*server.as_follower(), *server.at_the_end()) if not server.may_respond(found))
+    return [*unanswered, *server.as_former_leader(), *server.campaigning()]
 
 
 class _Server:
@@ -53,6 +54,14 @@ class _Server:
             if link.receiver == self._name
             for connection in link.connections.open
         )
+
+    def may_respond(self, absence: Absence) -> bool:
+        """Whether a seemingly hung server kept sending on another connection, which may be unreadable Raft."""
+        if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_hellos:
+            return False
+        since_ns = absence.begun.time_ns + thresholds.TOGETHER_NS
+        steady = self._evidence.requests_from(self._name).sustained_from(since_ns, thresholds.FOLLOWING_NS // 2)
+        return steady is not None and steady.time_ns == since_ns
 
     def as_follower(self) -> Iterator[Absence]:
         """It left its leader's heartbeats unanswered."""
