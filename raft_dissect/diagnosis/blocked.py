@@ -20,13 +20,15 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield one finding for each partition, and one for each server that cannot be reached in one direction."""
     faults = [fault for fault in facts.link_faults if fault.kind != "loss"]
     mutual = [f for f in faults if f.kind in ("blocked", "filtered") and any(_is_reverse(f, g, facts) for g in faults)]
-    for together in _concurrent(mutual, facts):
-        yield _partition(facts, together)
+    partitions = [_partition(facts, together) for together in _concurrent(mutual, facts)]
+    yield from partitions
     by_receiver: dict[ServerName, list[LinkFault]] = {}
     parted = {name for fault in mutual for name in _isolated(mutual, fault)}
     for fault in faults:
-        is_part = fault.kind in ("blocked", "filtered") and parted & {fault.sender, fault.receiver}
-        if fault not in mutual and not (is_part and any(_overlap(fault, other, facts) for other in mutual)):
+        is_part = fault.kind in ("blocked", "filtered") and not parted.isdisjoint((fault.sender, fault.receiver))
+        is_part = is_part and any(_overlap(fault, other, facts) for other in mutual)
+        is_after = all(found.ended is not None and found.ended < fault.place for found in partitions)
+        if fault not in mutual and (is_after or not is_part):
             by_receiver.setdefault(fault.receiver, []).append(fault)
     for own in by_receiver.values():
         yield _one_direction(facts, own)

@@ -357,3 +357,9 @@ def test_a_server_is_not_down_from_when_a_peer_exited_just_before_it() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1100, 1150).at(1150).kill(1)
     script.at(3000).ask(3, 2, 3, pre=1)
     assert [absence[2] for absence in missing(facts(script)) if absence[0] == 1] == [1150]
+
+
+def test_a_leader_that_was_replaced_during_a_short_stall_was_hung() -> None:
+    """By the log of the run, leader 2 was stopped for 2.5 s."""
+    first = analyze(PCAPS / "s7-stall-canon-0.18.1.pcap").clusters[0].absences[0]
+    assert (first.server, first.kind, first.seconds) == (2, "hung", pytest.approx(2.5, abs=0.1))

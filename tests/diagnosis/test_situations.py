@@ -12,7 +12,7 @@ from raft_dissect import analyze
 from raft_dissect.capture import open_capture
 from raft_dissect.values import Packet
 from tests.support.build.transformations import numbered
-from tests.support.paths import SITUATIONS
+from tests.support.paths import PCAPS, SITUATIONS
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -178,3 +178,9 @@ def test_nothing_is_said_against_a_healthy_cluster(name: str) -> None:
 
 def test_the_first_server_of_lxd_has_not_moved_because_it_does_not_know_its_address() -> None:
     assert "server_moved" not in {finding.kind for finding in report("lxd-leader-killed").findings}
+
+
+def test_a_link_that_is_blocked_after_all_partitions_have_healed_is_a_finding_of_its_own() -> None:
+    """By the log of the run, server 2 dropped the packets of server 1 three seconds after the last partition."""
+    findings = analyze(PCAPS / "s7-canon-0.18.1-pv.pcap").root_causes
+    assert [finding.servers for finding in findings if finding.kind == "lost_one_way"] == [(2, 1)]

@@ -59,7 +59,7 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
         for layer in inferred:
             kept = [a for a in _merged(layer) if not is_lossy(losses, {name}, a.begun, a.ended or evidence.end)]
             layered += [part for absence in kept for part in _outside(absence, layered)]
-        found += [absence for absence in layered if _is_long_enough(absence, evidence.end)]
+        found += [absence for absence in layered if _is_long_enough(absence, facts, evidence.end)]
     found = _without_the_observer(found, outages, evidence)
     return tuple(sorted(found, key=lambda absence: absence.begun))
 
@@ -78,10 +78,16 @@ def _until_ns(absence: Absence) -> int:
     return NEVER_NS if absence.ended is None else absence.ended.time_ns
 
 
-def _is_long_enough(absence: Absence, end: Place) -> bool:
+def _is_long_enough(absence: Absence, facts: ClusterFacts, end: Place) -> bool:
     least_ns = max(_LEAST_NS[absence.kind], thresholds.JUST_NOW_NS if absence.ended is None else 0)
+    if absence.kind == "hung" and absence.ended is not None and _was_replaced(absence.begun, absence.ended, facts):
+        least_ns = thresholds.UNANSWERED_NS  # with a short election timeout, a short stall costs the leadership
     is_certain = absence.evidence == "exited"
     return is_certain or (absence.ended or end).time_ns - absence.begun.time_ns >= least_ns
+
+
+def _was_replaced(begun: Place, ended: Place, facts: ClusterFacts) -> bool:
+    return any(gap.first == begun and gap.ended_by == "elected" and gap.last <= ended for gap in facts.leaderless)
 
 
 def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
