@@ -18,11 +18,11 @@ HealthState = Literal["healthy", "degraded", "no_leader", "unknown"]
 
 
 class Health(NamedTuple):
-    """What counts when somebody asks whether a cluster is well."""
+    """The state of a cluster, its leader and its voters."""
 
     state: HealthState
-    """`healthy`: somebody leads, and all voters follow. `degraded`: somebody leads, and voters are missing or not up to
-    date. `no_leader`: nobody does. `unknown`: the capture does not show who leads, or whether the others follow."""
+    """`healthy`: there is a leader, and all voters follow. `degraded`: voters are missing or lag behind the leader.
+    `no_leader`: there is none. `unknown`: the capture does not show the leader, or whether the others follow."""
     leader: Leadership | None
     """Who leads; None when nobody does, and when it is not known."""
     members: Quorum

@@ -31,7 +31,7 @@ class Quorum(NamedTuple):
     unseen: tuple[ServerName, ...] = ()
     """Voters of which the capture does not show whether they are there."""
     said_to_be_all: bool = False
-    """Whether somebody who knows the cluster says that it has no others."""
+    """Whether the user stated that the cluster has no other servers."""
     behind: tuple[ServerName, ...] = ()
     """Voters that are there, and that their leader still has to bring up to date."""
 
