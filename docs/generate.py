@@ -486,7 +486,7 @@ def regenerate(text: str, *, quickly: bool = False) -> str:
 def main() -> int:
     """Write or check every page."""
     stale = 0
-    for page in (ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md"))):
+    for page in (ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md"))):
         text = page.read_text()
         fresh = regenerate(text)
         if fresh == text:

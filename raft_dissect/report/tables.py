@@ -374,7 +374,7 @@ FACTS: dict[str, Fact] = {
     "writes": _fact(
         "Written",
         "what leaders replicated of each table and index of a database, in the first `of_entries` entries that change "
-        "one, see [Databases](databases.md#what-is-written). `table` is null when the capture does not name it; then "
+        "one, see [Databases](../databases.md). `table` is null when the capture does not name it; then "
         "`likely_table` is what it probably is, if anything says that. `page` is the topmost page that is known of it; "
         "`kind` is `table`, `index` or `other`; `changed_bytes` is how many of the `bytes` were other than before; "
         "`row` and `row_entries` are there with `--values`: the row that was written most often, by the first text in "

@@ -143,14 +143,14 @@ def test_json_findings_have_what_the_documentation_says(tmp_path: Path) -> None:
     assert (finding["count"], finding["cluster"]) == (2, 0)
     (tally,) = (rule for rule in summary["rules"] if rule["rule"] == "MON-01")
     assert (tally["violations"], tally["suspects"], tally["observations"]) == (2, 0, 0)
-    page = (DOCS / "json.md").read_text()
+    page = (DOCS / "reference" / "json.md").read_text()
     section = page[page.index("## `audit --json`") : page.index("## Words")]
     described = set(re.findall(r"\w+", section))
     assert set(finding) | set(summary) | set(summary["rules"][0]) <= described
 
 
 def test_json_reasons_are_words_of_the_documentation() -> None:
-    page = (DOCS / "json.md").read_text()
+    page = (DOCS / "reference" / "json.md").read_text()
     (row,) = re.findall(r"^\| reasons in `not_evaluated` \| (.*) \|$", page, re.MULTILINE)
     assert re.findall(r"`(\w+)`", row) == list(REASONS)
 
@@ -305,7 +305,7 @@ def test_explain_names_the_known_defects() -> None:
 
 
 def test_every_rule_is_in_the_reference() -> None:
-    page = (DOCS / "rules.md").read_text()
+    page = (DOCS / "reference" / "rules.md").read_text()
     assert re.findall(r"^### (\S+) ", page, re.MULTILINE) == [rule.id for rule in RULES]
 
 

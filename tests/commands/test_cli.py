@@ -388,7 +388,7 @@ def test_a_gap_names_the_packets_around_it_and_their_files(tmp_path: Path) -> No
     assert (gap["cost"], gap["passed_over"]) == ("framing", 0)
     assert "cut_message" not in gap
     assert "between frames 1:5 and 2:1" in gap["detail"]
-    page = (ROOT / "docs" / "json.md").read_text()
+    page = (ROOT / "docs" / "reference" / "json.md").read_text()
     assert all(f"`{key}`" in page for key in gap)
 
 

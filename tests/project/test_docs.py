@@ -19,7 +19,7 @@ from tests.support.paths import ROOT
 if TYPE_CHECKING:
     from pathlib import Path
 
-PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").glob("*.md")), ROOT / "pcaps" / "README.md"]
+PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), ROOT / "pcaps" / "README.md"]
 GENERATE = runpy.run_path(str(ROOT / "docs" / "generate.py"))
 
 
@@ -35,7 +35,7 @@ def test_the_manual_page_is_what_the_help_says() -> None:
 
 
 def test_the_table_of_coverage_has_every_rule_with_its_faults() -> None:
-    page = (ROOT / "docs" / "coverage.md").read_text()
+    page = (ROOT / "docs" / "reference" / "coverage.md").read_text()
     rows = re.findall(r"^\| \[(\S+?)\]\(\S+\) \| (\w+) \| [\d,]+ \| .* \| (.*) \|$", page, re.MULTILINE)
     assert rows == [(rule.id, rule.severity, GENERATE["faults"](rule)) for rule in RULES]
 
@@ -62,7 +62,7 @@ def test_links_lead_to_headings(page: Path) -> None:
 @pytest.mark.parametrize("name", ["s4-64k-canon-0.18.1.pcap", "s5-canon-0.18.1.pcapng", "s7-cowsql-0.22.1-nopv.pcap"])
 def test_every_key_of_the_json_report_is_described(name: str) -> None:
     report = json.loads(run("report", "--json", name).out)
-    page = (ROOT / "docs" / "json.md").read_text()
+    page = (ROOT / "docs" / "reference" / "json.md").read_text()
     described = {
         row[1]: set(re.findall(r"\w+", row[2])) for row in re.finditer(r"^\| `(\w+)` \| (.*)$", page, re.MULTILINE)
     }

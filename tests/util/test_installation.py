@@ -38,6 +38,6 @@ def test_the_command_suits_the_installer(
 
 def test_nothing_installs_this_project_by_its_name() -> None:
     """It is not published, so an index has nothing of that name, or a stranger's package."""
-    paths = [ROOT / "README.md", *ROOT.glob("docs/*.md"), *ROOT.glob("raft_dissect/**/*.py")]
+    paths = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("raft_dissect/**/*.py")]
     by_name = re.compile(r"""(pipx?|tool) install( -\S+)* ['"]?raft[-_]dissect""")
     assert [str(path) for path in paths if by_name.search(path.read_text())] == []

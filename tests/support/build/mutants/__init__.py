@@ -6,7 +6,7 @@
         return talk.find("RequestVoteResult", 13, vote_granted=0, pre_vote=0).set(vote_granted=1)
 
 There is a module for each group of rules. `tests/audit/test_mutants.py` looks what the audit says of each mutant, and
-`docs/coverage.md` lists them.
+`docs/reference/coverage.md` lists them.
 """
 
 from __future__ import annotations
