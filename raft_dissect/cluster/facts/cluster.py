@@ -1,0 +1,123 @@
+"""The record that holds all facts about one cluster."""
+
+from operator import attrgetter
+from typing import NamedTuple
+
+from raft_dissect.cluster.facts.faults import Absence, LinkFault
+from raft_dissect.cluster.facts.leadership import (
+    Election,
+    Leaderless,
+    Leadership,
+    LeaderUnknown,
+    Rejection,
+    TermChange,
+    Transfer,
+    UnseenLeader,
+    leader_at,
+)
+from raft_dissect.cluster.facts.membership import AddressChange, ConfigurationFact, Roster
+from raft_dissect.cluster.facts.network import PathFact, Traffic, Unreached
+from raft_dissect.cluster.facts.replication import (
+    Backlog,
+    CatchUp,
+    ReplicationFact,
+    Silence,
+    Snapshot,
+    Truncation,
+    Written,
+)
+from raft_dissect.cluster.facts.servers import Incompatibility, ServerFact, ServerName, TwoHosts
+from raft_dissect.cluster.leadership.timeouts import C_RAFT
+from raft_dissect.values import Place
+
+
+class ClusterFacts(NamedTuple):
+    """All that is known about one cluster."""
+
+    servers: tuple[ServerFact, ...]
+    leaders: tuple[Leadership, ...]
+    leaderless: tuple[Leaderless, ...]
+    elections: tuple[Election, ...] = ()
+    term_changes: tuple[TermChange, ...] = ()
+    rejections: tuple[Rejection, ...] = ()
+    snapshots: tuple[Snapshot, ...] = ()
+    transfers: tuple[Transfer, ...] = ()
+    configurations: tuple[ConfigurationFact, ...] = ()
+    traffic: tuple[Traffic, ...] = ()
+    replication: tuple[ReplicationFact, ...] = ()
+    catch_ups: tuple[CatchUp, ...] = ()
+    truncations: tuple[Truncation, ...] = ()
+    silences: tuple[Silence, ...] = ()
+    paths: tuple[PathFact, ...] = ()
+    unreached: tuple[Unreached, ...] = ()
+    absences: tuple[Absence, ...] = ()
+    two_hosts: tuple[TwoHosts, ...] = ()
+    incompatible: tuple[Incompatibility, ...] = ()
+    unseen_leaders: tuple[UnseenLeader, ...] = ()
+    leader_unknown: tuple[LeaderUnknown, ...] = ()
+    address_changes: tuple[AddressChange, ...] = ()
+    writes: tuple[Written, ...] = ()
+    one_way: bool = False
+    """Whether the capture lacks what TCP answers, so that it is not known who could not be reached."""
+    end: Place | None = None
+    """The last packet of the capture."""
+    election_timeout_seconds: float = C_RAFT
+    """Without a leader for so long, or up to twice as long, servers ask for votes."""
+    election_timeout_bounds: tuple[float, float | None] = (0.0, None)
+    """Lower and upper bound of that estimate, in seconds; the upper one is None without heartbeats and elections."""
+    link_faults: tuple[LinkFault, ...] = ()
+    rosters: tuple[Roster, ...] = ()
+    backlogs: tuple[Backlog, ...] = ()
+    vantage: ServerName | None = None
+    """The server at which the capture was taken; None if it was taken elsewhere, or that cannot be told."""
+    sees_tcp: bool = True
+    """False for `--process` without an interface, which shows neither ACKs nor retransmissions."""
+    estimated: bool = False
+    """Whether no Raft message could be read, so that servers are named by host and terms are 0."""
+    confirmed: bool = True
+    """False if nothing but failed attempts suggests that these hosts are a Raft cluster."""
+    last_commit: Place | None = None
+    """When the latest entry that is known to be committed was first sent; its frame is 0."""
+    last_write: Place | None = None
+    """The latest committed entry or successful write of a client; None if clients' writes have kept failing since."""
+    client_latencies: tuple[tuple[ServerName, float], ...] = ()
+    """For each server, the median of the seconds that its clients waited for their latest 1000 commits."""
+
+    @property
+    def configuration(self) -> ConfigurationFact | None:
+        """The last configuration that was not rolled back; None when none was seen."""
+        return next((one for one in reversed(self.configurations) if one.committed is not False), None)
+
+    def server(self, name: ServerName) -> ServerFact | None:
+        """Return the server with this name; None if the cluster has none."""
+        return next((server for server in self.servers if server.name == name), None)
+
+    def last_seen(self, name: ServerName) -> Place | None:
+        """Return the place of a server's last message; None if it sent none, or is unknown."""
+        server = self.server(name)
+        return None if server is None else server.last_seen
+
+    def leader_at(self, place: Place) -> Leadership | None:
+        """Return the latest leadership whose messages span a packet, even if it was deposed by then; None if none."""
+        return leader_at(self.leaders, place)
+
+    def acting_leader(self, time_ns: int) -> Leadership | None:
+        """Return the cluster's leader at a time (nanoseconds since the Unix epoch); None while it had none.
+
+        Unlike in `leader_at`, the last leader leads until the capture ends, and nobody leads during a leaderless
+        period. Of two leaders the later term counts: the other does not know yet that it was replaced.
+        """
+        if any(gap.first.time_ns < time_ns < gap.last.time_ns for gap in self.leaderless):
+            return None
+        begun = (one for one in self.leaders if one.first.time_ns <= time_ns)
+        leading = (one for one in begun if time_ns <= one.last.time_ns or one.ended_by == "capture_end")
+        return max(leading, key=attrgetter("term"), default=None)
+
+    @property
+    def releases(self) -> dict[str, list[ServerName]]:
+        """The servers by the releases that write what they wrote."""
+        releases: dict[str, list[ServerName]] = {}
+        for server in self.servers:
+            if server.releases:
+                releases.setdefault(server.releases, []).append(server.name)
+        return releases
