@@ -25,7 +25,7 @@ from typing import TYPE_CHECKING, Any
 from live_load import HOSTS, KINDS, Sender, load, real
 from live_processes import calls, statements
 from readers import HERE, environment, ours_of
-from run import machine, write
+from run import machine
 from tables import table
 
 from tests.support.rig.network import Network
@@ -259,7 +259,6 @@ def _parser() -> argparse.ArgumentParser:
         help="of messages: small, as large as a packet, or 16 small ones in a write; the first two by default",
     )
     parser.add_argument("--ours", action="append", default=[], metavar="LABEL=PYTHON", help="as with run.py")
-    parser.add_argument("--write-docs", action="store_true", help="write the results into docs/benchmarks.md")
     return parser
 
 
@@ -287,7 +286,7 @@ def _command(options: argparse.Namespace, part: str) -> str:
     for argument in options.ours:
         label, _, python = argument.partition("=")
         words += ["--ours", f"{label}={'PYTHON' if os.path.isabs(python) else python}" if python else label]
-    return shlex.join([*words, "--write-docs"])
+    return shlex.join(words)
 
 
 def main() -> None:
@@ -312,8 +311,6 @@ def main() -> None:
         for part in chosen:
             text = f"    {_command(options, part)}\n\n{machine(forms)}\n\n{parts[part]()}"
             print(text, flush=True)
-            if options.write_docs:
-                write(f"live-{part}", text)
 
 
 if __name__ == "__main__":

@@ -1,19 +1,17 @@
-"""Write the generated parts of the documentation: from the wire table, from the closed sets of words, from real runs.
+"""Write the generated parts of the manual, from the definitions in the package and from real runs.
 
 It needs what the tests need, and for `coverage.md` it audits all of `pcaps/`.
 
     python docs/generate.py            write them
     python docs/generate.py --check    exit with 1 if a part is not what would be written
 
-A part stands between `<!-- generated: NAME -->` and `<!-- end -->`.
+A part is enclosed in `<!-- generated: NAME -->` and `<!-- end -->`. NAME is a key of `PARTS`, or a command whose output
+is quoted: `raft-dissect ...`, optionally with `| head -N` after it or `N paragraphs of` before it.
 """
 
 from __future__ import annotations
 
 import re
-import shlex
-import shutil
-import subprocess
 import sys
 from collections import Counter
 from contextlib import redirect_stdout
@@ -44,7 +42,6 @@ from raft_dissect.report.clients import keys as client_keys  # noqa: E402 (as ab
 from raft_dissect.report.tables import FACTS, TABLES  # noqa: E402 (as above)
 from raft_dissect.values import STREAM_KINDS, DiagnosticKind, GapCost  # noqa: E402 (as above)
 from raft_dissect.wire import client_table, table  # noqa: E402 (as above)
-from raft_dissect.wireshark import path as dissector_path  # noqa: E402 (as above)
 from raft_dissect.wireshark.clients import client_filters  # noqa: E402 (as above)
 from raft_dissect.wireshark.generate import EXPERTS, filters  # noqa: E402 (as above)
 from tests.support.build.mutants import MUTANTS, WITHOUT  # noqa: E402 (as above)
@@ -69,6 +66,10 @@ def _table(head: Iterable[str], rows: Iterable[Iterable[object]]) -> str:
     lines.append(["---"] * len(lines[0]))
     lines += [[str(cell) for cell in row] for row in rows]
     return "".join(f"| {' | '.join(line)} |\n" for line in lines)
+
+
+def _definitions(items: Iterable[tuple[str, str]]) -> str:
+    return "".join(f"- `{name}`: {meaning}\n" for name, meaning in items)
 
 
 def layouts() -> str:
@@ -148,14 +149,13 @@ def client_messages() -> str:
 
 
 def _key_table(keys: Mapping[str, Key]) -> str:
-    return _table(("key", "value"), ((f"`{name}`", key.meaning) for name, key in keys.items()))
+    return _definitions((name, key.meaning) for name, key in keys.items())
 
 
 def events() -> str:
     """The kinds of lines of `events` and `live`."""
-    rows = [(f"`{name}`", "both", kind.meaning) for name, kind in KINDS.items()]
-    rows += [(f"`{name}`", "`live`", kind.meaning) for name, kind in LIVE_KINDS.items()]
-    return _table(("event", "command", "meaning"), rows)
+    both, live = (_definitions((name, kind.meaning) for name, kind in kinds.items()) for kinds in (KINDS, LIVE_KINDS))
+    return f"{both}\nOnly `live` emits these:\n\n{live}"
 
 
 def findings() -> str:
@@ -226,9 +226,15 @@ def lists() -> str:
 
 
 def tables() -> str:
-    """The tables of CSV and their columns."""
-    rows = ((f"`{name}`", ", ".join(f"`{column}`" for column in columns)) for name, columns in TABLES.items())
-    return _table(("table", "columns"), rows)
+    """The CSV tables, with the columns that most of them share abbreviated."""
+    place = ("time", "frame", "file")
+    lines = []
+    for name, columns in TABLES.items():
+        has_place = set(place) <= set(columns)
+        own = (column for column in columns if not (has_place and column in place))
+        shown = re.sub(r"(`\w+)_p50`, \1_p95`, \1_p99`, \1_max`", r"\1_pN`", ", ".join(f"`{column}`" for column in own))
+        lines.append(f"- **{name}**{'†' if has_place else ''}: {shown}\n")
+    return "".join(lines)
 
 
 def rules() -> str:
@@ -357,50 +363,41 @@ def metrics() -> str:
     return _table(("metric", "type", "labels", "meaning"), rows)
 
 
-def trace() -> str:
-    """The first vote and the first entries of a trace."""
-    command = [sys.executable, "-m", "raft_dissect", "audit", "pcaps/s5-canon-0.18.1.pcap", "--trace", "-"]
-    run = subprocess.run(command, cwd=ROOT, capture_output=True, text=True, check=True)
-    shown: dict[str, str] = {}
-    for line in run.stdout.splitlines():
-        shown.setdefault(re.findall(r'"name": "(\w+)"', line)[0], line)
-    names = ("BecomeCandidate", "SendRequestVoteRequest", "ReceiveRequestVoteRequest", "BecomeLeader", "Replicate")
-    return "```json\n" + "".join(f"{shown[name]}\n" for name in names) + "```\n"
-
-
 def figures() -> str:
-    """The headline figures of `benchmarks.md`: of a burst, and of clusters at their own pace."""
+    """The headline figures, taken from the tables of `benchmarks.md`."""
     page = (ROOT / "docs" / "benchmarks.md").read_text()
-    compiled = page[page.index("\ncompiled:\n") :]
 
-    def row(name: str, words: str) -> list[str]:
-        line = re.findall(rf"^\| {name} \| (.+) \|$", compiled, re.MULTILINE)[0]
-        messages, tshark, report, events, audit, _, peak, _ = line.split(" | ")
-        return [f"{words}: {messages} messages", tshark, report, events, audit, f"{peak} MB"]
+    def row(start: str) -> list[str]:
+        line: str = re.findall(rf"^\| {re.escape(start)} \| (.+) \|$", page, re.MULTILINE)[0]
+        return line.split(" | ")
 
-    head = (
-        "CPU seconds (times less than tshark)",
-        "tshark with a Lua dissector",
-        "`report`",
-        "`events`",
-        "`audit`",
-        "most memory",
+    messages, tshark, report, *_ = row("small")
+    views, evident, named, false = row("**all**")
+    return (
+        f"- `report` reads a burst of {messages} messages in {report.split()[0]} CPU seconds; tshark takes {tshark}.\n"
+        f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
+        f"- In fault drills on real clusters, the cause was named in {named} of the {evident} captures that held\n"
+        f"  the evidence. The output was partly wrong for {false} of all {views} captures.\n"
     )
-    rows = (row("small", "a burst"), row("days", "a day of heartbeats"), row("storm", "1,000 elections"))
-    live: str = re.findall(r"^\| compiled \| small \| (\S+/s) \|", page, re.MULTILINE)[0]
-    return f"{_table(head, rows)}\n`live` keeps up with {live.removesuffix('/s')} small messages a second.\n"
 
 
 def wireshark_fields(fields: Iterable[Filter]) -> str:
-    """Fields of the Wireshark dissector."""
-    rows = ((f"`{each.name}`", each.type, each.where, each.meaning) for each in fields)
-    return _table(("filter", "type", "in", "meaning"), rows)
+    """The dissector's filters by type, and the meanings of those that the wire format does not define."""
+    documented = set(re.findall(r"`(\w+)`", structures() + messages() + client_messages()))
+    by_type: dict[str, list[str]] = {}
+    derived = []
+    for field in fields:
+        if field.name.rpartition(".")[2] in documented:
+            by_type.setdefault(field.type, []).append(f"`{field.name}`")
+        else:
+            derived.append((field.name, field.meaning))
+    listed = "".join(f"- {kind}: {', '.join(names)}\n" for kind, names in by_type.items())
+    return f"{listed}\nThe dissector adds:\n\n{_definitions(derived)}"
 
 
 def wireshark_experts() -> str:
-    """What the Wireshark dissector remarks."""
-    rows = ((f"`{each.name}`", each.severity, each.meaning) for each in EXPERTS)
-    return _table(("filter", "severity", "meaning"), rows)
+    """The dissector's expert information."""
+    return _definitions((each.name, f"{each.meaning} ({each.severity})") for each in EXPERTS)
 
 
 def writes() -> str:
@@ -410,30 +407,25 @@ def writes() -> str:
     return f"```console\n$ {command}\n[...]\nWrites\n{section}\n```\n"
 
 
-def tshark(command: str) -> str:
-    """What tshark with the dissector prints, run from the top of the checkout."""
-    program, *arguments = shlex.split(command)
-    run = subprocess.run(
-        [program, "-X", f"lua_script:{dissector_path()}", *arguments],
-        cwd=ROOT,
-        capture_output=True,
-        text=True,
-        check=True,
-    )
-    return f"```console\n$ {command}\n{run.stdout}```\n"
-
-
 def session(command: str) -> str:
-    """What a command prints, run from the top of the checkout; its first N lines where `| head -N` is behind it."""
-    asked, _, lines = command.partition(" | head -")
-    program, *arguments = asked.split()
+    """A command and its output, run from the top of the checkout. `| head -N` keeps the first N lines."""
+    invocation, _, lines = command.partition(" | head -")
+    program, *arguments = invocation.split()
     assert program == "raft-dissect"
     output = TextIOWrapper(BytesIO(), encoding="utf-8")
     with chdir(ROOT), redirect_stdout(output):
-        assert run_command(arguments) in (0, 1)  # 1 is an audit's way to say that it found something
+        assert run_command(arguments) in (0, 1, 10, 11)  # `audit` and `health` report faults in their exit codes
     output.seek(0)
     shown = "".join(islice(output, int(lines) if lines else None))
     return f"```console\n$ {command}\n{shown}```\n"
+
+
+def excerpt(name: str) -> str:
+    """The session for `COMMAND`, or its beginning for `N paragraphs of COMMAND`."""
+    count, _, command = name.rpartition(" paragraphs of ")
+    if not count:
+        return session(command)
+    return "\n\n".join(session(command).split("\n\n")[: int(count)]) + "\n[...]\n```\n"
 
 
 PARTS: dict[str, Callable[[], str]] = {
@@ -458,7 +450,6 @@ PARTS: dict[str, Callable[[], str]] = {
     "unevaluated": unevaluated,
     "metrics": metrics,
     "alerts": lambda: f"```yaml\n{(ROOT / 'docs' / 'alerts.yml').read_text()}```\n",
-    "trace": trace,
     "figures": figures,
     "writes": writes,
     "wireshark fields": lambda: wireshark_fields(filters()),
@@ -468,16 +459,13 @@ PARTS: dict[str, Callable[[], str]] = {
 
 
 def regenerate(text: str, *, quickly: bool = False) -> str:
-    """A page with its generated parts written anew; `quickly` leaves those that run tshark or audit all captures."""
+    """Return a page with fresh generated parts. `quickly` skips those that audit all captures."""
 
     def part(match: re.Match[str]) -> str:
         name = match["name"]
-        if quickly and (name.startswith("tshark ") or name in ("coverage", "unevaluated")):
+        if quickly and name in ("coverage", "unevaluated"):
             return match[0]
-        if name.startswith("tshark "):
-            # Where it is not installed the page stays as it is.
-            return f"{match[1]}\n{tshark(name)}\n{match[3]}" if shutil.which("tshark") else match[0]
-        content = PARTS[name]() if name in PARTS else session(name)
+        content = PARTS[name]() if name in PARTS else excerpt(name)
         return f"{match[1]}\n{content}\n{match[3]}"
 
     return _PART.sub(part, text)

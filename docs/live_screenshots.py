@@ -1,4 +1,4 @@
-"""Make the pictures of docs/live_screen.md: the full-screen view over real captures, drawn by Textual and Chromium.
+"""Make the pictures of docs/live.md: the full-screen view over real captures, drawn by Textual and Chromium.
 
 It needs what `screenshots.py` needs, and Textual, which the extra `test` brings.
 """
@@ -47,13 +47,6 @@ class Shot(NamedTuple):
 SITUATIONS = "tests/data/situations"
 SHOTS = {
     "live-lxd": Shot(f"{SITUATIONS}/lxd-leader-killed.pcapng.xz", 16.5, (104, 34), sources=("eth0", "lxd")),
-    "live": Shot("pcaps/s8-reorder10-canon-0.18.1.pcap", 10.35, (104, 34)),
-    "live-80x24": Shot("pcaps/s2-cowsql-0.22.1.pcap", 12, (80, 24)),
-    "live-midway": Shot("pcaps/s1-mid-cowsql-0.22.1.mid.pcap", 1.5, (80, 24)),
-    "live-clients": Shot("tests/data/clients/locked.pcap", 10, (80, 24), ("s",), is_over=True),
-    "live-message": Shot(
-        "pcaps/s4-64k-canon-0.18.1.pcap", 30, (80, 24), ("f", *"rejected", "enter", "up", "up", "enter")
-    ),
 }
 
 

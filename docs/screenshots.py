@@ -1,4 +1,4 @@
-"""Make the pictures of docs/report.md: pages of real captures in Chromium, 1280 pixels wide.
+"""Make the pictures of the HTML report: pages of real captures in Chromium, 1280 pixels wide.
 
 It needs the packages `chromium` and `chromium-driver` of Debian, and Selenium, which the extra `test` brings.
 """
@@ -20,10 +20,8 @@ WIDTH = 1280
 LARGEST = 300_000
 """Bytes of a picture."""
 SHOTS = {
-    "killed-leaders": ("s2-cowsql-0.22.1.pcap", "", "timeline", "light"),
-    "ladder": ("s2-cowsql-0.22.1.pcap", "ladder", "ladder", "light"),
-    "snapshot": ("s4-64k-canon-0.18.1.pcap", "", "timeline", "light"),
-    "partitions": ("s7-canon-0.18.1-pv.pcap", "timeline", "timeline", "dark"),
+    "timeline": ("tests/data/situations/lxd-leader-killed.pcapng.xz", "timeline", "timeline", "light"),
+    "killed-leaders": ("pcaps/s2-cowsql-0.22.1.pcap", "", "timeline", "light"),
 }
 """By name: the capture, the first section to show (none is the top of the page) and the last one, and the colours."""
 
@@ -69,7 +67,7 @@ def main() -> int:
                 page = Path(folder) / f"{name}.html"
                 command = [sys.executable, "-m", "raft_dissect", "report", "--html", str(page), capture]
                 environment = {**os.environ, "PYTHONPATH": str(ROOT)}
-                subprocess.run(command, cwd=ROOT / "pcaps", env=environment, stdout=subprocess.DEVNULL, check=True)
+                subprocess.run(command, cwd=ROOT, env=environment, stdout=subprocess.DEVNULL, check=True)
                 picture = shoot(driver, page, first, last, colours)
                 if len(picture) > LARGEST:
                     sys.exit(f"{name}: {len(picture):,} bytes are too many")

@@ -201,7 +201,7 @@ KINDS: dict[str, Kind] = {
         "warning",
     ),
     "finding_begun": Kind(
-        "a warning or problem of the [report](report.md) has become certain; it has the keys of a finding",
+        "a warning or problem of the report has become certain; it has the keys of a finding",
         "{severity}: {text} {advice}",
         "problem",
     ),

@@ -24,4 +24,4 @@ def test_the_examples_give_what_they_show(monkeypatch: pytest.MonkeyPatch) -> No
     options = doctest.NORMALIZE_WHITESPACE | doctest.IGNORE_EXCEPTION_DETAIL
     results = doctest.DocTestRunner(optionflags=options).run(test, out=shown.append)
     assert results.failed == 0, "".join(shown)
-    assert results.attempted > 30
+    assert results.attempted > 15

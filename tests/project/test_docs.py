@@ -24,7 +24,7 @@ GENERATE = runpy.run_path(str(ROOT / "docs" / "generate.py"))
 
 
 def test_generated_parts_are_what_the_generator_writes() -> None:
-    """Those that run tshark or audit all captures only when everything is tried."""
+    """The parts that audit all captures are checked only in thorough runs."""
     for page in PAGES:
         text = page.read_text()
         assert GENERATE["regenerate"](text, quickly=not EVERY) == text

@@ -81,9 +81,3 @@ def test_parquet_and_jq_have_exact_ids(tmp_path: Path) -> None:
     assert (done.stderr, done.returncode) == ("", 0)
     assert set(re.findall(r"\d{15,}", done.stdout)) == DQLITE_IDS
     assert done.stdout.splitlines()[-1] == str(truth("dq1-dqlite-1.18.6")["raft_ids"]["1"])
-
-
-def test_many_captures(tmp_path: Path) -> None:
-    command, _, shown = examples("Many captures", "console").partition("\n")
-    done = shell(command.removeprefix("$ "), tmp_path)
-    assert (done.stdout, done.stderr, done.returncode) == (shown, "", 1)

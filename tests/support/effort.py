@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from hypothesis import settings
 
 EVERY = bool(os.environ.get("RAFT_DISSECT_EVERY_VARIANT"))
-"""Whether to try everything: every capture, every variant, many examples (docs/building.md says when)."""
+"""Whether to try everything: every capture, every variant, many examples (see docs/CONTRIBUTING.md)."""
 
 thorough = pytest.mark.thorough
 """Marks a test that tries again, in more ways, what a quicker one shows: it runs only when everything is tried."""

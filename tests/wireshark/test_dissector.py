@@ -535,13 +535,9 @@ def test_a_read_filter_shows_the_messages_that_it_lets_through(tmp_path: Path) -
 
 
 def test_the_filters_of_the_documentation_are_filters() -> None:
-    page = (ROOT / "docs" / "wireshark.md").read_text()
-    rows = re.findall(r"^\| `([^`]*craft[^`]*)` \| ", page, re.MULTILINE)
-    filters = [
-        row
-        for row in rows
-        if row not in {f"craft.{name}" for name in ("tcp_ports", "tls_ports", "heuristic", "largest", "layout")}
-    ]
+    guide = (ROOT / "docs" / "wireshark.md").read_text().partition("## Preferences")[0]
+    reference = (ROOT / "docs" / "reference" / "filters.md").read_text()
+    filters = re.findall(r"`(craft\.[^`]+)`", guide + reference)
     assert len(filters) > 60
     # One that tshark does not know is an error.
     either = " or ".join(f"({each})" for each in filters)

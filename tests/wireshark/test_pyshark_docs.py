@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.wireshark import pyshark_setup
 from tests.support.drive.command import environment
 from tests.support.drive.pysharks import Votes, needs_pyshark, prepared_once, skip_where_pyshark_cannot_be
-from tests.support.effort import EVERY, thorough
+from tests.support.effort import thorough
 from tests.support.paths import ROOT
 from tests.support.rig.networks import needs_root, new_namespace
 
@@ -30,12 +30,11 @@ SHOWN = [example for example in EXAMPLES if example.startswith(">>>")]
 def test_the_examples_give_what_they_show(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(pyshark_setup, "_prepare", prepared_once)
-    shown = SHOWN if EVERY else SHOWN[:1]
-    test = doctest.DocTestParser().get_doctest("\n".join(shown), {}, "pyshark.md", "pyshark.md", 0)
+    test = doctest.DocTestParser().get_doctest("\n".join(SHOWN), {}, "pyshark.md", "pyshark.md", 0)
     said: list[str] = []
     results = doctest.DocTestRunner(optionflags=doctest.NORMALIZE_WHITESPACE).run(test, out=said.append)
     assert results.failed == 0, "".join(said)
-    assert results.attempted == (9 if EVERY else 2)
+    assert results.attempted == 2
 
 
 @thorough

@@ -1,4 +1,4 @@
-"""The messages as a trace of state machines for formal checking, in the shape of etcd's raft: docs/trace.md says how.
+"""The messages as a trace for TLA+ validation, in the format of etcd's raft (docs/reference/trace.md).
 
 Source: the events and keys that etcd-io/raft logs when it is built for trace validation, and that its TLA+ module
 Traceetcdraft reads: `event` with `name`, `nid`, `state`, `role`, `log`, `conf`, `msg` and `prop`.

@@ -1,0 +1,30 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  ci:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # Tests may not be skipped in CI. They need Debian's libraft and Chromium, root, network namespaces and eBPF.
+    container:
+      image: debian:12
+      options: --privileged --pid=host --cgroupns=host
+    steps:
+      - name: Install the tools that .ci/run expects
+        run: apt-get update -q && apt-get install -qy bzip2 ca-certificates curl git python3
+      - uses: actions/checkout@v4
+      - name: Let root use the checkout
+        run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - name: Install micromamba, with which .ci/oldest gets Python 3.10
+        uses: mamba-org/setup-micromamba@v2
+        with:
+          micromamba-binary-path: /usr/local/bin/micromamba
+          init-shell: none
+      - run: .ci/run
