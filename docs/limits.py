@@ -162,7 +162,7 @@ LIMITS = {
         ),
         Limit("prepared statements per connection", "clients.follower:MAX_PREPARED", _count, _NO_TEXT),
         Limit("their texts together", "clients.follower:MAX_PREPARED_TEXT", _size, _NO_TEXT),
-        Limit("groups of `--top`", "clients.groups:_MOST", _count, _MERGED),
+        Limit("groups of `--top`", "clients.groups:_MAX_GROUPS", _count, _MERGED),
         Limit("their texts together", "clients.groups:MAX_GROUP_TEXT", _size, _MERGED),
         Limit("statements held back for ordering", "clients.ordering:MAX_WAITING", _count, _EARLY),
         Limit("their size together", "clients.ordering:MAX_WAITING_BYTES", _size, _EARLY),

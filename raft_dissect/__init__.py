@@ -40,7 +40,7 @@ __all__ = [
     "unbind",
 ]
 
-_HOMES = {
+_MODULES = {
     "CaptureError": "capture",
     "Diagnostic": "values",
     "Dissection": "dissection",
@@ -57,46 +57,46 @@ _HOMES = {
     "records": "api",
     "statements": "api",
 }
-"""The module of each public name, imported when the name is first used: RaftSession needs Scapy, which is slow.
+"""The module that defines each public name. Names are imported on first use, because Scapy is slow to import.
 
-`api.audit` and `api.events` are not among them, because subpackages have those names.
+`api.audit` and `api.events` are not listed: subpackages already have those names.
 """
 
 
 def __getattr__(name: str) -> Any:
     if name == "api":
         return import_module("raft_dissect.api")
-    if name not in _HOMES:
+    if name not in _MODULES:
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
-    value = getattr(import_module(f"raft_dissect.{_HOMES[name]}"), name)
+    value = getattr(import_module(f"raft_dissect.{_MODULES[name]}"), name)
     globals()[name] = value
     return value
 
 
 def bind(port: int, *ports: int) -> None:
-    """Let Scapy dissect what goes to and comes from these TCP ports as C-Raft, and build packets for the first.
+    """Bind TCP ports to C-Raft in Scapy: their traffic is dissected as C-Raft, and new packets use the first port.
 
-    Raises ValueError for a number that is no port.
+    Raises ValueError for an invalid port.
     """
-    from raft_dissect import layers  # here because it imports Scapy
+    from raft_dissect import layers  # imported lazily: it loads Scapy
 
     layers.bind(port, *ports)
 
 
 def unbind(port: int, *ports: int) -> None:
-    """Undo `bind`; a port that is not bound stays as it is.
+    """Undo `bind`. Ports that are not bound are ignored.
 
-    Raises ValueError for a number that is no port.
+    Raises ValueError for an invalid port.
     """
-    from raft_dissect import layers  # here because it imports Scapy
+    from raft_dissect import layers  # imported lazily: it loads Scapy
 
     layers.unbind(port, *ports)
 
 
 def scapy_ext(ext: Any) -> None:
-    """What Scapy calls for `conf.exts.load("raft_dissect")`; `load_contrib("raft_dissect")` works after it.
+    """Register the Scapy extension, so that `load_contrib("raft_dissect")` works.
 
-    `ext` is a scapy.config.ScapyExt, whose methods have no types.
+    Scapy calls this for `conf.exts.load("raft_dissect")`. `ext` is a `scapy.config.ScapyExt`, which is untyped.
     """
     from pathlib import Path
 

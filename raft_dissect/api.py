@@ -1,4 +1,7 @@
-"""The functions that programs call: each takes a capture through all the stages that its result needs."""
+"""The public API. Each function runs a capture through the stages that its result needs.
+
+The functions import their stages lazily, to keep start-up fast.
+"""
 
 from __future__ import annotations
 
@@ -27,9 +30,12 @@ class Health(NamedTuple):
     """The result of `health`."""
 
     state: HealthState
-    """`healthy`, `degraded`, `no_leader` or `unknown`; of several clusters, that of the worst."""
+    """`healthy`, `degraded`, `no_leader` or `unknown`. With several clusters, the worst of their states."""
     clusters: tuple[Condition, ...]
-    """Leader, members and next step of each cluster. A capture without any has one item, whose state is `unknown`."""
+    """Leader, members and next step for each cluster.
+
+    A capture without a cluster gives one item, in state `unknown`.
+    """
 
 
 def analyze(
@@ -41,19 +47,20 @@ def analyze(
     via_tshark: bool = False,
     members: Path | None = None,
 ) -> Report:
-    """Say what happened in the clusters whose traffic was captured.
+    """Analyze a capture, and return the facts and findings for each cluster in it.
 
-    `members` is the path of go-dqlite's cluster.yaml, or of the saved output of `lxc cluster list` or
-    `incus cluster list`, which shows who votes. The other arguments are those of `messages`.
-    Raises CaptureError when a file cannot be read, or `members` is no member list; what is damaged inside a capture is
-    in the report's diagnostics.
+    `members` is the path of a member list, which identifies the voters: go-dqlite's cluster.yaml, or the saved output
+    of `lxc cluster list` or `incus cluster list`. The other arguments are as for `messages`.
+
+    Raises CaptureError if a file cannot be read or `members` is not a member list. Damage inside a capture does not
+    raise; it is listed in the report's diagnostics.
     """
     reading = {"ports": ports, "layout": layout, "tls_keys": tls_keys, "via_tshark": via_tshark}
     return _analyze(source, RunningTime(), members, reading)
 
 
 def _analyze(source: Source, time: RunningTime, members: Path | None, reading: Mapping[str, Any]) -> Report:
-    from raft_dissect.content.writes import SAMPLES  # start-up counts: each function imports its own
+    from raft_dissect.content.writes import SAMPLES
     from raft_dissect.results.builder import ReportBuilder
 
     supplied = _read_members(members)
@@ -67,7 +74,7 @@ def _analyze(source: Source, time: RunningTime, members: Path | None, reading: M
 
 
 def _read_members(path: Path | None) -> MemberList | None:
-    from raft_dissect.capture.member_files import read_members  # as above
+    from raft_dissect.capture.member_files import read_members
 
     return None if path is None else read_members(path)
 
@@ -82,12 +89,11 @@ def health(
     members: Path | None = None,
     servers: int = 3,
 ) -> Health:
-    """Return the state of the clusters at the end of a capture, as the command `health` prints it.
+    """Return the state of each cluster at the end of a capture, as the `health` command prints it.
 
-    `servers` is how many servers a healthy cluster has at least. The other arguments and the errors are those of
-    `analyze`.
+    `servers` is the minimum number of servers in a healthy cluster. Other arguments and errors are as for `analyze`.
     """
-    from raft_dissect.report.health import worst  # as above
+    from raft_dissect.report.health import worst
     from raft_dissect.results.condition import conditions
 
     report = analyze(source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark, members=members)
@@ -104,9 +110,9 @@ def events(
     via_tshark: bool = False,
     members: Path | None = None,
 ) -> tuple[ClusterEvent, ...]:
-    """Return the events that `events --json` prints, in the order in which they became certain.
+    """Return the events that `events --json` prints, in the order in which they were detected.
 
-    The arguments and the errors are those of `analyze`.
+    Arguments and errors are as for `analyze`.
     """
     dissection = Dissection(
         source,
@@ -122,7 +128,7 @@ def events(
 
 
 def _events(dissection: Dissection) -> Iterator[ClusterEvent]:
-    from raft_dissect.cluster import Analysis, Clusters  # as above
+    from raft_dissect.cluster import Analysis, Clusters
     from raft_dissect.events import Watch
     from raft_dissect.events.following import Following
     from raft_dissect.events.watch import BEAT_NS
@@ -145,20 +151,20 @@ def statements(
     via_tshark: bool = False,
     keep_rows: int = 0,
 ) -> Iterator[Statement]:
-    """Give the SQL statements of dqlite's clients, in the order of their requests.
+    """Iterate over the SQL statements of dqlite clients, in request order.
 
-    Each one has what was asked and what came of it, and where its time went as far as the capture shows that. They hold
-    content: `understood.normal` is the text without its values. Of the rows of each query the first `keep_rows` are
-    kept. The other arguments and the errors are those of `messages`.
+    Each statement has its request, its outcome and, as far as the capture shows it, a breakdown of its latency.
+    Statements contain private data; `understood.normal` is the SQL with its literals removed. The first `keep_rows`
+    rows of each query are kept. Other arguments and errors are as for `messages`.
     """
-    from raft_dissect.clients import Heard  # as above
+    from raft_dissect.clients import Heard
 
     dissection = Dissection(source, ports=ports, follow=follow, tls_keys=tls_keys, via_tshark=via_tshark, clients=True)
     return _statements(dissection, Heard(keep_rows, at_once=follow))
 
 
 def _statements(dissection: Dissection, heard: Heard) -> Iterator[Statement]:
-    from raft_dissect.clients import Statement  # as above
+    from raft_dissect.clients import Statement
 
     for batch in dissection.batches():
         for item in heard.feed(batch, dissection.take_clients(), dissection.statistics.last_ns):
@@ -174,11 +180,11 @@ def databases(
     tls_keys: Path | None = None,
     via_tshark: bool = False,
 ) -> tuple[Content, ...]:
-    """Give the databases that clusters of dqlite have replicated by the end of a capture, for each cluster.
+    """Return, for each dqlite cluster, the databases that it had replicated by the end of the capture.
 
-    The arguments and the errors are those of `messages`. Payloads are read whatever their size.
+    Payloads of any size are read. Arguments and errors are as for `messages`.
     """
-    from raft_dissect.content import ContentBuilder  # as above
+    from raft_dissect.content import ContentBuilder
 
     builder = ContentBuilder()
     dissection = Dissection(
@@ -203,12 +209,14 @@ def audit(
     tls_keys: Path | None = None,
     via_tshark: bool = False,
 ) -> Verdicts:
-    """Check the clusters whose traffic was captured against the rules of Raft and of C-Raft's protocol.
+    """Check the clusters in a capture against the rules of Raft and of C-Raft's protocol.
 
-    `off` are the ids of rules to skip; the other arguments and the errors are those of `messages`. A healthy cluster
-    has `findings` too, and a capture without Raft has none: look at `violations` and `messages` of the result.
+    `off` lists the ids of rules to skip. Other arguments and errors are as for `messages`.
+
+    To decide pass or fail, check the result's `violations` and `messages`, not its `findings`: a healthy cluster also
+    has findings, and a capture without Raft traffic has none.
     """
-    from raft_dissect.checks.reading import open_for_audit, read_audit  # as above
+    from raft_dissect.checks.reading import open_for_audit, read_audit
 
     dissection = open_for_audit(source, ports=ports, layout=layout, tls_keys=tls_keys, via_tshark=via_tshark)
     return read_audit(dissection, off)[0].verdicts
@@ -224,14 +232,14 @@ def assert_audit_passes(
     tls_keys: Path | None = None,
     via_tshark: bool = False,
 ) -> Verdicts:
-    """Audit a capture in a test, and return what `audit` does if it passes.
+    """Audit a capture in a test, and return the result of `audit` if it passes.
 
-    Raises AssertionError where `raft-dissect audit --require-raft` fails: on a finding at the level `fail_on` or above
-    (`error`, `warning` or `note`), on a capture without Raft messages, and on a damaged or truncated file. Raises
-    ValueError for an unknown level or rule; the other arguments and errors are those of `audit`.
+    Raises AssertionError whenever `raft-dissect audit --require-raft` would fail: on a finding at or above the level
+    `fail_on` (`error`, `warning` or `note`), on a capture without Raft messages, and on a damaged or truncated file.
+    Raises ValueError for an unknown level or rule. Other arguments and errors are as for `audit`.
     """
     __tracebackhide__ = True  # pytest shows the caller's line instead of this function
-    from raft_dissect.checks.assertion import check_options, failure  # as above
+    from raft_dissect.checks.assertion import check_options, failure
     from raft_dissect.checks.reading import open_for_audit, read_audit
 
     check_options(fail_on, off)
@@ -255,11 +263,12 @@ def records(
     """Return an iterator over the rows of a table: flat dictionaries, all with the same keys and types.
 
     `table` is `messages`, `events`, `statements`, or a table of `report --csv`, such as `findings` or `elections`.
-    Server ids are strings, and times are `datetime` objects in UTC. `pandas.DataFrame` takes the result, and with
-    pyarrow so do Polars and DuckDB. Raises ValueError for an unknown table; the other arguments and the errors are
-    those of `analyze`.
+    Server ids are strings, and times are `datetime` objects in UTC. The result can be passed to `pandas.DataFrame` and,
+    if pyarrow is installed, to Polars and DuckDB.
+
+    Raises ValueError for an unknown table. Other arguments and errors are as for `analyze`.
     """
-    from raft_dissect.report.tables import TABLES  # as above
+    from raft_dissect.report.tables import TABLES
     from raft_dissect.report.tabular.facts import fact_table
     from raft_dissect.report.tabular.records import Records
     from raft_dissect.report.times import Clock
@@ -286,7 +295,7 @@ def records(
 
 
 def _message_records(dissection: Dissection) -> Records:
-    from raft_dissect.report.records import MessageRecords  # as above
+    from raft_dissect.report.records import MessageRecords
     from raft_dissect.report.tabular.messages import message_table
     from raft_dissect.report.tabular.records import Records
     from raft_dissect.report.times import Clock
@@ -294,7 +303,7 @@ def _message_records(dissection: Dissection) -> Records:
     known = MessageRecords(dissection.files, Clock())
 
     def batches() -> Iterator[Any]:
-        from raft_dissect.report.tabular.message_columns import message_batches  # it imports pyarrow
+        from raft_dissect.report.tabular.message_columns import message_batches  # loads pyarrow
 
         return message_batches(dissection.batches(), known, dissection.files)
 

@@ -1,4 +1,4 @@
-"""The names that the first release gave to what `raft_dissect.api` and `raft_dissect.audit` have."""
+"""Aliases from the first release, for names that are now in `raft_dissect.api` and `raft_dissect.audit`."""
 
 from raft_dissect.api import audit
 from raft_dissect.audit.builder import AuditBuilder, Whereabouts

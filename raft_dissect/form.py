@@ -1,4 +1,4 @@
-"""Which modules Cython may compile, and whether it did: the package works the same in both forms."""
+"""Report which modules Cython can compile, and which are compiled. Behaviour is the same either way."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def is_compiled(name: str) -> bool:
 
 
 def describe(names: Sequence[str]) -> str:
-    """`compiled` when all of these modules are, `uncompiled` when none is, else with those that are not."""
+    """Return `compiled` if all these modules are compiled, `uncompiled` if none is, or else list the exceptions."""
     plain = [name for name in names if not is_compiled(name)]
     if len(plain) == len(names):
         return "uncompiled"

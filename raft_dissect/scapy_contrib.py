@@ -1,9 +1,8 @@
 # scapy.contrib.description = C-Raft, the consensus protocol of dqlite and cowsql
 # scapy.contrib.status = loads
-"""What `load_contrib("raft_dissect")` loads.
+"""The module that `load_contrib("raft_dissect")` loads.
 
-Scapy executes this file under a name of its own, so it defines nothing: a class that existed twice would not be equal
-to itself.
+Scapy executes this file under another module name, so it only re-exports: a class defined here would exist twice.
 """
 
 from scapy.config import conf
@@ -20,4 +19,4 @@ __all__ = [*_layers, "RaftSession"]
 for _module in [name for name in conf.layers.ldict if name.startswith("raft_dissect.")]:
     del conf.layers.ldict[_module]
 _public = [getattr(layers, name) for name in _layers]
-conf.layers.ldict[__name__] = [one for one in _public if isinstance(one, type) and issubclass(one, Packet)]
+conf.layers.ldict[__name__] = [item for item in _public if isinstance(item, type) and issubclass(item, Packet)]

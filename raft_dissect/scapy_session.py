@@ -24,19 +24,22 @@ if TYPE_CHECKING:
     from raft_dissect.layers import RaftMessage
 
 _MAX_PACKET = 1 << 18
-"""Bytes to ask a socket for: Scapy's default of 65535 cuts packets that offloading has made larger."""
+"""Receive buffer size in bytes. Scapy's default of 65535 truncates packets that offloading has merged."""
 
 
 class RaftSession(DefaultSession):
-    """A Scapy session that gives RPC messages instead of TCP segments.
+    """A Scapy session that yields RPC messages instead of TCP segments.
 
-    It reassembles streams with the engine of this package, so retransmissions, reordering, gaps and messages that
-    share a segment come out right, and needs no port: Raft is recognised by its content, unless `ports` are given, or
-    one. `layout` is one of the wire table's, to prefer where the same bytes belong to several. Without `keep_payload`
-    entries and snapshots come without their data, which saves memory. `on_event` is called with everything else that
-    the engine has to say: gaps and other diagnostics, streams that begin and end.
-    Each packet has the `time` at which it was complete, and `frame`, `stream`, `src`, `dst` and `evidence`.
-    Raises ValueError for a port or a layout that does not exist.
+    It reassembles streams with this package's engine, which handles retransmissions, reordering, gaps and several
+    messages per segment. Each packet has `frame`, `stream`, `src`, `dst`, `evidence`, and the `time` at which it was
+    completed.
+
+    - `ports`: one port or several. By default Raft is recognised by its content, on any port.
+    - `layout`: the wire layout to assume when a message is ambiguous.
+    - `keep_payload`: if false, entries and snapshots have no data, which saves memory.
+    - `on_event`: called with every other engine event, such as diagnostics and streams that open or close.
+
+    Raises ValueError for an invalid port or an unknown layout.
     """
 
     def __init__(
@@ -55,18 +58,18 @@ class RaftSession(DefaultSession):
         self._engine = self._new_engine()
         self._pairing = Pairing()
         self._frames: list[int] = []
-        """The number of packets so far of each file or interface."""
+        """The number of packets so far, per file or interface."""
         self._sources: WeakKeyDictionary[Any, int] = WeakKeyDictionary()
         """The sockets that have not ended, with the index of each."""
 
     def recv(self, sock: SuperSocket) -> Iterator[Packet]:
-        """Scapy's hook: the messages that the next packet of a socket completes."""
+        """Scapy's hook: read one packet from a socket, and yield the messages that it completes."""
         if sock not in self._sources:
             self._sources[sock] = len(self._frames)
             self._frames.append(0)
         source = self._sources[sock]
         try:
-            # Only the link layer: the engine reads the rest from the bytes.
+            # Dissect only the link layer: the engine parses the rest from the raw bytes.
             packet = sock.recv(_MAX_PACKET, stop_dissection_after=Packet)
         except EOFError:
             del self._sources[sock]
@@ -77,16 +80,16 @@ class RaftSession(DefaultSession):
             yield from self.feed(packet, source)
 
     def feed(self, packet: Packet, source: int = 0) -> list[RaftMessage]:
-        """Take one captured packet, from its link layer on; give the messages that it completes.
+        """Process one captured packet, including its link layer, and return the messages that it completes.
 
-        `source` counts files or interfaces from 0.
+        `source` is the 0-based index of the file or interface.
         """
         self._frames.extend([0] * (source + 1 - len(self._frames)))
         self._frames[source] += 1
         return self._packets(self._engine.feed(_as_value(packet, self._frames[source], source)))
 
     def close(self) -> list[RaftMessage]:
-        """The capture is over: give what was still waiting. What is fed after that is a new capture."""
+        """End the capture, and return the messages that were still pending. Later packets start a new capture."""
         engine, self._engine = self._engine, self._new_engine()
         self._frames = []
         found = self._packets(engine.close())

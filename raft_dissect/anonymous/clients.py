@@ -44,7 +44,7 @@ _IDENTIFIERS = ("filename", "columns")
 
 
 def length(message: ClientMessage) -> int:
-    """Bytes of a message on the wire."""
+    """Return the size of a message on the wire, in bytes."""
     return HEAD.size + len(message.body) + message.missing
 
 
@@ -61,7 +61,7 @@ def whole(message: ClientMessage, identifiers: Identifiers) -> Part | None:
 
 
 def beginning(message: ClientMessage, identifiers: Identifiers) -> bytes:
-    """Rebuild the head of a message for which `whole` fails, and its leading numbers and texts."""
+    """Rebuild the header and the leading integer and text fields of a message for which `whole` fails."""
     out = _head(message)
     if message.name in _WITH_ADDRESSES:
         return out
@@ -81,7 +81,7 @@ def _head(message: ClientMessage) -> bytes:
 
 
 def _is_legacy_leader(message: ClientMessage) -> bool:
-    """Before dqlite 1.6 the response has an address and no id, so its first 8 characters would be taken for one."""
+    """Whether this is a leader response from before dqlite 1.6, whose address would be misread as an id."""
     if message.name != "SERVER":
         return False
     text = message.body.partition(b"\0")[0]
@@ -103,7 +103,7 @@ class _Fields:
         self._names = names
 
     def rebuilt(self, name: str, value: Any) -> Any:
-        """Return the replacement of a decoded field; that of an unlisted one is zero or a filler."""
+        """Return the replacement for a decoded field. Fields that are not on the allow-list become zero or filler."""
         if isinstance(value, Value):
             return Value(value.type, _blank(value.value))
         if isinstance(value, tuple):

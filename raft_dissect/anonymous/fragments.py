@@ -18,7 +18,7 @@ _IPV6_HEADER = 40
 
 
 class Datagrams:
-    """Takes all fragments of a capture once, and then has the new payload of each.
+    """Collects all fragments in the first pass, and provides their new payloads in the second.
 
     A reassembled packet has the frame number of the fragment that completed it.
     """
@@ -26,7 +26,7 @@ class Datagrams:
     def __init__(self) -> None:
         self._fragments = Fragments(Counter(), [])
         self._numbers: dict[tuple[int, bytes], int] = {}
-        """The number of the datagram that a fragment belongs to, by frame and key: a frame may hold one in another."""
+        """Datagram number by frame and fragment key. One frame can hold nested fragments."""
         self._wholes: dict[int, Packet] = {}
         """The headers of the complete datagrams."""
         self._contradictory: set[int] = set()
@@ -34,7 +34,10 @@ class Datagrams:
         """The datagram that was rewritten last, cached for its other fragments."""
 
     def take(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> Packet | None:
-        """Return the packet that a fragment completes, if any; only what `rewrite` leaves of it is stored."""
+        """Return the packet that a fragment completes, if any.
+
+        Only its headers, as `rewrite` returns them, are kept.
+        """
         datagram = self._fragments.add(fragment, packet)
         if datagram is None:
             return None
@@ -48,11 +51,11 @@ class Datagrams:
         return whole
 
     def payload(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> bytes:
-        """Return the anonymized payload of a fragment; that of an incomplete datagram is zeros."""
+        """Return the anonymized payload of a fragment; zeros if its datagram is incomplete."""
         size = len(fragment.data)
         number = self._numbers.get((packet.frame, fragment.key))
         if number in self._contradictory:
-            return bytes([packet.frame % 256]) * size  # the copies still contradict each other
+            return bytes([packet.frame % 256]) * size  # keeps overlapping copies inconsistent
         if number is None or number not in self._wholes:
             return bytes(size)
         if self._written is None or self._written[0] != number:

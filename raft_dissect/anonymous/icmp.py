@@ -20,7 +20,7 @@ _ADVERTISEMENT_FLAGS = 0xE0
 _TARGET_END = 24
 _LINK_ADDRESS_OPTIONS = (b"\x01\x01", b"\x02\x01")
 _QUOTED = {ip.TCP: 8, ip.UDP: ip.UDP_WITHOUT_CHECKSUM}
-"""Bytes that are kept of a quoted transport header: ports, and the sequence number or the length."""
+"""Bytes kept of a quoted transport header: the ports, and the sequence number or the length."""
 
 
 def icmpv4(message: bytes, names: Names) -> bytes:

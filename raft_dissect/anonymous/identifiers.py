@@ -14,7 +14,7 @@ _AUTOMATIC_INDEX = re.compile(rb"(sqlite_autoindex_)(.+)(_\d{1,2})", re.DOTALL)
 
 
 class Identifiers:
-    """Gives each name random letters, as many as it has bytes. Digits and punctuation are replaced too."""
+    """Replaces each name with random letters of the same length. Digits and punctuation are replaced too."""
 
     def __init__(self) -> None:
         self._pseudonyms: dict[bytes, bytes] = {}

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 ICMP, TCP, UDP, ICMPV6 = 1, 6, 17, 58
 IPV4_HEADER, IPV6_HEADER = 20, 40
 UDP_WITHOUT_CHECKSUM = 6
-"""Bytes of ports and length. The checksum after them is derived from the payload and the addresses."""
+"""Size of the ports and the length. The checksum after them depends on the payload and the addresses."""
 
 
 def sized(data: bytes, size: int) -> bytes:

@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 
 class MemberResponses:
-    """Takes the segments of all streams in capture order."""
+    """Consumes the segments of all streams, in capture order."""
 
     def __init__(self) -> None:
         self._partial: dict[int, tuple[int, bytes]] = {}  # by stream number: position and bytes so far
 
     def take(self, stream: Stream, chunk: Chunk) -> ClientMessage | None:
-        """Return the response that ends with a segment, if it also began with one."""
+        """Return the response that `chunk` completes, provided that it starts and ends on segment boundaries."""
         position, content = self._partial.pop(stream.number, (0, b""))
         if position + len(content) != chunk.position:
             position, content = chunk.position, b""

@@ -40,7 +40,7 @@ _POINTER_BYTES = 6
 
 
 def handshake(original: wire.Handshake, names: Names) -> bytes:
-    """Rebuild a handshake with the pseudonym of its address; one that the snaplen cut gets a filler."""
+    """Rebuild a handshake with a pseudonymous address, or with filler if the snaplen truncated the address."""
     address = names.advertised(original.address.encode()) or _TEXT * (original.length - _ADDRESS_AT - 1)
     encoded = wire.encode_handshake(original.kind, original.id, address.decode(), original.protocol)
     return encoded[: len(encoded) - len(original.stale)] + padding(original.stale)
@@ -122,10 +122,10 @@ def configuration(data: bytes, names: Names) -> bytes:
 
 
 def padding(memory: bytes) -> bytes:
-    """Replace uninitialized memory by a constant marker.
+    """Replace uninitialized memory with a constant marker.
 
-    The marker has as many non-zero bytes, and looks like text or like a pointer if the memory did. The audit reports
-    exactly that, and releases are told apart by it. Neither the values nor the positions of the bytes survive.
+    The marker has the same number of non-zero bytes, and looks like text or a pointer if the memory did. The audit
+    reports only that, and uses it to identify releases. Neither the values nor the positions of the bytes survive.
     """
     used = len(memory) - memory.count(0)
     if not used:

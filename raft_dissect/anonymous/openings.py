@@ -1,4 +1,4 @@
-"""What identifies a stream that is not Raft: an HTTP head, dqlite's protocol word, the headers of TLS records."""
+"""Keep the bytes that identify a non-Raft stream: an HTTP header, dqlite's protocol word, TLS record headers."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _ALERT_LENGTH, _HELLO_HEAD = 2, 4
 
 
 class Openings:
-    """The sink of one stream's reassembly; `pieces` gives the result at the end."""
+    """The reassembly sink for one stream. Call `pieces` at the end for the result."""
 
     __slots__ = ("_first", "_found", "_headers", "_next", "_partial", "_records", "_start", "has_start", "is_tls")
 
@@ -34,10 +34,10 @@ class Openings:
         self._start = 0  # their position
         self._found: list[tuple[int, bytes]] = []
         self._next: int | None = None  # position of the next TLS record, if the chain of records is unbroken
-        self._partial = b""  # the bytes there, if they are less than a header
+        self._partial = b""  # an incomplete header at that position
         self._records, self._headers = array("q"), bytearray()
         self.is_tls = False
-        """Whether a record was confirmed by its content or by its end. One header alone can be any data."""
+        """Whether a TLS record was confirmed by its content or its boundary. A header alone could be any data."""
 
     def start(self, position: int) -> None:  # noqa: ARG002 - a Sink
         """The SYN was captured."""
@@ -47,7 +47,7 @@ class Openings:
         """The SYN was not captured."""
 
     def data(self, chunk: Chunk) -> None:
-        """Take the next bytes."""
+        """Process the next bytes."""
         if self._first is not None:
             if not self._first:
                 self._start = chunk.position
@@ -62,7 +62,7 @@ class Openings:
             self._next, self._partial = None, b""
 
     def pieces(self) -> Iterator[tuple[int, bytes]]:
-        """Yield what is kept of the stream, with its positions."""
+        """Yield (position, bytes) for the parts of the stream that are kept."""
         if self.is_tls:
             for number, position in enumerate(self._records):
                 yield position, bytes(self._headers[number * records.HEADER : (number + 1) * records.HEADER])
@@ -77,7 +77,7 @@ class Openings:
             if opening.kind not in ("http", "upgrade"):
                 self._first = None
                 if opening.kind == "dqlite_client":
-                    # Midway, a row that holds one integer looks the same, and the "head" would be its value.
+                    # Mid-stream, a row with one integer looks the same, and the "header" would be its value.
                     self._found.append((self._start, first[: _PROTOCOL_WORD + _REQUEST_HEAD * self.has_start]))
                 elif opening.kind == "tls" and self.has_start:
                     self.is_tls = records.is_record(first)
@@ -116,6 +116,6 @@ def _plain_start(kind: int, length: int, content: bytes) -> bytes:
 def _http(head: bytes) -> bytes:
     """Keep the method or the status code, and the length."""
     start = _HTTP_START.match(head)
-    assert start is not None  # `wire.recognise` knows no other heads
+    assert start is not None  # `wire.recognise` accepts no other HTTP headers
     version = b"" if head.startswith(b"HTTP/") else b" HTTP/1.1"
     return (start[0].ljust(len(head) - len(version), b"x") + version)[: len(head)] + _HTTP_END

@@ -9,14 +9,14 @@ from itertools import pairwise
 
 
 class Overlay:
-    """Takes pieces in any order. Every copy of a segment is cut from it, so retransmissions agree with each other."""
+    """Accepts pieces in any order. Every copy of a segment is read from it, so retransmissions stay consistent."""
 
     __slots__ = ("_data", "_offsets", "_runs", "_sizes", "_starts")
 
     def __init__(self) -> None:
         self._data = bytearray()
         self._starts, self._offsets, self._sizes = array("q"), array("q"), array("I")  # of each piece
-        self._runs = array("q")  # the pieces that start before the end of their predecessor
+        self._runs = array("q")  # indexes of pieces that start before the previous one ends
 
     def put(self, position: int, data: bytes) -> None:
         """Add a piece. A piece that lies inside another one is dropped."""
@@ -31,7 +31,7 @@ class Overlay:
         self._data += data
 
     def read(self, position: int, size: int) -> bytes:
-        """Return `size` bytes from a position on."""
+        """Return `size` bytes starting at `position`."""
         if self._runs:
             self._sort()
         out = bytearray(size)

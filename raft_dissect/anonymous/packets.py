@@ -37,7 +37,7 @@ _VXLAN_PORTS, _GENEVE_PORT = (4789, 8472), 6081
 _VXLAN_VALID = 0x08
 _MAX_HEADERS = 32
 _MAX_LINK_PADDING = 26
-"""Bytes after an IP header without payload in the smallest Ethernet frame."""
+"""Maximum padding after an IP header without payload, in a minimum-size Ethernet frame."""
 
 
 def rewrite(packet: Packet, names: Names, payloads: Payloads) -> bytes:
@@ -48,17 +48,17 @@ def rewrite(packet: Packet, names: Names, payloads: Payloads) -> bytes:
 class _Layers:
     """Walks the headers of one packet.
 
-    Each method takes the offset of a header and returns the anonymized bytes from there on. It returns fewer, or none,
-    where it stops understanding the packet. VLAN ids, MPLS labels, session ids and tunnel keys are zero.
+    Each method takes the offset of a header, and returns the anonymized bytes from there on. The result ends early at
+    the first unknown protocol. VLAN ids, MPLS labels, session ids and tunnel keys become zero.
     """
 
     def __init__(self, packet: Packet, names: Names, payloads: Payloads) -> None:
         self._packet = packet
-        self._data = packet.data  # ends with the innermost IP packet so far: link padding is not part of it
+        self._data = packet.data  # truncated to the innermost IP packet so far, to exclude link padding
         self._names = names
         self._payloads = payloads
         self._depth = 0
-        self._valid_headers = 0  # of ARP and IP
+        self._valid_headers = 0  # ARP and IP headers seen
 
     def link(self) -> bytes:
         data, link = self._data, LINK_TYPES.get(self._packet.link_type)
@@ -83,7 +83,7 @@ class _Layers:
         return self._names.mac(ip.sized(self._data[at : at + 6], 6))
 
     def _cooked_address(self, length: int, at: int) -> bytes:
-        """On a tunnel device this field holds an IP address, and its unused bytes are uninitialized."""
+        """Rebuild the link address of a cooked header. Only a MAC is kept: tunnel devices put an IP address here."""
         return ip.sized(self._mac(at) if length == 6 else b"", 8)
 
     def _ethernet(self, at: int) -> bytes:
@@ -119,7 +119,7 @@ class _Layers:
     def _mpls(self, at: int) -> bytes:
         if not self._number(at + 2, 1) & 1:
             return bytes(4) + self._network(_MPLS[0], at + 4)
-        # Nothing says what follows the last label, and the MAC address in a pseudowire can begin like an IP header.
+        # MPLS has no protocol field, and the MAC address in a pseudowire can look like the start of an IP header.
         at += 4
         length = self._number(at + 2) if self._number(at, 1) >> 4 == 4 else ip.IPV6_HEADER + self._number(at + 4)
         is_ip = 0 <= self._packet.original_length - at - length <= _MAX_LINK_PADDING
@@ -173,7 +173,7 @@ class _Layers:
         return self._payloads(fragment, self._packet) if isinstance(fragment, Fragment) else b""
 
     def _transport(self, protocol: int, at: int, hosts: bytes) -> bytes:
-        """`hosts` are the pseudonyms of source and destination, which checksums cover."""
+        """Rebuild the transport layer. `hosts` are the source and destination pseudonyms, which checksums cover."""
         if protocol == ip.TCP:
             segment = decode_segment(self._packet)
             if not isinstance(segment, Segment) or segment.tcp != at:
@@ -205,7 +205,7 @@ class _Layers:
         return self._tunnel(header, self._number(at + 2), at)
 
     def _tunnel(self, header: bytes, ethertype: int, at: int) -> bytes:
-        """A port number does not prove a tunnel: without a valid ARP or IP header inside, this is user data."""
+        """Rebuild a tunnel. A port number is no proof: without a valid inner ARP or IP header, this is user data."""
         before, start = self._valid_headers, at + len(header)
         inner = self._ethernet(start) if ethertype == _BRIDGED else self._network(ethertype, start)
         return header + inner if self._valid_headers > before else b""

@@ -1,8 +1,8 @@
 """Skeletons of the SQLite pages in dqlite's commands, from which the report can still count writes by table.
 
-A skeleton is a new page of the same type. It has no rows, no row ids and no byte of the original. It has links to the
-other pages that the sampled commands write, whose numbers those commands show anyway. Only the pages that hang below
-page 1 are read as the schema, and of them only type, pseudonyms and root page of tables and indexes are written.
+A skeleton is a new page of the same type, with no rows, no row ids and no byte of the original. It keeps the links to
+other pages that the sampled commands write, whose numbers those commands show anyway. Only descendants of page 1 are
+read as the schema. For each table and index in it, only the type, pseudonyms and root page are written.
 """
 
 from __future__ import annotations
@@ -49,7 +49,7 @@ class Commands:
         self._by_database: dict[bytes, dict[bytes, Command]] = {}  # by name, then by tag
 
     def take(self, tag: bytes, data: bytes) -> None:
-        """Take the data of an entry; it is ignored unless it is, to the byte, a dqlite command with pages."""
+        """Record the data of an entry. It is ignored unless it is exactly one dqlite command with pages."""
         try:
             command = decode_command(data)
         except MalformedError:
@@ -61,7 +61,7 @@ class Commands:
             self._by_database.setdefault(name, {}).setdefault(tag, command)
 
     def skeletons(self) -> dict[bytes, bytes]:
-        """Return the rebuilt commands by their tags. Each holds a part of its tag, so different ones still differ."""
+        """Return the rebuilt commands by tag. Each embeds part of its tag, so different commands stay different."""
         skeletons = {}
         for name, commands in self._by_database.items():
             database = _Database({n for command in commands.values() for n in command.page_numbers}, self._identifiers)
@@ -120,7 +120,7 @@ class _Database:
         return (number if number in self._written else 0).to_bytes(_LINK, "big")
 
     def _other(self, page: bytes) -> tuple[bytearray, list[int]]:
-        """The same as `_btree` for any other page. An overflow page begins with the number of the next one."""
+        """Like `_btree`, for any other page. An overflow page starts with the number of the next one."""
         out = bytearray(self._link(int.from_bytes(page[:_LINK], "big")).ljust(len(page), b"\0"))
         return out, list(range(_FILE_HEADER.size + _PAGE_HEADER.size, len(page)))
 
@@ -133,7 +133,7 @@ class _Database:
             cells += self._schema_rows(tree)
         overflows = (cell.overflow for cell in tree.cells() if cell.overflow and cell.overflow in self._written)
         cells += (_overflowing(tree.kind, len(page), self._link(first)) for first in overflows)
-        if len(tree) and not cells:  # the report takes an empty page for a freed one
+        if len(tree) and not cells:  # the report would treat an empty page as freed
             cells = [_Cell(blank)]
         prefix = _file_header(page) if number == SCHEMA else b""
         return _laid_out(prefix, tree.kind, right if tree.is_interior else b"", cells, len(page))
@@ -198,9 +198,9 @@ def _fill(out: bytearray, free: list[int], before: bytes, changed: int) -> None:
         out[at] ^= _FILLER
 
 
-def _distance(one: bytes, other: bytes | bytearray) -> int:
+def _distance(page: bytes, other: bytes | bytearray) -> int:
     """The number of bytes in which two pages differ."""
-    return len(one) - (int.from_bytes(one, "big") ^ int.from_bytes(other, "big")).to_bytes(len(one), "big").count(0)
+    return len(page) - (int.from_bytes(page, "big") ^ int.from_bytes(other, "big")).to_bytes(len(page), "big").count(0)
 
 
 def _varint(number: int) -> bytes:

@@ -1,4 +1,4 @@
-"""The data of entries and snapshots: a tag instead of the content, and page skeletons where the report samples."""
+"""Replace the data of entries and snapshots with tags, or with page skeletons where the report samples it."""
 
 from __future__ import annotations
 
@@ -39,12 +39,12 @@ class Payloads:
     def __init__(self, identifiers: Identifiers) -> None:
         self._key = token_bytes()
         self._commands = Commands(identifiers)
-        # Any copy of an entry may be the one that is sampled, so none is written before the end.
+        # Any copy of an entry may be the sampled one, so all are written only at the end.
         self._notes = bytearray()
-        self._blocks: deque[bytes] = deque()  # of earlier notes, compressed: there may be millions
+        self._blocks: deque[bytes] = deque()  # earlier notes, compressed because there may be millions
 
     def take(self, message: Message, position: int) -> Iterator[tuple[int, Part]]:
-        """Take a message whose payload begins at a stream position; yield the configurations in it."""
+        """Record a message whose payload starts at stream offset `position`, and yield the configurations in it."""
         crcs = message.digests or ()
         if message.type == table.INSTALL_SNAPSHOT and crcs and crcs[0] is not None:
             self._note(message, position, message.payload_length or 0, message.fields["last_index"], crcs[0])

@@ -31,7 +31,7 @@ _COMMON_HOSTS = frozenset(
 )
 """Addresses that are the same in every network, and the only ones that are kept."""
 _COMMON_NAMES = (b"", b"localhost", b"1")
-"""The same of names; the first server of LXD advertises 1."""
+"""Names that are kept for the same reason. The first server of LXD advertises `1`."""
 _COMMON_MACS = (bytes(6), b"\xff" * 6)
 _GROUP_BIT, _LOCAL_BIT = 1, 2
 _OCTETS = (range(10), range(10, 100), range(100, 256))
@@ -51,7 +51,7 @@ _ATTEMPTS = 20
 
 
 class Names(Protocol):
-    """Maps addresses: `Seen` does in the first pass, `Pseudonyms` in the second."""
+    """Maps addresses. It is implemented by `Seen` in the first pass, and by `Pseudonyms` in the second."""
 
     def host(self, address: bytes) -> bytes:
         """Map an IPv4 or IPv6 address."""
@@ -86,7 +86,7 @@ class Seen:
 
 
 class Pseudonyms:
-    """Has a pseudonym for everything that was seen. Whatever was not seen becomes zeros or letters, never itself."""
+    """Maps everything that `Seen` collected to a pseudonym. Anything else becomes zeros or letters."""
 
     def __init__(self, seen: Seen) -> None:
         self._key = token_bytes()
@@ -138,7 +138,7 @@ def _advertised(address: bytes, map_host: Callable[[bytes], bytes], map_name: Ca
 
 
 def _packed(family: int, text: bytes) -> bytes:
-    """The IP address that a text spells; empty if it spells none."""
+    """Parse an IP address to its packed form; empty if the text is not one."""
     try:
         return socket.inet_pton(family, text.decode("ascii"))
     except (OSError, ValueError):
@@ -150,7 +150,7 @@ def _is_ipv6_group(address: bytes) -> bool:
 
 
 def _host_pseudonyms(hosts: Collection[bytes]) -> dict[bytes, bytes]:
-    """Draw pseudonyms until none of them is a real address of the capture, which nearly always holds at once."""
+    """Draw pseudonyms until none is a real address of the capture. The first attempt nearly always succeeds."""
     ipv4 = [host for host in hosts if len(host) == _IPV4]
     ipv6 = {host.hex().encode(): host for host in hosts if len(host) > _IPV4 and not _is_ipv6_group(host)}
     for _ in range(_ATTEMPTS):
@@ -164,9 +164,9 @@ def _host_pseudonyms(hosts: Collection[bytes]) -> dict[bytes, bytes]:
 def _moved(
     addresses: Collection[bytes], class_of: Callable[[int, bytes], Sequence[int]], prefix: bytes = b""
 ) -> Iterable[tuple[bytes, bytes]]:
-    """Pair addresses that share a prefix with a replacement for the rest, in the same order.
+    """Yield each address under `prefix` with a replacement for its remaining bytes, preserving their order.
 
-    `class_of` gives the values that can replace a byte after a prefix.
+    `class_of` returns the values that can replace a byte after a given prefix.
     """
     if not addresses:
         return
@@ -202,12 +202,12 @@ def _nibble_class(value: int, prefix: bytes) -> Sequence[int]:
 
 
 def _shape(name: bytes) -> bytes:
-    """The positions of digits and separators, by which a name is told from an address and split from its port."""
+    """Return the pattern of digits and separators, which distinguishes names from addresses and locates the port."""
     return bytes(byte if byte in _SEPARATORS else ord("0") if byte in _DIGITS else ord("a") for byte in name)
 
 
 def _renamed(shape: bytes, names: Sequence[bytes]) -> Iterable[tuple[bytes, bytes]]:
-    """Pair names with random ones of their shape, in the same order; these repeat only if the shape has too few."""
+    """Pair names with random names of the same shape, preserving order. They repeat only if the shape has too few."""
     alphabets = [{ord("0"): _DIGITS, ord("a"): _LETTERS}.get(byte, bytes([byte])) for byte in shape]
     drawn = {bytes(map(_RANDOM.choice, alphabets)) for _ in range(4 * len(names) + 100)}
     unused = drawn.difference(names, _COMMON_NAMES)

@@ -21,9 +21,9 @@ Item = Packet | ProcessEvent | TimePassed
 
 
 class Anonymizer:
-    """Give every item of a capture to `look`, call `finish`, then give the same items to `rewritten`.
+    """Pass every item of a capture to `look`, call `finish`, and then pass the same items to `rewritten`.
 
-    Frames must count from 1 without gaps.
+    Frame numbers must count from 1 without gaps.
     """
 
     def __init__(self) -> None:
@@ -32,13 +32,13 @@ class Anonymizer:
         self._datagrams = Datagrams()
 
     def look(self, item: Item) -> None:
-        """Take an item in the first pass."""
+        """Process an item in the first pass."""
         if isinstance(item, Packet):
-            self._look_at_packet(item)
+            self._scan_packet(item)
         elif isinstance(item, ProcessEvent):
             _process_event(item, self._seen)
 
-    def _look_at_packet(self, packet: Packet) -> None:
+    def _scan_packet(self, packet: Packet) -> None:
         self._headers(packet)
         found: Segment | Fragment | str | None = decode_segment(packet)
         whole: Packet | None = packet
@@ -76,7 +76,7 @@ class Anonymizer:
 
 
 def _process_event(event: ProcessEvent, names: Names) -> ProcessEvent:
-    """Build a new event from the listed fields, so that one that is added later is dropped."""
+    """Build a new event from an explicit list of fields, so that fields added later are dropped."""
 
     def pseudonym(host: str) -> str:
         return host_text(names.host(ip_address(host).packed))

@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 _NO_STREAM = -1
 _MAX_HANDSHAKE = 8192
 _MAX_PENDING = 32 * 1024 * 1024
-"""Bytes of all streams that wait behind gaps before the gaps are given up."""
+"""Maximum bytes buffered behind gaps, over all streams. Beyond it, the gaps are skipped."""
 
 
 class Streams:
-    """Takes every packet once; after `close` and `name` it has the new payload of each segment."""
+    """Consumes every packet once. After `close` and `name`, it provides the new payload of each segment."""
 
     def __init__(self, seen: Names) -> None:
         """`seen` collects the addresses inside messages."""
@@ -51,14 +51,14 @@ class Streams:
         self._with_addresses: list[tuple[int, int, Callable[[Names], bytes]]] = []
         self._unverified: list[tuple[int, int, int, bytes]] = []  # client messages: stream, start, end, new bytes
         self._handshakes: dict[int, tuple[int, Handshake]] = {}  # not written yet, with their positions
-        self._broken_handshakes: dict[int, tuple[int, str]] = {}  # the same, with the part that is wrong
+        self._broken_handshakes: dict[int, tuple[int, str]] = {}  # likewise, with the malformed part
         self._openings: dict[int, tuple[Reassembly, Openings]] = {}
         self._pending = 0
         self._members = MemberResponses()
         self._streams, self._starts, self._ends = array("q"), array("q"), array("q")  # by packet
 
     def feed(self, packet: Packet, segment: Segment | None) -> None:
-        """Take the next packet, and the TCP segment that it completes."""
+        """Process the next packet, and the TCP segment that it completes."""
         events = self._engine.feed(packet)
         found = None if segment is None else self._engine.position(segment)
         stream, start, end = _NO_STREAM, 0, 0
@@ -99,7 +99,7 @@ class Streams:
         return bytes(size) if overlay is None else overlay.read(self._starts[frame - 1], size)
 
     def _reassemble(self, stream: int, chunk: Chunk, segment: Segment) -> None:
-        """Follow what the engine passes over: HTTP heads and TLS records."""
+        """Reassemble the data that the engine skips: HTTP headers and TLS records."""
         if not segment.length and not segment.flags & SYN:
             return
         if stream not in self._openings:
@@ -166,7 +166,7 @@ class Streams:
             self._put(stream, position, part)
 
     def _put_handshake(self, stream: int) -> None:
-        """Write a handshake that a SYN precedes or a message follows. Other data can look like one, id included."""
+        """Write a pending handshake, once a SYN or a following message confirms that it is not other data."""
         if stream in self._handshakes:
             position, handshake = self._handshakes.pop(stream)
             self._put(stream, position, partial(messages.handshake, handshake))
@@ -181,9 +181,9 @@ class Streams:
             self._unverified.append((stream, start, end, clients.beginning(message, self._identifiers)))
 
     def _put_unverified(self) -> None:
-        """Write client messages that do not decode only if they begin and end with segments.
+        """Write the client messages that do not decode, but only if they start and end on segment boundaries.
 
-        After a gap, an integer in a row can pass for the head of a message, and would be written as its length.
+        After a gap, an integer in a row can look like a message header, and would leak as its length.
         """
         unmatched = {(stream, at) for stream, start, end, _ in self._unverified for at in (start, end)}
         for boundaries in (self._starts, self._ends):

@@ -1,4 +1,4 @@
-"""TCP headers: everything that loss, latency and flow control are measured from, and a checksum of the new bytes."""
+"""Rebuild TCP headers: keep the fields that show loss, latency and flow control, and recompute the checksum."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Why an audit fails a test, in words for the log of a CI job."""
+"""Failure messages of `assert_audit_passes`, written for the log of a CI job."""
 
 from __future__ import annotations
 

@@ -33,7 +33,7 @@ def in_loop(check: Check, paths: Sequence[str]) -> Results:
 
 
 def in_pool(check: Check, paths: Sequence[str], jobs: int) -> Results:
-    """A worker that dies breaks the pool. Each capture that was running is then retried alone, to find the cause."""
+    """Run the check in a process pool. If a worker dies, retry each interrupted capture alone to find the cause."""
     waiting = deque(range(len(paths)))
     while waiting:
         for interrupted in (yield from _until_broken(check, paths, waiting, jobs)):
@@ -45,7 +45,7 @@ def _until_broken(
     check: Check, paths: Sequence[str], waiting: deque[int], jobs: int
 ) -> Generator[tuple[int, Checked], None, list[int]]:
     """Take captures from `waiting` until there are no more or a worker dies; return those that were interrupted."""
-    from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, wait  # a loop does without
+    from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, wait  # imported lazily: `in_loop` does not need it
 
     running: dict[Future[Checked], int] = {}
     with _pool(min(jobs, len(waiting))) as pool:
@@ -64,10 +64,10 @@ def _until_broken(
 
 @contextmanager
 def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
-    import multiprocessing  # as above
+    import multiprocessing  # imported lazily: `in_loop` does not need it
     from concurrent.futures import ProcessPoolExecutor
 
-    # A forked worker needs no imports, and has the module loader of the zipapp. No other thread runs at this point.
+    # A forked worker needs no imports, and inherits the zipapp's module loader. No other thread is running yet.
     context = multiprocessing.get_context("fork" if sys.platform == "linux" else "spawn")
     with ProcessPoolExecutor(jobs, context, initializer=_prepare_worker) as pool:
         try:
@@ -80,7 +80,7 @@ def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
 
 def _prepare_worker() -> None:
     """Leave Ctrl-C to the main process, and exit if that is killed."""
-    from multiprocessing import parent_process  # as above
+    from multiprocessing import parent_process  # imported lazily: `in_loop` does not need it
     from threading import Thread
 
     def exit_with_parent() -> None:
@@ -93,9 +93,10 @@ def _prepare_worker() -> None:
 
 
 def on_dask(check: Check, paths: Sequence[str], address: str) -> Results:
-    """The scheduler retries the tasks of a worker that dies. Raises UnavailableError if the cluster fails.
+    """Run the check on a Dask cluster, whose scheduler retries the tasks of dead workers.
 
-    It turns logging off for good: Dask logs a traceback for each failed connection, even while the process exits.
+    Raises UnavailableError if the cluster fails. Disables logging permanently, because Dask logs a traceback for each
+    failed connection, even while the process exits.
     """
     try:
         from distributed import Client  # an optional package
@@ -111,13 +112,13 @@ def on_dask(check: Check, paths: Sequence[str], address: str) -> Results:
     try:
         with client:
             yield from _dask_results(client, check, paths)
-    except Exception as error:  # `check` raises nothing, so this is an error of the cluster
+    except Exception as error:  # `check` never raises, so the cluster failed
         advice = "Check that the scheduler runs, and that it and all workers have this release of raft_dissect."
         raise UnavailableError(address, f"the Dask cluster failed ({type(error).__name__})", (advice,)) from error
 
 
 def _dask_results(client: Any, check: Check, paths: Sequence[str]) -> Results:
-    from distributed import KilledWorker, as_completed  # as above
+    from distributed import KilledWorker, as_completed  # an optional package
 
     futures = client.map(check, list(paths), key="raft-dissect", pure=False)
     positions = {future.key: position for position, future in enumerate(futures)}

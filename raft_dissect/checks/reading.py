@@ -34,8 +34,8 @@ def open_for_audit(source: Source, **reading: Any) -> Dissection:
 
 
 def read_audit(dissection: Dissection, off: Collection[str]) -> tuple[Audited, str | None]:
-    """Audit a capture without the rules that are `off`; return the result, and the damage as `read_all` does."""
-    from raft_dissect.audit.builder import AuditBuilder  # a check of health does without the rules
+    """Audit a capture, skipping the rules in `off`. Return the result, and any damage as `read_all` describes it."""
+    from raft_dissect.audit.builder import AuditBuilder  # imported lazily: `health` needs no rules
     from raft_dissect.report.audit.words import Audited
 
     builder = AuditBuilder(off)

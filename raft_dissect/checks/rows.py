@@ -42,10 +42,10 @@ class Problem(NamedTuple):
 
 class Checked(NamedTuple):
     values: Mapping[str, Any] = {}
-    """Those of `AUDIT` or of `HEALTH`; none if nothing could be read."""
+    """The columns of `AUDIT` or `HEALTH`; empty if nothing could be read."""
     problem: Problem | None = None
     fails: bool = False
-    """Whether the audit found what it should fail on."""
+    """Whether the audit has a finding at or above the `fail_on` level."""
 
 
 def check_capture(check: Callable[[Sequence[str]], Checked], path: str) -> Checked:
@@ -57,7 +57,7 @@ def check_capture(check: Callable[[Sequence[str]], Checked], path: str) -> Check
         return Checked(problem=Problem("unavailable", _describe(error, path)))
     except CaptureError as error:
         return Checked(problem=Problem("damaged", _describe(error, path)))
-    except Exception as error:  # the other captures still get their rows; its message may quote captured data
+    except Exception as error:  # keep checking other captures; omit the message, which may quote captured data
         return Checked(
             problem=Problem("internal", f"internal error ({type(error).__name__}); check this capture alone")
         )
@@ -71,7 +71,7 @@ def _describe(error: CaptureError, path: str) -> str:
 
 
 def _files_in(folder: str) -> tuple[list[str], CaptureError | None]:
-    """The captures directly in a folder, and the error of the first unreadable file that is named like one.
+    """Return the captures directly in a folder, and the error of the first unreadable file named like a capture.
 
     Other files, such as logs, are ignored. Raises CaptureError if there is no capture.
     """
@@ -94,17 +94,17 @@ def _files_in(folder: str) -> tuple[list[str], CaptureError | None]:
 
 def audit_row(files: Sequence[str], *, reading: Mapping[str, Any], off: Collection[str], fail_on: FailOn) -> Checked:
     """Audit one capture; `reading` are arguments of `Dissection`. Repeats of a finding count once."""
-    from raft_dissect.report.audit.words import LEVELS, fails, level  # a check of health does without
+    from raft_dissect.report.audit.words import LEVELS, fails, level  # `health` does not need it
 
     dissection = open_for_audit(files, **reading)
     audited, damage = read_audit(dissection, off)
     findings, messages = audited.verdicts.findings, audited.verdicts.messages
     levels = Counter(map(level, findings))
-    worst = next((one for one in LEVELS if levels[one] and one != "chat"), None)
+    worst = next((name for name in LEVELS if levels[name] and name != "chat"), None)
     values = {
         "result": worst or ("ok" if messages else "no_raft"),
         "messages": messages,
-        **{f"{one}s": levels[one] for one in LEVELS if one != "chat"},
+        **{f"{name}s": levels[name] for name in LEVELS if name != "chat"},
         "rules": sorted({finding.rule.id for finding in findings if level(finding) == worst}),
     }
     return Checked(values, _problem(dissection, damage), fails(findings, fail_on))
@@ -113,8 +113,8 @@ def audit_row(files: Sequence[str], *, reading: Mapping[str, Any], off: Collecti
 def health_row(
     files: Sequence[str], *, reading: Mapping[str, Any], servers: int, zone: tzinfo, names: Mapping[str, str]
 ) -> Checked:
-    """The state of the worst cluster at the end of one capture; `reading` are arguments of `Dissection`."""
-    from raft_dissect.report.health import health_lines, worst  # an audit does without
+    """Check the health of one capture, and describe its worst cluster. `reading` are arguments of `Dissection`."""
+    from raft_dissect.report.health import health_lines, worst  # `audit` does not need it
     from raft_dissect.report.times import Clock
     from raft_dissect.report.words import names_in
     from raft_dissect.results.builder import ReportBuilder
@@ -125,7 +125,7 @@ def health_row(
     damage = read_all(dissection, builder.feed)
     report = builder.report(dissection)
     found = conditions(report, reading["ports"] or (), servers)
-    shown = next(one for one in found if one.state == worst(found))
+    shown = next(condition for condition in found if condition.state == worst(found))
     (line,) = health_lines([shown], Clock(zone, time.clock_ns), names_in(report.all_clusters, names))
     values = {
         "state": shown.state,
@@ -144,6 +144,6 @@ def _problem(dissection: Dissection, damage: str | None) -> Problem | None:
     decryption = dissection.decryption
     if decryption is None or not decryption.required:
         return None
-    from raft_dissect.tls.words import fits_nothing, remarks  # few captures are of TLS
+    from raft_dissect.tls.words import fits_nothing, remarks  # imported lazily: few captures have TLS
 
     return Problem("unavailable", "; ".join(remarks(decryption))) if fits_nothing(decryption) else None

@@ -1,7 +1,7 @@
-"""What dqlite's clients had executed: statements and transactions, and why they took so long.
+"""The statements and transactions of dqlite clients, and the causes of their latency.
 
-Client traffic passes the same separate stages as Raft: framing in `streams/`, values in `values/clients.py`,
-statements here, and output in `report/clients/`.
+Client traffic goes through the same stages as Raft: framing in `streams/`, values in `values/clients.py`, statements
+here, and output in `report/clients/`.
 """
 
 from raft_dissect.clients.heard import Heard

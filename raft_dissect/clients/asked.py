@@ -1,4 +1,4 @@
-"""What a request asks to execute: clients ask the same again and again, so the last ones are remembered."""
+"""Decode the statement that a request executes. Clients repeat their requests, so recent results are cached."""
 
 from __future__ import annotations
 
@@ -17,21 +17,21 @@ if TYPE_CHECKING:
 _WITH_NUMBER = (REQUEST_NUMBERS["EXEC"], REQUEST_NUMBERS["QUERY"])
 _WORD = 8
 _LONGEST = 4096
-"""Bytes of a request that is remembered."""
+"""Maximum size in bytes of a cached request."""
 
 
 class Asked(NamedTuple):
     database: int = 0
-    """Its number on the connection."""
+    """The database's id on this connection."""
     statement: int = 0
-    """The number of one that was prepared."""
+    """The id of a prepared statement."""
     sql: str | None = None
-    """The text of one that was not."""
+    """The SQL text, unless the request executes a prepared statement."""
     understood: Sql | None = None
 
 
 def asked(request: ClientMessage) -> Asked:
-    """What is in a request up to the values for its parameters, which are decoded when somebody asks for them."""
+    """Decode a request up to its parameter values, which are decoded separately on demand."""
     if request.missing:
         try:
             return _asked(request.fields)

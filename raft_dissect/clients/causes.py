@@ -1,4 +1,4 @@
-"""Why statements took so long, or failed: what their leader replicated meanwhile, and who was writing."""
+"""Explain slow and failed statements by the Raft entries that they became and by the holders of the write lock."""
 
 from __future__ import annotations
 
@@ -17,18 +17,18 @@ _READING = frozenset(("SELECT", "VALUES", "EXPLAIN"))
 
 
 class Causes:
-    """Takes what servers say to each other, and then the statements in the order in which they were answered."""
+    """Consumes Raft messages, and then annotates statements in response order."""
 
     def __init__(self) -> None:
         self._writes = Writes()
         self._locks = Locks()
 
     def note(self, batch: MessageBatch) -> None:
-        """Learn what leaders replicate."""
+        """Record the entries that leaders replicate."""
         self._writes.note(batch)
 
     def explain(self, statement: Statement) -> Statement:
-        """The statement with its entries, and with who kept it from writing."""
+        """Return the statement with its Raft entries and the lock holder that blocked it."""
         statement = self._outside_rolled_back(statement)
         if statement.failure is not None and statement.failure.is_busy:
             statement = statement._replace(locked_by=self._locks.holder(statement))
@@ -43,7 +43,7 @@ class Causes:
         return statement if write is None else statement._replace(write=write)
 
     def _outside_rolled_back(self, statement: Statement) -> Statement:
-        """The statement without its transaction, if an earlier error turns out to have rolled that back."""
+        """Return the statement without its transaction, if an earlier error turns out to have rolled that back."""
         transaction = statement.transaction
         if transaction is None or transaction.failed is None or statement.begun <= transaction.failed:
             return statement
@@ -55,14 +55,14 @@ class Causes:
         return statement._replace(transaction=None)
 
     def _commits_by_itself(self, statement: Statement, transaction: Transaction) -> bool:
-        """Whether a write became a Raft entry, which it cannot inside a transaction."""
+        """Whether a write became a Raft entry of its own, which is impossible inside a transaction."""
         if transaction.end in ("committed", "rolled_back") or statement.outcome != "done":
             return False  # the server has accepted a COMMIT or ROLLBACK, so the transaction was still open
         return statement.understood is not None and statement.understood.writes and self._writes.has_entry(statement)
 
 
 def _most_entries(statement: Statement) -> int:
-    """How many entries a statement can have become: one for each change, or one for the transaction that it commits."""
+    """Return the most entries that a statement can produce: one per write, or one if it commits a transaction."""
     transaction, sql = statement.transaction, statement.understood
     if statement.outcome != "done" or statement.request.type == _PREPARE:
         return 0

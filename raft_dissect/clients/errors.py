@@ -1,7 +1,7 @@
-"""Error messages of SQLite and dqlite without the values that they quote.
+"""Redact the values that error messages of SQLite and dqlite quote.
 
-A message can hold any value, quoted or not: RAISE() makes it up entirely, and a failed CHECK is named after its
-expression. So only messages on an allow-list are shown, with their variable parts checked.
+A message can contain any value, quoted or not: RAISE() supplies the whole text, and a failed CHECK is named after its
+expression. So only messages on an allow-list are shown, and their variable parts are checked.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from raft_dissect.clients.sql import TokenKind, tokenize
 from raft_dissect.wire.client_table import CONSTRAINT_TRIGGER, FAILURES, primary_code
 
 MAX_MESSAGE = 1000
-"""Characters of a message that are examined: its beginning and its end. The middle of a longer one is a quotation."""
+"""Maximum characters examined, half from each end. The middle of a longer message is always quoted input."""
 
 _MEANINGS = {
     1: "SQL logic error",
@@ -224,7 +224,7 @@ def _pattern(template: str) -> re.Pattern[str]:
 
 
 def _filled(template: str, parts: tuple[str, ...], normal: str) -> str:
-    """The template with those of a message's variable parts that are safe to show."""
+    """Fill a template with the variable parts that are safe to show, and `?` for the others."""
     kinds = _PART.findall(template)
     names = _names(normal) if "name" in kinds else set()
     shown = [part if _is_safe(kind, part, names) else "?" for kind, part in zip(kinds, parts, strict=True)]
@@ -238,6 +238,6 @@ def _is_safe(kind: str, part: str, names: set[str]) -> bool:
 
 
 def _names(normal: str) -> set[str]:
-    """The words that a normal form shows, without quotes and in lower case, and the names of SQLite's schemas."""
+    """Return the words of a normal form, unquoted and in lower case, plus the names of SQLite's schemas."""
     words = (normal[start:end] for kind, start, end in tokenize(normal) if kind in (TokenKind.NAME, TokenKind.KEYWORD))
     return {"main", "temp", *(word.strip('"`[]').lower() for word in words)}

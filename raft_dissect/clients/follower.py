@@ -1,4 +1,4 @@
-"""From the exchanges of clients to their statements: what each connection has opened, prepared and begun."""
+"""Turn request/response pairs into statements, tracking each connection's databases, statements and transaction."""
 
 from __future__ import annotations
 
@@ -27,22 +27,22 @@ _OPEN, _PREPARE, _FINALIZE = (REQUEST_NUMBERS[name] for name in ("OPEN", "PREPAR
 _PREPARED = (REQUEST_NUMBERS["EXEC"], REQUEST_NUMBERS["QUERY"])
 _EXECUTING = frozenset((*_PREPARED, REQUEST_NUMBERS["EXEC_SQL"], REQUEST_NUMBERS["QUERY_SQL"]))
 _RESULT = RESPONSE_NUMBERS["RESULT"]
-_ENDS_OF_KNOWLEDGE = ("capture_end", "limit")
-"""Why a connection is followed no longer, although it goes on."""
+_UNTRACKED = ("capture_end", "limit")
+"""Close reasons that mean that tracking stopped, although the connection may still be open."""
 _UNKNOWN: tuple[str | None, Sql | None] = None, None
-"""Text of a statement that was prepared before the capture."""
+"""Placeholder for a statement that was prepared before the capture."""
 MAX_PREPARED = 10_000
-"""Prepared statements of one connection whose text is kept; real clients have dozens."""
+"""Maximum prepared statements per connection whose text is kept. Real clients have dozens."""
 MAX_PREPARED_TEXT = 16 << 20
-"""Characters of their texts together. The text of a statement past either limit is unknown."""
+"""Maximum total characters of those texts. Beyond either limit, a statement's text is unknown."""
 
 
 class Clients:
-    """Follows the clients of a capture.
+    """Tracks the client connections of a capture.
 
-    `feed` takes what the stream engine gives of them, and gives each statement once its outcome is known. Memory is
-    bounded by what is open: connections, prepared statements, transactions. Of the rows of a query it keeps the first
-    `keep_rows`; they are content, so none unless somebody asks for them.
+    `feed` consumes the stream engine's client events, and returns each statement once its outcome is known. Only open
+    connections, prepared statements and transactions take memory. The first `keep_rows` rows of each query are kept;
+    the default is none, because rows are private data.
     """
 
     def __init__(self, keep_rows: int = 0) -> None:
@@ -51,7 +51,7 @@ class Clients:
         self._numbers = count(1)
 
     def feed(self, event: ClientEvent) -> Statement | None:
-        """Take an exchange, or the end of a connection; give the statement that is complete with it."""
+        """Process a client event, and return the statement that it completes, if any."""
         if isinstance(event, ClientGap):
             return None
         stream = event.stream if isinstance(event, ClientClosed) else event.request.stream
@@ -59,7 +59,7 @@ class Clients:
         if session is None:
             session = self._sessions[stream] = _Session(self._numbers, self._keep_rows)
         if isinstance(event, ClientClosed):
-            if event.reason not in _ENDS_OF_KNOWLEDGE:
+            if event.reason not in _UNTRACKED:
                 session.transactions.close(event.place)
             del self._sessions[stream]
             return None
@@ -67,7 +67,7 @@ class Clients:
 
 
 class _Session:
-    """What one connection has opened, prepared and begun."""
+    """The open databases, prepared statements and transaction of one connection."""
 
     __slots__ = ("_databases", "_keep_rows", "_kept", "_prepared", "_prepared_size", "_rows", "transactions")
 
@@ -77,11 +77,11 @@ class _Session:
         self._prepared_size = 0
         self._keep_rows = keep_rows
         self._kept: list[tuple[Value, ...]] = []
-        self._rows = 0  # in the responses so far to the request that is being answered
+        self._rows = 0  # rows received so far for the current request
         self.transactions = TransactionTracker(numbers)
 
     def exchange(self, exchange: ClientExchange) -> Statement | None:
-        """Take a request with a response; give the statement that is complete with it."""
+        """Process a request and its response, and return the statement that they complete, if any."""
         request, response, is_last = exchange
         if response is not None and response.type == ROWS and not response.is_failure:
             self._rows += _rows_of(response)
@@ -101,19 +101,19 @@ class _Session:
         return None
 
     def _learn(self, request: ClientMessage, response: ClientMessage | None) -> None:
-        """Remember what a number means from now on."""
+        """Record the database or statement id that a request allocates or frees."""
         if response is None or request.type not in (_OPEN, _PREPARE, _FINALIZE):
             return
-        asked, told = _fields(request), _fields(response)
+        asked, answer = _fields(request), _fields(response)
         if request.type == _FINALIZE:
             self._finalize((asked.get("database", 0), asked.get("statement", 0)))
         elif request.type == _OPEN and "filename" in asked:
-            self._databases[told.get("database", 0)] = asked["filename"]
+            self._databases[answer.get("database", 0)] = asked["filename"]
         elif "sql" in asked:
             text = asked["sql"]
-            if told.get("rest"):
-                text = text.encode("utf-8", "surrogateescape")[: told["rest"]].decode("utf-8", "surrogateescape")
-            self._prepare((told.get("database", 0), told.get("statement", 0)), text)
+            if answer.get("rest"):
+                text = text.encode("utf-8", "surrogateescape")[: answer["rest"]].decode("utf-8", "surrogateescape")
+            self._prepare((answer.get("database", 0), answer.get("statement", 0)), text)
 
     def _prepare(self, key: tuple[int, int], text: str) -> None:
         self._finalize(key)
@@ -161,7 +161,7 @@ class _Session:
 
 
 def _fields(message: ClientMessage) -> dict[str, Any]:
-    """The fields of a message; none of one that is not what the table says."""
+    """Return the fields of a message; empty if it is malformed."""
     try:
         return message.fields
     except MalformedError:
@@ -169,7 +169,7 @@ def _fields(message: ClientMessage) -> dict[str, Any]:
 
 
 def _rows_of(response: ClientMessage) -> int:
-    """The rows of a response. dqlite ends a response after a large row, so a truncated one has just one more."""
+    """Count the rows of a response. dqlite ends a response after a large row, so a truncated one has one more."""
     if response.missing:
         return whole_rows_in(response.body) + (len(response.body) >= MAX_BODY)
     try:

@@ -1,6 +1,6 @@
-"""Statements that differ only in their values, added up.
+"""Aggregate the statements that differ only in their values.
 
-What a COMMIT takes and replicates is for the changes of its transaction, so it is divided among them.
+The time and the replicated bytes of a COMMIT are divided among the writes of its transaction, which caused them.
 """
 
 from __future__ import annotations
@@ -15,20 +15,20 @@ if TYPE_CHECKING:
     from raft_dissect.clients.statements import Statement, Transaction
     from raft_dissect.values import Place
 
-_MOST = 100_000
-"""Groups that are told apart unless somebody asks for fewer."""
-_MOST_CHANGES = 1000
-"""Changes of one transaction among which its COMMIT is divided."""
+_MAX_GROUPS = 100_000
+"""Default maximum number of groups."""
+_MAX_CHANGES = 1000
+"""Maximum writes per transaction among which its COMMIT is divided."""
 MAX_GROUP_TEXT = 32 << 20
-"""Characters of the texts of all groups together; past it, the groups that took least time are added up as one."""
+"""Maximum total characters of all groups' SQL. Beyond it, the groups that took least time are merged."""
 MAX_ERRORS = 5
-"""Error messages that are counted separately for one group."""
-_MOST_OPEN = 1000
-"""Transactions with changes that are remembered until their end, which of a lost connection never comes."""
+"""Maximum distinct error messages counted per group."""
+_MAX_OPEN = 1000
+"""Maximum open write transactions that are tracked. The end of one on a lost connection is never seen."""
 
 
 class Group:
-    """The statements of one normal form."""
+    """Totals for the statements that share one normal form."""
 
     __slots__ = (
         "bytes",
@@ -46,24 +46,24 @@ class Group:
 
     def __init__(self, sql: str | None) -> None:
         self.sql = sql
-        """What they have in common; None of those whose text is not in the capture."""
+        """The normal form; None for statements whose text was not captured."""
         self.count = 0
         self.failures = 0
         self.errors: dict[str, int] = {}
-        """How many failed with each error message, without values."""
+        """Number of failures by redacted error message."""
         self.rows = 0
-        """Rows that they gave."""
+        """Rows returned."""
         self.changes = 0
-        """Rows that they inserted, updated or deleted."""
+        """Rows inserted, updated or deleted."""
         self.bytes = 0
-        """What they made the leader replicate."""
+        """Bytes that the leader replicated for these statements."""
         self.seconds = 0.0
-        """How long they took, all together, as far as they were answered."""
+        """Total latency of the statements that got a response."""
         self.slowest_seconds = 0.0
         self.slowest: Place | None = None
-        """The request of the one that took longest by itself."""
+        """The request of the slowest statement."""
         self.is_rest = False
-        """Whether other groups were added to it, because there were too many."""
+        """Whether other groups were merged into this one because there were too many."""
 
     def add(self, statement: Statement) -> None:
         self.count += 1
@@ -99,27 +99,27 @@ class Group:
 
 
 class Groups:
-    """Adds statements up by their normal form."""
+    """Aggregates statements by their normal form."""
 
-    def __init__(self, most: int = _MOST) -> None:
-        """When there are `most` groups, the half that took least time is added up as one without a text."""
+    def __init__(self, most: int = _MAX_GROUPS) -> None:
+        """At `most` groups, the half that took least time is merged into one group without SQL."""
         self._most = most
         self._groups: dict[str | None, Group] = {}
         self._text_size = 0
         self._changing: dict[Transaction, list[str | None]] = {}
-        """What changed something in the transactions that are open."""
+        """The normal forms of the writes in each open transaction."""
         self.writes = 0
-        """Changes of which is known where their time went."""
+        """Number of writes with a known latency breakdown."""
         self.waits = Waits(0.0, 0.0, 0.0)
-        """That of all of them together."""
+        """The sum of their latency breakdowns."""
         self.lock_wait_seconds = 0.0
-        """The part of `waits.execution` in which they were queued behind other writers."""
+        """The part of `waits.execution` that was spent queued behind other writers."""
         self.longest: Transaction | None = None
-        """The transaction that was open for longest, of those that were begun and ended in the capture."""
+        """The longest transaction that both began and ended in the capture."""
         self.conflicts = Conflicts()
 
     def add(self, statement: Statement) -> None:
-        sql = _in_common(statement)
+        sql = _normal_form(statement)
         self._group(sql).add(statement)
         if statement.waits is not None:
             self._note_waits(1, statement.waits, statement.lock_wait_seconds or 0.0)
@@ -129,7 +129,7 @@ class Groups:
             self._note_transaction(statement.transaction)
 
     def merge(self, other: Groups) -> None:
-        """Add what others have added up."""
+        """Add the totals of another instance."""
         for sql, group in other._groups.items():
             self._group(sql).merge(group)
         self._note_waits(other.writes, other.waits, other.lock_wait_seconds)
@@ -142,7 +142,7 @@ class Groups:
         self.waits = Waits(*(whole + part for whole, part in zip(self.waits, waits, strict=True)))
 
     def _note_transaction(self, transaction: Transaction | None) -> None:
-        """Remember which transaction was open for longest."""
+        """Keep the transaction if it is the longest so far."""
         if transaction is None or transaction.seconds is None:
             return
         if self.longest is None or transaction.seconds > (self.longest.seconds or 0.0):
@@ -158,7 +158,7 @@ class Groups:
         return group
 
     def _make_room(self) -> None:
-        """Add up what takes least: what is new may take more time than what took least until now."""
+        """Merge the groups that took least time, to make room for new ones that may take more."""
         groups = self.by_time()
         sizes = accumulate(len(group.sql or "") for group in groups[: self._most // 2])
         n_kept = sum(size <= MAX_GROUP_TEXT // 2 for size in sizes)
@@ -172,7 +172,7 @@ class Groups:
         self._text_size = sum(len(sql or "") for sql in kept)
 
     def _causes(self, statement: Statement) -> list[str | None]:
-        """The changes for which a statement ends their transaction; none of any other statement."""
+        """Return the writes that a statement commits; empty unless it commits a transaction."""
         transaction = statement.transaction
         if transaction is None:
             return []
@@ -182,26 +182,26 @@ class Groups:
         sql = statement.understood
         if sql.writes if sql is not None else statement.rows is None:
             changing = self._changing.setdefault(transaction, [])
-            if len(changing) < _MOST_CHANGES:
-                changing.append(_in_common(statement))
-            if len(self._changing) > _MOST_OPEN:
+            if len(changing) < _MAX_CHANGES:
+                changing.append(_normal_form(statement))
+            if len(self._changing) > _MAX_OPEN:
                 del self._changing[next(iter(self._changing))]
         return []
 
     def _share(self, statement: Statement, causes: list[str | None]) -> None:
-        """Add the time of a statement, and what it replicated, to those that caused it."""
+        """Divide a statement's time and replicated bytes among the groups in `causes`."""
         size = statement.write.bytes if statement.write is not None else 0
-        each, rest = divmod(size, len(causes))
+        share, rest = divmod(size, len(causes))
         for number, sql in enumerate(causes):
             group = self._group(sql)
-            group.bytes += each + (rest if number == 0 else 0)
+            group.bytes += share + (rest if number == 0 else 0)
             group.seconds += (statement.seconds or 0.0) / len(causes)
 
     def by_time(self) -> list[Group]:
-        """Those that took most time first."""
+        """Return the groups by total time, largest first."""
         return sorted(self._groups.values(), key=lambda group: (-group.seconds, -group.count, group.sql or ""))
 
 
-def _in_common(statement: Statement) -> str | None:
-    """The text of a statement without its values; None when it is not known."""
+def _normal_form(statement: Statement) -> str | None:
+    """Return the statement's normal form; None if its text is unknown."""
     return statement.understood.normal if statement.understood is not None else None

@@ -1,4 +1,4 @@
-"""All that is known of the statements in a capture, in the order of their requests: the stage as others use it."""
+"""The entry point of the client stage: turns a capture's client events into statements, in request order."""
 
 from __future__ import annotations
 
@@ -17,16 +17,16 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientEvent
 
 _ANSWERED_NS = 2_000_000_000
-"""Nanoseconds until all streams are heard up to some time: twice what the stream engine waits for a packet."""
+"""Delay after which every stream has been processed up to a given time: twice the engine's reordering timeout."""
 _ASKED_NS = 2 * _ANSWERED_NS
 
 
 class Heard:
-    """Takes what a `Dissection` with `clients` gives, and gives statements with their causes.
+    """Consumes the output of a `Dissection` with `clients=True`, and yields statements with their causes.
 
-    Of the rows of a query it keeps the first `keep_rows`. A statement comes four seconds of the capture after its
-    request, because connections are heard at different paces; one that took more than two seconds comes later, out of
-    its order. Where somebody waits for the next one they come at once, `at_once`, and may lack some causes.
+    The first `keep_rows` rows of each query are kept. Streams are processed with different delays, so a statement is
+    yielded 4 s of capture time after its request. One that took more than 2 s may come later, out of order. With
+    `at_once`, for interactive use, statements are yielded immediately, and some of their causes may be missing.
     """
 
     def __init__(self, keep_rows: int = 0, *, at_once: bool = False) -> None:
@@ -39,13 +39,13 @@ class Heard:
     def feed(
         self, batch: MessageBatch, events: Iterable[ClientEvent], now_ns: int | None
     ) -> Iterator[Statement | ClientGap]:
-        """Take a batch with what `take_clients` gave after it, at a time of the capture."""
+        """Process a batch and the events that `take_clients` returned after it. `now_ns` is the capture time."""
         self._causes.note(batch)
         self._take(events)
         yield from self._until(None if self._at_once else now_ns)
 
     def close(self, events: Iterable[ClientEvent] = ()) -> Iterator[Statement | ClientGap]:
-        """Give what was still waiting, the capture being over."""
+        """End the capture, and yield everything that is still pending."""
         self._take(events)
         yield from self._until(None)
 
@@ -65,7 +65,7 @@ class Heard:
 
 
 def _size(statement: Statement) -> int:
-    """Bytes of the parts of a statement that can be large."""
+    """Return the size in bytes of the parts of a statement that can be large."""
     size = len(statement.request.body) + (len(statement.failure.message) if statement.failure is not None else 0)
     for row in statement.first_rows:
         size += sum(len(value) for _, value in row if isinstance(value, (str, bytes)))

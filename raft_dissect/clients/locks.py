@@ -1,4 +1,4 @@
-"""Who kept others from writing: SQLite lets one connection at a time write to a database."""
+"""Find the holder of the write lock that blocked a statement. SQLite allows one writer per database at a time."""
 
 from __future__ import annotations
 
@@ -12,29 +12,29 @@ if TYPE_CHECKING:
     from raft_dissect.clients.statements import Statement, Transaction
     from raft_dissect.values import Place
 
-_MOST = 1000
-"""Changes that are remembered, because a lock is asked for while it is held; and holders that are told apart."""
+_MAX_TRACKED = 1000
+"""Maximum recent writes, transactions and distinct lock holders that are tracked."""
 MAX_HOLDER_TEXT = 2000
-"""Characters of a holder's statement that are kept, which is as many as any output shows."""
+"""Maximum characters kept of a holder's statement. No output shows more."""
 _MIN_WAIT_NS = 10_000_000
-"""A statement that takes less is not examined for a lock wait."""
+"""Faster statements are not examined for a lock wait."""
 _REORDER_NS = 2_000_000
 """How long after releasing the lock the server may take to respond to its holder."""
 
 
 class Conflict(NamedTuple):
-    """Statements that found a database locked by the same holder, and failed or waited."""
+    """The statements that failed or waited because one holder had locked a database."""
 
     holder: Holder | None
-    """None where the capture does not show who was writing."""
+    """None if the capture does not show the holder."""
     database: str | None
-    """Its name; None when the client that was kept waiting had opened it before the capture began."""
+    """The database name; None if the blocked client had opened it before the capture."""
     last: Place
-    """The response to the last of them."""
+    """The response to the last blocked statement."""
     times: int
 
     def ended(self) -> Conflict:
-        """The same with the end of the holder's transaction, if that is known by now."""
+        """Return a copy with the end of the holder's transaction, if that is now known."""
         holder = self.holder
         if holder is None or holder.transaction is None:
             return self
@@ -42,21 +42,21 @@ class Conflict(NamedTuple):
 
 
 class Conflicts:
-    """Adds up statements that found a database locked, by who held the lock."""
+    """Counts the statements that found a database locked, by lock holder."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[Place | None, str | None], Conflict] = {}
         self.times = 0
-        """Statements that found a database locked."""
+        """Number of statements that found a database locked."""
 
     def add(self, statement: Statement) -> None:
-        """Take any statement; of the holders those that kept few others from writing are forgotten first."""
+        """Count the statement if it was blocked. At the limit, the holder that blocked the fewest is evicted."""
         is_busy = statement.failure is not None and statement.failure.is_busy
         if statement.ended is not None and (is_busy or statement.locked_by is not None):
             self._add(Conflict(statement.locked_by, statement.database, statement.ended, 1))
 
     def merge(self, other: Conflicts) -> None:
-        """Add what others have added up."""
+        """Add the counts of another instance."""
         for conflict in other._known.values():
             self._add(conflict)
 
@@ -64,7 +64,7 @@ class Conflicts:
         holder = conflict.holder
         key = (None, conflict.database) if holder is None else (holder.since, None)
         before = self._known.get(key)
-        if before is None and len(self._known) >= _MOST:
+        if before is None and len(self._known) >= _MAX_TRACKED:
             del self._known[min(self._known, key=lambda known: self._known[known].times)]
         if before is not None:
             conflict = conflict._replace(last=max(before.last, conflict.last), times=before.times + conflict.times)
@@ -72,19 +72,19 @@ class Conflicts:
         self.times += conflict.times
 
     def known(self) -> list[Conflict]:
-        """In the order in which their holders were found first."""
+        """Return the conflicts in order of first occurrence."""
         return [conflict.ended() for conflict in self._known.values()]
 
 
 class Locks:
-    """Remembers who wrote when."""
+    """Tracks which connection held the write lock when."""
 
     def __init__(self) -> None:
-        self._changes: deque[Holder] = deque(maxlen=_MOST)
-        self._transactions: deque[tuple[Transaction, Holder]] = deque(maxlen=_MOST)
+        self._changes: deque[Holder] = deque(maxlen=_MAX_TRACKED)
+        self._transactions: deque[tuple[Transaction, Holder]] = deque(maxlen=_MAX_TRACKED)
 
     def note(self, statement: Statement) -> None:
-        """Take a statement, in the order in which they were answered."""
+        """Record a statement. Statements must come in response order."""
         understood, transaction = statement.understood, statement.transaction
         if statement.ended is None or understood is None or (transaction is None and not understood.writes):
             return
@@ -96,14 +96,14 @@ class Locks:
             self._changes.append(Holder(statement.stream, since, statement.ended, None, sql, statement.database))
 
     def holder(self, statement: Statement) -> Holder | None:
-        """Who held the lock when a statement found the database locked; None where the capture does not show it."""
+        """Return the holder of the lock that a statement failed to get; None if the capture does not show it."""
         return min(self._holders(statement), key=lambda holder: holder.since, default=None)
 
     def with_wait(self, statement: Statement) -> Statement:
-        """The statement with `locked_by` and `unblocked`, if it spent most of its time queued behind other writers.
+        """Return the statement with `locked_by` and `unblocked`, if it spent most of its time behind other writers.
 
-        The protocol does not show a wait. It is inferred when a statement needs the write lock, and proceeds only
-        after another connection has released it.
+        The protocol does not show a wait. It is inferred when a statement needs the write lock, and proceeds only after
+        another connection has released it.
         """
         begun, ended = statement.begun, statement.ended
         if ended is None or ended.time_ns - begun.time_ns < _MIN_WAIT_NS or not _needs_lock(statement):
@@ -121,7 +121,7 @@ class Locks:
         return statement._replace(locked_by=longest, unblocked=max(until for until, _ in released))
 
     def _holders(self, statement: Statement) -> list[Holder]:
-        """The other connections that held the lock of a statement's database at some time during it."""
+        """Return the other connections that held the lock on a statement's database at any time while it ran."""
         if statement.ended is None:
             return []
         begun_ns, database = statement.begun.time_ns, statement.database

@@ -1,6 +1,6 @@
-"""The normal form of an SQL text, which has no values, and the kinds of its statements.
+"""Normalize SQL by removing its values, and classify its statements.
 
-It takes linear time. Clients repeat their texts, verbatim or with other literals, so recent results are cached.
+This takes linear time. Clients repeat their SQL, verbatim or with other literals, so recent results are cached.
 """
 
 from __future__ import annotations
@@ -11,11 +11,11 @@ from functools import lru_cache
 from raft_dissect.clients.sql import Sql, TokenKind, mask_literals, tokenize
 
 MAX_NORMAL = 100_000
-"""Characters of a normal form. A longer one is truncated and ends with `...`; lists of values count as one value."""
+"""Maximum characters of a normal form. A longer one is truncated with `...`; a list of values counts as one."""
 MAX_STATEMENTS = 100_000
-"""Statements of one text whose kinds are recorded. Past it, each further statement replaces the last one."""
+"""Maximum statements per text whose kinds are recorded. Each further statement replaces the last one."""
 _MAX_CACHED = 4096
-"""Characters of a text whose result is cached."""
+"""Maximum characters of a text whose result is cached."""
 _REPEATED = re.compile(r"(, ?(?:(?:0|''|\?)(?=,)|\([-0'?, xXNUL]+\)))\1{2,1000}")
 """Equal items or rows of a list, after masking. The repeat is bounded because each iteration takes memory."""
 

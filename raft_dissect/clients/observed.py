@@ -1,4 +1,4 @@
-"""Turns what `streams/turns.py` has kept of statements into texts without values, and into `Statement`s."""
+"""Convert the raw requests that `streams/turns.py` keeps into redacted SQL and `Statement` objects."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ def failure_of(refusal: Refusal) -> Failure:
 
 
 def statement_of(refusal: Refusal) -> Statement:
-    """Return a failed statement. Its request is the start of its text, as if it had not been prepared."""
+    """Return a refusal as a failed statement. Its request is a synthetic EXEC_SQL with the start of the text."""
     stream, place, body = refusal.request
     holder = None
     if refusal.holder is not None:

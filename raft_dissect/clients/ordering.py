@@ -1,4 +1,4 @@
-"""Puts in order what comes from several connections, which are heard at different paces."""
+"""A reorder buffer for items from several connections, which are processed with different delays."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 MAX_WAITING = 100_000
-"""Items that wait at a time; past it, the oldest are released early."""
+"""Maximum buffered items. Beyond it, the oldest are released early."""
 MAX_WAITING_BYTES = 8 << 20
-"""Bytes of the items that wait at a time; past it, all items are released early."""
+"""Maximum buffered bytes. Beyond it, all items are released early."""
 _place, _size = itemgetter(0), itemgetter(2)
 
 
 class InOrder(Generic[T]):
-    """Puts items in the order of their places; what has the same place stays as it came.
+    """Releases items sorted by place. Items with the same place keep their order.
 
-    They are sorted when somebody asks for them: they nearly are already, which makes that cheaper than a heap.
+    Items are sorted on release. They are nearly sorted already, so that is cheaper than a heap.
     """
 
     def __init__(self, wait_ns: int) -> None:
@@ -29,17 +29,17 @@ class InOrder(Generic[T]):
         self._bytes = 0
 
     def add(self, place: Place, item: T, size: int = 0) -> None:
-        """`size` is the bytes of text and values that the item holds."""
+        """Buffer an item that holds `size` bytes of text and values."""
         self._waiting.append((place, item, size))
         self._bytes += size
 
     def until(self, now_ns: int | None) -> list[T]:
-        """Take those before which nothing comes any more at this time; with None all."""
+        """Remove and return the items that are at least `wait_ns` older than `now_ns`; all if it is None."""
         waiting = self._waiting
         waiting.sort(key=_place)
         n_ready = len(waiting)
         if now_ns is not None and self._bytes <= MAX_WAITING_BYTES:
-            n_ready = bisect_right(waiting, now_ns - self._wait_ns, key=lambda one: one[0].time_ns)
+            n_ready = bisect_right(waiting, now_ns - self._wait_ns, key=lambda entry: entry[0].time_ns)
             n_ready = max(n_ready, len(waiting) - MAX_WAITING)
         ready = [item for _, item, _ in waiting[:n_ready]]
         self._bytes -= sum(map(_size, waiting[:n_ready]))

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class TokenKind(Enum):
-    """What a token is."""
+    """The class of a token."""
 
     KEYWORD = "keyword"
     """One of `KEYWORDS`, in any case."""
@@ -48,7 +48,7 @@ class Sql(NamedTuple):
     """An SQL text without its values, as `normal.understand` builds it from the tokens."""
 
     normal: str
-    """The text with `?` for each value, `...` for the rest of a list of values, and one blank between tokens."""
+    """The text with `?` for each value, `...` for the rest of a list of values, and single spaces between tokens."""
     statements: tuple[tuple[str, ...], ...]
     """The first three tokens of each statement, in capitals: enough to know its effect on a transaction."""
     changes_rows: bool
@@ -78,8 +78,8 @@ _LETTER = r"[^\x00-\x23\x25-\x2f\x3a-\x40\x5b-\x5e\x60\x7b-\x7f\xab\u2018-\u201f
 """A character of an identifier: alphanumeric, `_`, `$` or not ASCII. Typographic quotes are left out, although SQLite
 accepts them, because they enclose what was meant as a string."""
 _LETTER_OR_COLON = _LETTER.replace(r"\x3a", r"\x3b")
-# Only single characters repeat: a repeated group takes memory for each iteration, and Python 3.10 has no possessive
-# repeats. `_token_end` therefore continues a token after a doubled quote.
+# Only single characters are repeated: a repeated group takes memory for each iteration, and Python 3.10 has no
+# possessive quantifiers. `_token_end` therefore continues a token after a doubled quote.
 _TOKEN = re.compile(
     rf"""[ \t\n\f\r]*(?:
         (?P<string>[xX]?'[^']*'?)
@@ -95,7 +95,7 @@ _TOKEN = re.compile(
     re.VERBOSE | re.DOTALL | re.ASCII,
 )
 _QUOTING = re.compile(r"""'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|/\*.*?(?:\*/|\Z)|(['"`\[])""", re.DOTALL)
-"""Whatever can contain a quote. The group matches a quote that is never closed."""
+"""Matches the tokens that can contain a quote. The group matches a quote that is never closed."""
 _MASKED = re.compile(
     rf"""['"`\[\d/-](?:
         (?<=')[^']*(?P<string>')?
@@ -105,7 +105,10 @@ _MASKED = re.compile(
     )""",
     re.VERBOSE | re.DOTALL | re.ASCII,
 )
-"""Plain literals, comments, and quoted names, which hide them. Searching by the first character is fast."""
+"""Matches plain literals and comments, and quoted names, so that their content is skipped.
+
+Matching on the first character makes the search fast.
+"""
 _MASKS = {"string": "''", "number": "0", "comment": "/**/"}
 _LONGEST_KEYWORD = max(map(len, KEYWORDS))
 
@@ -115,13 +118,13 @@ _BEFORE_NAME = _words(
 )
 _CONFLICT_ACTIONS = _words("ABORT FAIL IGNORE REPLACE ROLLBACK")
 _BEFORE_COLUMN_LIST = _words("INTO KEY REFERENCES TABLE UNIQUE USING VIEW")
-"""Keywords that a list of column names follows, with nothing between them but the name of a table."""
+"""Keywords that are followed by a list of column names, with at most a table name between them."""
 _IN_TABLE_NAME = _words(". AS EXISTS IF NOT")
 _AFTER_ASSIGNMENTS = _words("FROM LIMIT ON ORDER RETURNING WHERE")
 _AFTER_DEFAULT = _words("CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP DEFERRABLE NOT NULL ON VALUES")
 _AFTER_ALIAS = frozenset(("", ",", ")", ";", "FROM"))
 _NAME, _STRING, _OTHER = "name", "string", "other"
-"""Symbols of tokens that are no keywords or operators; those are their own symbols, in capitals."""
+"""Symbols for tokens other than keywords and operators, whose symbol is their upper-case text."""
 
 
 def tokenize(text: str) -> Iterator[Token]:
@@ -152,9 +155,9 @@ def tokenize(text: str) -> Iterator[Token]:
 
 
 def mask_literals(text: str) -> str:
-    """Return a text with the same kinds of tokens and the same public ones, in which plain literals are all alike.
+    """Replace plain literals and comments with constants, keeping the token kinds and all public tokens.
 
-    This is much faster than `tokenize`, and makes a cache key. It does not remove everything that is private.
+    This is much faster than `tokenize`, and produces a cache key. It does not remove everything that is private.
     """
     masked, position = StringIO(), 0  # `re.sub` would hold a list of all pieces
     for found in _MASKED.finditer(text):
@@ -176,7 +179,7 @@ def _token_end(found: re.Match[str]) -> int:
 
 
 def _symbol(found: re.Match[str]) -> str:
-    """The symbol by which the grammar knows a token."""
+    """Return the grammar symbol of a token."""
     form = found.lastgroup
     if form == "operator":
         return found[form]
@@ -189,7 +192,7 @@ def _symbol(found: re.Match[str]) -> str:
 
 
 class _Context:
-    """The position in SQLite's grammar, as far as it separates names from values."""
+    """Tracks enough of SQLite's grammar to distinguish names from values."""
 
     def __init__(self, text: str) -> None:
         self._text = text
@@ -199,12 +202,12 @@ class _Context:
     def _begin_statement(self) -> None:
         self._verb = ""
         self._depth = 0
-        """Open parentheses. The following depths are -1 outside of their clauses."""
+        """Number of open parentheses. The depths below are -1 outside their clauses."""
         self._columns_depth = self._assignments_depth = self._rows_depth = self._raise_depth = -1
         self._expects_columns = self._is_virtual = self._in_arguments = False
 
     def is_stray(self, symbol: str, end: int) -> bool:
-        """Whether a token is a word that has probably escaped from a value."""
+        """Whether a token is a word that was probably meant to be inside a string."""
         if symbol != _NAME:
             return False
         return self._last == ";" or (self._last == _STRING and self._peek(end) not in _AFTER_ALIAS)
@@ -281,7 +284,7 @@ class _Context:
         return self._verb == "PRAGMA" and self._last not in ("PRAGMA", ".") and symbol not in (".", "=", "==")
 
     def _may_be_string(self, end: int) -> bool:
-        """Whether an identifier without double quotes stands where SQLite or its author may mean a string."""
+        """Whether an identifier without double quotes is in a position where it may be meant as a string."""
         if self._verb in ("ATTACH", "VACUUM"):
             return self._last not in ("AS", "VACUUM")
         if self._last == _STRING or self._depth == self._raise_depth:
@@ -290,7 +293,7 @@ class _Context:
         return self._depth == self._rows_depth and self._last != "." and self._peek(end) not in ("(", ".")
 
     def _must_be_name(self, end: int) -> bool:
-        """Whether a double-quoted token stands where no expression can. Elsewhere SQLite may read it as a string."""
+        """Whether a double-quoted token is in a position that allows no expression. Elsewhere it may be a string."""
         last, following = self._last, self._peek(end)
         if self._may_be_string(end) or (last, self._before_last) == ("FROM", "DISTINCT"):
             return False

@@ -22,21 +22,21 @@ class Failure(NamedTuple):
     """Why a statement failed."""
 
     code: int
-    """SQLite's, extended or not, or dqlite's own from 1001 on; see `FAILURES` in the wire table."""
+    """A primary or extended SQLite result code, or one of dqlite's own from 1001 on. See `client_table.FAILURES`."""
     message: str
-    """As the server wrote it; it may hold values."""
+    """The server's message, verbatim. It may contain private values."""
     normal: str | None = None
-    """The normal form of the statement, if it is known: names in it may be shown in the message too."""
+    """The statement's normal form, if known. Names that appear in it may also be shown in the message."""
 
     @property
     def is_busy(self) -> bool:
-        """Whether the database was locked by somebody else."""
+        """Whether another connection had locked the database (SQLITE_BUSY)."""
         return primary_code(self.code) == BUSY
 
     @property
     def text(self) -> str:
-        """The message without values, or the meaning of the code where the message is misleading or unknown."""
-        if self.code in (NOT_LEADER, LEADERSHIP_LOST):  # SQLite has no words for these: "disk I/O error"
+        """The redacted message, or the meaning of the code if the message is misleading or unknown."""
+        if self.code in (NOT_LEADER, LEADERSHIP_LOST):  # SQLite's message for these is "disk I/O error"
             return FAILURES[self.code]
         return without_values(self.code, self.message, self.normal)
 
@@ -45,7 +45,7 @@ TransactionEnd = Literal["committed", "rolled_back", "leadership_lost", "connect
 
 
 class Transaction:
-    """What a client did between BEGIN, or a first SAVEPOINT, and the end of that; single statements are none."""
+    """An explicit transaction, from BEGIN or the outermost SAVEPOINT to its end. Autocommit statements have none."""
 
     __slots__ = (
         "begun",
@@ -63,82 +63,82 @@ class Transaction:
 
     def __init__(self, number: int, stream: Stream, database: str | None, begun: Place | None) -> None:
         self.number = number
-        """Counts the transactions of a capture from 1."""
+        """1-based number of the transaction within the capture."""
         self.stream = stream
         """From the client to the server."""
         self.database = database
         self.begun = begun
-        """The request that began it; None when that is not in the capture."""
+        """The request that began the transaction; None if it was not captured."""
         self.wrote: Place | None = None
-        """Its first change: from there on others cannot write to the database."""
+        """The request that took the write lock."""
         self.ended: Place | None = None
-        """The response that ended it; None as long as it is open."""
+        """The response that ended the transaction; None while it is open."""
         self.end: TransactionEnd | None = None
         self.failed: Place | None = None
-        """Its last error after which SQLite may have rolled it back; only later statements show whether it did."""
+        """The last error after which SQLite may have rolled back. Only later statements show whether it did."""
         self.statements = 0
-        """How many it had, those that began and ended it included."""
+        """Number of statements, including those that began and ended the transaction."""
         self.is_unread = False
-        """Whether it has a statement whose text is not in the capture, which may have written."""
+        """Whether it contains a statement whose text was not captured, and which may have written."""
         self.savepoint: str | None = None
-        """The outermost savepoint, if that began it: its release commits."""
+        """The name of the savepoint that began the transaction, if any. Releasing it commits."""
 
     @property
     def seconds(self) -> float | None:
-        """How long it was open; None of one that is still open, or was begun before the capture."""
+        """How long the transaction was open; None if it still is, or if it began before the capture."""
         if self.begun is None or self.ended is None:
             return None
         return (self.ended.time_ns - self.begun.time_ns) / 1e9
 
 
 class Holder(NamedTuple):
-    """Who held the write lock that a statement waited for, or did not get."""
+    """The holder of the write lock that a statement waited for or failed to get."""
 
     stream: Stream
-    """From that client to the server."""
+    """From the holder to the server."""
     since: Place
-    """The request with which it began to write, or the end of its own wait for the lock."""
+    """The request with which the holder began to write, or the end of its own wait for the lock."""
     until: Place | None
-    """The response that ended that; None when it still went on at the end of what is known."""
+    """The response that released the lock; None if no release has been seen."""
     transaction: Transaction | None
-    """None of a statement outside of one."""
+    """None for an autocommit statement."""
     sql: str | None
-    """What it began to write with, without values."""
+    """The normal form of the holder's first write."""
     database: str | None
-    """Its name; None when the client had opened it before the capture began."""
+    """The database name; None if the holder had opened it before the capture."""
     is_certain: bool = False
-    """Whether both are known to use the same database: others on the server have locks of their own."""
+    """Whether holder and blocked client are known to use the same database. Each database has its own lock."""
 
     def seconds(self, until: Place) -> float:
-        """How long it had held the lock by a place."""
+        """Return how long the lock had been held at `until`, in seconds."""
         return (min(until, self.until or until).time_ns - self.since.time_ns) / 1e9
 
 
 class Write(NamedTuple):
-    """What a statement made its leader replicate."""
+    """The Raft entries that the leader replicated for a statement."""
 
     entries: int
     bytes: int
-    """Of data in them: what each server stores."""
+    """Total size of the entries' data, which each server stores."""
     sent: Place
-    """The first packet that takes the first of them to a follower."""
+    """The first packet that carries the first entry to a follower."""
     stored: Place | None
-    """The acknowledgement of the last one that the leader has waited for; None when the capture has none."""
+    """The acknowledgement of the last entry that the leader waited for; None if it was not captured."""
 
 
 class Waits(NamedTuple):
-    """The parts of the time that a client has waited for a change, in seconds."""
+    """The latency of a write, broken down into phases, in seconds."""
 
     execution: float
-    """Until the leader sent the entry: SQLite, and whatever was executed before it."""
+    """Time until the leader sent the entry: SQLite execution, and queueing behind earlier statements."""
     followers: float
-    """Until a majority had stored it: the network, and the disks of followers."""
+    """Time until a quorum had stored the entry: the network and the followers' disks."""
     leader: float
-    """Until the client had its answer: the leader's own disk, if it takes longer than its followers."""
+    """Time until the client got the response: the leader's own disk, if it is slower than the followers."""
 
     @property
     def longest(self) -> str:
-        """The name of the longest part."""
+        """The name of the longest phase."""
         return max(zip(self, self._fields, strict=True))[1]
 
 
@@ -146,37 +146,37 @@ StatementOutcome = Literal["done", "failed", "interrupted", "unanswered"]
 
 
 class Statement(NamedTuple):
-    """One request to execute SQL, with what became of it."""
+    """One request to execute SQL, and its outcome."""
 
     request: ClientMessage
-    """What the client sent, values included."""
+    """The request as sent, including private values."""
     begun: Place
     """The first packet of the request."""
     ended: Place | None
-    """The last packet of the response; None when the capture has none."""
+    """The last packet of the response; None if it was not captured."""
     outcome: StatementOutcome
-    """`unanswered` where the response is not in the capture: the statement may have been executed or not."""
+    """`unanswered` means that no response was captured; the statement may or may not have been executed."""
     database: str | None
-    """Its name; None when the client had opened it before the capture began."""
+    """The database name; None if the client had opened it before the capture."""
     sql: str | None
-    """The text as it was sent, values included; None when it was prepared before the capture began."""
+    """The SQL as sent, including private values; None if it was prepared before the capture."""
     understood: Sql | None
-    """What the text says without its values."""
+    """The SQL without its values, and its classification."""
     rows: int | None
-    """Rows that a query gave; None of anything else."""
+    """Number of rows that a query returned; None for other statements."""
     changes: int | None
-    """Rows that it inserted, updated or deleted; None when it does nothing of that, or the capture does not say."""
+    """Number of rows inserted, updated or deleted; None if not applicable or unknown."""
     failure: Failure | None
     transaction: Transaction | None
-    """The one that it belongs to, as far as the capture shows it."""
+    """The enclosing transaction, if the capture shows one."""
     first_rows: tuple[tuple[Value, ...], ...] = ()
-    """The values of its first rows, if they were asked for."""
+    """The first rows of the result, if `keep_rows` requested them."""
     write: Write | None = None
-    """What it made the leader replicate, where the capture has that. Of a transaction the COMMIT does."""
+    """The replicated entries, if they were captured. In a transaction, they belong to the COMMIT."""
     locked_by: Holder | None = None
-    """Who held the write lock, if it failed for that reason or waited for the lock; of several, who held it longest."""
+    """The holder of the write lock, if the statement failed or waited for it; the longest holder if several."""
     unblocked: Place | None = None
-    """The response that released the lock, if it waited for one. dqlite 1.18.2 and later can queue writers."""
+    """The response that released the lock, if the statement waited. dqlite 1.18.2 and later can queue writers."""
 
     @property
     def stream(self) -> Stream:
@@ -185,25 +185,25 @@ class Statement(NamedTuple):
 
     @property
     def seconds(self) -> float | None:
-        """From the first packet of the request to the last one of the response."""
+        """Latency from the first packet of the request to the last packet of the response; None if unanswered."""
         return None if self.ended is None else (self.ended.time_ns - self.begun.time_ns) / 1e9
 
     @property
     def parts(self) -> tuple[tuple[str, ...], ...]:
-        """Those of `understood.statements` that the request runs: only EXEC_SQL goes past the first."""
+        """The items of `understood.statements` that the request executes. Only EXEC_SQL runs more than the first."""
         if self.understood is None or self.request.type == _PREPARE:
             return ()
         return self.understood.statements if self.request.type == _EXEC_SQL else self.understood.statements[:1]
 
     @property
     def ends_transaction(self) -> bool:
-        """Whether its transaction was over with it."""
+        """Whether this statement ended its transaction."""
         transaction = self.transaction
         return transaction is not None and transaction.ended is not None and transaction.ended == self.ended
 
     @property
     def waits(self) -> Waits | None:
-        """Where the time of a change went; None where the capture does not show it."""
+        """The latency breakdown of a write; None if the capture does not show it."""
         write = self.write
         if write is None or write.stored is None or self.ended is None:
             return None
@@ -212,12 +212,12 @@ class Statement(NamedTuple):
 
     @property
     def lock_wait_seconds(self) -> float | None:
-        """How long it was queued behind other writers, which is part of `waits.execution`; None if it was not."""
+        """Time spent queued behind other writers, which is part of `waits.execution`; None if it did not wait."""
         return None if self.unblocked is None else (self.unblocked.time_ns - self.begun.time_ns) / 1e9
 
     @property
     def parameters(self) -> tuple[Value, ...]:
-        """The values for its parameters; none if they are malformed or truncated."""
+        """The parameter values; empty if they are malformed or truncated."""
         try:
             values: tuple[Value, ...] = self.request.fields.get("parameters", ())
         except MalformedError:

@@ -1,4 +1,4 @@
-"""The transaction of one connection, as far as its statements and their errors show it."""
+"""Track the transaction state of one connection from its statements and their errors."""
 
 from __future__ import annotations
 
@@ -20,8 +20,11 @@ _CONTROL = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEAS
 _LOCKING = (("IMMEDIATE",), ("EXCLUSIVE",))
 _NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT = 7, 9, 10, 13, 19
 _MAY_ROLL_BACK = frozenset((_NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT))
-"""Errors after which SQLite may roll back by itself (sqlite.org/lang_transaction.html). A constraint does if the schema
-says ON CONFLICT ROLLBACK or RAISE(ROLLBACK), which the statement does not show."""
+"""Errors after which SQLite may roll back automatically (sqlite.org/lang_transaction.html).
+
+A constraint violation does so if the schema has ON CONFLICT ROLLBACK or RAISE(ROLLBACK), which the statement does not
+show.
+"""
 _CONFLICTS = frozenset((_CONSTRAINT, 275, 1299, 1555, 2067, 2579))
 """Codes to which OR ROLLBACK applies: CHECK, NOT NULL, PRIMARY KEY, UNIQUE and ROWID."""
 _NONE_IS_OPEN = ("cannot commit - no transaction is active", "cannot rollback - no transaction is active")
@@ -29,7 +32,7 @@ _ONE_IS_OPEN = "cannot start a transaction within a transaction"
 
 
 class TransactionTracker:
-    """Follows BEGIN, COMMIT and their relatives on one connection."""
+    """Follows the transaction control statements on one connection."""
 
     __slots__ = ("_numbers", "open")
 
@@ -56,7 +59,7 @@ class TransactionTracker:
         return transaction
 
     def close(self, place: Place) -> None:
-        """The server rolls back what a connection leaves open."""
+        """End the open transaction: the server rolls it back when the connection closes."""
         if self.open is not None and self.open.ended is None:
             self._end("connection_closed", place)
 
@@ -68,7 +71,7 @@ class TransactionTracker:
         return transaction
 
     def _fail(self, statement: Statement, failure: Failure, statements: Sequence[Words]) -> Transaction | None:
-        """Apply a text that failed. The error does not say which of its statements did: assume the first that can."""
+        """Apply a failed request. The error does not identify the statement, so assume the first that can fail."""
         if failure.code in (NOT_LEADER, LEADERSHIP_LOST):
             return self._end("leadership_lost", statement.ended)
         if failure.message in _NONE_IS_OPEN:
@@ -86,7 +89,7 @@ class TransactionTracker:
         return transaction
 
     def _control(self, words: Words, statement: Statement) -> Transaction | None:
-        """Apply a statement of transaction control, and return the transaction that it begins or ends."""
+        """Apply a transaction control statement, and return the transaction that it begins or ends."""
         verb, name = words[0], words[-1].strip('"`[]')
         if verb == "BEGIN" or (verb == "SAVEPOINT" and self.open is None):
             self._forget()
@@ -113,7 +116,7 @@ class TransactionTracker:
         return transaction
 
     def _forget(self) -> None:
-        """The server has shown that no transaction is open: an error rolled it back, or its end was not captured."""
+        """Drop a transaction that the server has shown to be over: it was rolled back, or its end was missed."""
         if self.open is not None and self.open.failed is not None:
             self._end("rolled_back", self.open.failed)
         self.open = None
@@ -136,7 +139,7 @@ def _rolls_back(statement: Statement, failure: Failure, statements: Sequence[Wor
 
 
 def _took_write_lock(statement: Statement) -> bool:
-    """A write that violates a constraint is undone, but its transaction keeps the lock."""
+    """Whether a statement took the write lock. A write that violates a constraint is undone, but keeps the lock."""
     failure = statement.failure
     ran = statement.outcome == "done" if failure is None else primary_code(failure.code) == _CONSTRAINT
     return ran and statement.understood is not None and statement.understood.writes

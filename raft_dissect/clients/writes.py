@@ -1,8 +1,8 @@
-"""Which entries of Raft the changes of clients became, and when a majority had them.
+"""Match client writes to their Raft entries, and find when a quorum had stored them.
 
-A leader executes one change after the other, and answers when it is committed. So the first change that is answered
-became the first entry that was sent since it was asked for. Entries of clients that are not in the capture are passed
-over, because nothing that was answered was asked for before them.
+A leader executes writes one at a time, and responds once each is committed. So the next write to be answered belongs to
+the first unclaimed entry sent after its request. Entries of clients outside the capture are skipped, because they were
+sent before the request.
 """
 
 from __future__ import annotations
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place, Stream
     from raft_dissect.values.batches import MessageBatch
 
-_MOST_ENTRIES = 10_000
-"""Entries of a leader that are remembered until a statement is known to have made them."""
-_AT_ONCE_NS = 2_000_000
-"""Nanoseconds in which a leader answers a client after the last acknowledgement that it has waited for."""
+_MAX_ENTRIES = 10_000
+"""Maximum entries kept per leader until a statement claims them."""
+_RESPONSE_NS = 2_000_000
+"""A leader responds to the client within this time of the acknowledgement that it was waiting for."""
 
 
 class _Entry:
@@ -32,18 +32,18 @@ class _Entry:
         self.index = index
         self.size = size
         self.sent = sent
-        self.stored: list[Place] = []  # the acknowledgements of followers, in their order
+        self.stored: list[Place] = []  # the followers' acknowledgements, in time order
 
 
 class _Leader:
-    """What one server has sent to its followers."""
+    """The entries that one leader has sent to its followers."""
 
     def __init__(self) -> None:
         self.followers: set[str] = set()
         self.last_index = 0
         self.entries: dict[int, _Entry] = {}
         self.unclaimed: deque[_Entry] = deque()
-        self._stored: dict[str, int] = {}  # by follower: up to which index it has everything
+        self._stored: dict[str, int] = {}  # match index by follower
 
     def sent(self, message: Message) -> None:
         index = message.fields["prev_log_index"]
@@ -53,14 +53,14 @@ class _Leader:
             if known is not None:
                 known.sent = min(known.sent, message.first)
             if index <= self.last_index:
-                continue  # it goes to another follower, or once more
+                continue  # a copy for another follower, or a resend
             self.last_index = index
             if entry.type == table.COMMAND:
                 self.entries[index] = _Entry(index, entry.size, message.first)
                 self.unclaimed.append(self.entries[index])
-        while len(self.entries) > _MOST_ENTRIES:
+        while len(self.entries) > _MAX_ENTRIES:
             del self.entries[next(iter(self.entries))]
-        while len(self.unclaimed) > _MOST_ENTRIES:
+        while len(self.unclaimed) > _MAX_ENTRIES:
             self.unclaimed.popleft()
 
     def stored(self, follower: str, last_index: int, place: Place) -> None:
@@ -74,10 +74,10 @@ class _Leader:
         for index in [at for at in self.entries if start <= at < stop] if is_sparse else range(start, stop):
             entry = self.entries.get(index)
             if entry is not None:
-                insort(entry.stored, place)  # the streams of followers are not heard at the same pace
+                insort(entry.stored, place)  # the followers' streams are processed with different delays
 
     def claim(self, begun_ns: int, ended_ns: int, most: int) -> list[_Entry]:
-        """The entries of a change that was asked for and answered at these times; there are so many at most."""
+        """Remove and return up to `most` entries of a write that was requested and answered at these times."""
         unclaimed = self.unclaimed
         while unclaimed and unclaimed[0].sent.time_ns < begun_ns:
             unclaimed.popleft()
@@ -85,25 +85,26 @@ class _Leader:
         while unclaimed and len(found) < most and unclaimed[0].sent.time_ns <= ended_ns:
             stored = unclaimed[0].stored
             if not stored or stored[0].time_ns > ended_ns:
-                break  # it cannot be committed, so it is of another client
+                break  # not committed yet, so it belongs to another client
             found.append(unclaimed.popleft())
         return found
 
     def decided(self, entry: _Entry, ended_ns: int) -> Place | None:
-        """The acknowledgement for which the answer to a client waited: the last one that came just before.
+        """Return the acknowledgement that the response waited for: the last one that came just before it.
 
-        If there is none, the leader took longer than its followers: then the one that made a majority with the leader.
+        If there is none, the leader was slower than its followers. The acknowledgement that completed a quorum with the
+        leader is returned instead.
         """
         before = [place for place in entry.stored if place.time_ns <= ended_ns]
         if not before:
             return None
-        if before[-1].time_ns >= ended_ns - _AT_ONCE_NS:
+        if before[-1].time_ns >= ended_ns - _RESPONSE_NS:
             return before[-1]
         return before[min((len(self.followers) + 1) // 2, len(before)) - 1]
 
 
 class Writes:
-    """Follows what leaders replicate, to say what became of the changes of their clients."""
+    """Tracks the entries that leaders replicate, to match them to client writes."""
 
     def __init__(self) -> None:
         self._leaders: dict[str, _Leader] = {}  # by address
@@ -111,7 +112,7 @@ class Writes:
         self._senders: dict[Stream, _Leader] = {}
 
     def note(self, batch: MessageBatch) -> None:
-        """Learn what servers have said to each other."""
+        """Record the AppendEntries and their results in a batch."""
         shapes, rejected, last, count = batch.shapes, batch.word1, batch.word2, batch.word4
         for row in range(batch.rows):
             kind = shapes[row] & 0xFF
@@ -126,7 +127,7 @@ class Writes:
                     leader.stored(_name(stream), last[row], batch.place(row))
 
     def of(self, statement: Statement, most: int) -> Write | None:
-        """What a change has become, of which there are so many entries at most; None where no entry shows it."""
+        """Claim up to `most` entries for a statement; None if no entry matches."""
         server = statement.stream.destination
         leader = self._leader_at(str(server), server.host)
         if leader is None or statement.ended is None:

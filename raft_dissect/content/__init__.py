@@ -1,4 +1,4 @@
-"""What servers replicate: the databases of a cluster, as its log makes them."""
+"""Reconstruct the databases of a cluster from its replicated log."""
 
 from raft_dissect.content.builder import Content, ContentBuilder
 from raft_dissect.content.databases import Database

@@ -1,4 +1,4 @@
-"""From messages to the databases of each cluster."""
+"""Build the databases of each cluster from its messages."""
 
 from __future__ import annotations
 
@@ -19,22 +19,22 @@ if TYPE_CHECKING:
 
 
 class Content(NamedTuple):
-    """What a cluster had replicated by one entry of its log."""
+    """The databases of a cluster as of one log index."""
 
     last_index: int
-    """Of the last entry that is known to be committed."""
+    """Index of the last entry that is known to be committed."""
     place: Place
-    """The message that says so."""
+    """The message that showed it to be committed."""
     missing: tuple[int, int] | None
-    """The last entries before it that are not whole in the capture, nor in a snapshot behind them, if any."""
+    """The last range of committed indexes that was not fully captured and that no later snapshot covers, or None."""
     databases: tuple[Database, ...]
 
 
 class ContentBuilder:
-    """Takes the batches of a dissection that was made with `reading`, and follows the log of each cluster."""
+    """Follows the log of each cluster. The batches must come from a `Dissection` created with `reading`."""
 
     def __init__(self, is_over: Callable[[int], bool] | None = None) -> None:
-        """`is_over` says of a time, in nanoseconds since the epoch, that what is committed then does not count."""
+        """Commits are ignored at times (nanoseconds since the epoch) for which `is_over` returns true."""
         payloads = Payloads()
         self.reading: dict[str, Any] = {
             "keep_payload": True,
@@ -45,11 +45,11 @@ class ContentBuilder:
         self._clusters = Clusters(lambda: _ClusterContent(payloads, is_over))
 
     def feed(self, batch: MessageBatch) -> None:
-        """Take a batch of events."""
+        """Process a batch of events."""
         self._clusters.feed_batch(batch)
 
     def contents(self) -> tuple[Content | None, ...]:
-        """What each cluster had replicated, in their order; None where nothing is known to be committed.
+        """Return the content of each cluster, in order; None for a cluster without a known commit.
 
         The result shares its pages with the builder, so call this after the last batch.
         """
@@ -57,7 +57,7 @@ class ContentBuilder:
 
 
 class _ClusterContent:
-    """Takes the events of one cluster."""
+    """Consumes the events of one cluster."""
 
     def __init__(self, payloads: Payloads, is_over: Callable[[int], bool] | None) -> None:
         self._payloads = payloads

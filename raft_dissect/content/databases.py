@@ -1,4 +1,4 @@
-"""The databases that dqlite's commands make, page by page."""
+"""Apply dqlite's commands to in-memory databases, page by page."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
 
 class Database(NamedTuple):
-    """A database as it was at one entry of the log."""
+    """A database as of one log index."""
 
     name: str
     page_size: int | None
-    """Bytes; None when the first page is missing, which says it."""
+    """Page size in bytes; None if the first page is missing."""
     n_pages: int | None
-    """None when the first page is missing or does not say."""
+    """Number of pages; None if the first page is missing or has no page count."""
     missing: tuple[tuple[int, int], ...]
-    """Runs of pages that are not known, from one number to another."""
+    """Inclusive ranges of the page numbers that are unknown."""
     pages: Mapping[int, bytes]
-    """Those that are known, by their numbers, which begin at 1."""
+    """The known pages, by 1-based page number."""
     is_deleted: bool = False
-    """Whether `PRAGMA delete_database` has deleted it, or a later snapshot does not have it."""
+    """Whether `PRAGMA delete_database` deleted the database, or a later snapshot lacks it."""
     is_invalid: bool = False
     """Whether its first page is known, but has no valid SQLite header."""
 
@@ -40,11 +40,11 @@ class Database(NamedTuple):
 
     @property
     def size(self) -> int | None:
-        """Bytes of the file."""
+        """File size in bytes; None if unknown."""
         return None if self.n_pages is None or self.page_size is None else self.n_pages * self.page_size
 
     def content(self) -> Iterator[bytes]:
-        """The file, page by page; only of a whole database."""
+        """Iterate over the pages of the file. Raises ValueError if any are missing."""
         if self.n_pages is None or self.page_size is None or self.missing:
             raise ValueError(f"pages of {self.name} are missing")
         unwritten = bytes(self.page_size)
@@ -52,18 +52,18 @@ class Database(NamedTuple):
 
 
 class Databases:
-    """The state machine of dqlite: applies its commands, also such as come late, as other entries were lost."""
+    """dqlite's state machine. It also accepts commands out of order, as happens after gaps in the capture."""
 
     def __init__(self, pool: PagePool) -> None:
         self._pool = pool
         self._databases: defaultdict[str, _Pages] = defaultdict(_Pages)
-        self._open: dict[int, list[tuple[int, Command]]] = {}  # of transactions that span entries, by their number
+        self._open: dict[int, list[tuple[int, Command]]] = {}  # transactions that span entries, by id
         self._snapshot_index = 0
 
     def apply(self, index: int, data: bytes | Command, *, latest: bool) -> bool:
-        """Apply a command; False for what is none, or for one that has come too late.
+        """Apply a command. Return False if the data is not a command, or arrives too late to be applied.
 
-        Unless it is the `latest`, commands with higher indexes were applied before it.
+        `latest` is false if commands with higher indexes have already been applied.
         """
         try:
             command = decode_command(data) if isinstance(data, bytes) else data
@@ -77,17 +77,17 @@ class Databases:
         return True
 
     def restore(self, index: int, files: Sequence[SnapshotFile]) -> None:
-        """Apply a snapshot of all commands up to an index."""
+        """Apply a snapshot that covers the log up to `index`."""
         self._snapshot_index = max(self._snapshot_index, index)
         for file in files:
             if file.pages or not file.is_valid:
                 self._databases[file.name].replace(index, file.pages if file.is_valid else {1: b""})
 
     def known(self, since: int) -> tuple[Database, ...]:
-        """All databases of which something was written or restored by entry `since` or later, in order of their names.
+        """Return the databases that were written or restored at index `since` or later, sorted by name.
 
-        Older pages may have been written again by entries that are missing, so they do not count. Nor do pages from
-        before a snapshot, which has all that still existed.
+        Older pages are excluded, because missing entries may have overwritten them. Pages from before a snapshot are
+        also excluded, because the snapshot has every page that still existed.
         """
         found = []
         for name, pages in sorted(self._databases.items()):
@@ -101,7 +101,7 @@ class Databases:
         if command.pages and command.page_size not in sqlite.PAGE_SIZES:
             return False
         if not command.is_commit:
-            if latest:  # of an older transaction it may be known already how it ended
+            if latest:  # an older transaction may already have ended
                 self._open.setdefault(command.tx_id, []).append((index, command))
             return latest
         for part_index, part in (*self._open.pop(command.tx_id, ()), (index, command)):
@@ -126,14 +126,14 @@ class _Pages:
                 self._pages[number], self._indexes[number] = page, index
 
     def replace(self, index: int, pages: dict[int, bytes]) -> None:
-        """Take over the pages of a snapshot. Of the others, only those of later entries stay."""
+        """Replace the pages with those of a snapshot, keeping only pages that later entries wrote."""
         later = {number: at for number, at in self._indexes.items() if at > index}
         pages.update((number, self._pages[number]) for number in later)
         self._pages, self._indexes = pages, dict.fromkeys(pages, index)
         self._indexes.update(later)
 
     def since(self, index: int) -> dict[int, bytes]:
-        """The pages that were last written by this entry or a later one; not a copy if that is all of them."""
+        """Return the pages last written at `index` or later. If that is all of them, the result is not a copy."""
         if min(self._indexes.values(), default=index) >= index:
             return self._pages
         return {number: page for number, page in self._pages.items() if self._indexes[number] >= index}
@@ -146,14 +146,14 @@ def _database(name: str, pages: Mapping[int, bytes]) -> Database:
     size, count = sqlite.page_size(first), sqlite.page_count(first)
     if sqlite.is_deleted(first):
         return Database(name, None, None, (), {}, is_deleted=True)
-    there = chain((number for number, page in pages.items() if len(page) == size), [sqlite.lock_page(size)])
-    return Database(name, size, count or None, tuple(_missing(there, count)), pages)
+    present = chain((number for number, page in pages.items() if len(page) == size), [sqlite.lock_page(size)])
+    return Database(name, size, count or None, tuple(_missing(present, count)), pages)
 
 
-def _missing(there: Iterable[int], count: int) -> Iterator[tuple[int, int]]:
-    """The runs of page numbers up to `count` that are not there."""
-    behind = 0
-    for number in (*sorted(number for number in there if number <= count), count + 1):
-        if number > behind + 1:
-            yield behind + 1, number - 1
-        behind = number
+def _missing(present: Iterable[int], count: int) -> Iterator[tuple[int, int]]:
+    """Yield the inclusive ranges of page numbers up to `count` that are not in `present`."""
+    previous = 0
+    for number in (*sorted(number for number in present if number <= count), count + 1):
+        if number > previous + 1:
+            yield previous + 1, number - 1
+        previous = number

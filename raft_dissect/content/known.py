@@ -1,4 +1,4 @@
-"""Tables that many clusters have: their names, and how to recognize some of them by their rows."""
+"""Well-known tables of dqlite applications: their names, and signatures to recognize some by their rows."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ class _Known(NamedTuple):
     columns: str
     """A pattern with a letter for each column, as in `_LETTERS`."""
     texts: dict[int, str]
-    """By the number of a column how its text begins."""
+    """A pattern for the start of the text, by column number."""
 
 
 _LETTERS = {type(None): "n", int: "i", float: "f", str: "t", bytes: "b"}
@@ -51,7 +51,7 @@ _KNOWN = (
 
 
 def known_table(tree: Btree, encoding: str) -> str | None:
-    """The table that a page is probably of, by the row in it that was written last; None where it is like none."""
+    """Guess a page's table from its most recently written row; None if it matches no known table."""
     if tree.kind != LEAF_TABLE or not len(tree):
         return None
     try:

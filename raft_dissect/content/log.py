@@ -1,4 +1,4 @@
-"""The replicated log of one cluster: what is committed, from whichever messages bring it, and in whatever order."""
+"""Reconstruct the committed log of one cluster from AppendEntries and snapshots, in any order."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 _COMMAND = 1
 _NEEDED = frozenset(("term", "prev_log_index", "prev_log_term", "leader_commit"))
-_LIFE_NS = 3_000_000_000
-"""Nanoseconds after which a connection to an empty server may be one of a cluster that was made anew."""
+_RECREATED_NS = 3_000_000_000
+"""A connection to an empty server that opens this long after the last commit may belong to a re-created cluster."""
 
 
 class _Entry(NamedTuple):
@@ -29,46 +29,46 @@ class _Entry(NamedTuple):
 
 
 class ReplicatedLog:
-    """Follows the log through all changes of leaders, and applies what is committed.
+    """Follows the log across leader changes, and applies the committed entries.
 
-    Entries that are not known to be committed wait. Only those of the latest leader's log do: what an earlier one has
-    beyond it will be replaced.
+    Entries are buffered until they are known to be committed. Only those in the latest leader's log are kept, because
+    any others will be overwritten.
     """
 
     def __init__(self, machine: Databases, payloads: Payloads, is_over: Callable[[int], bool] | None = None) -> None:
-        """`is_over` says of a time, in nanoseconds since the epoch, that what is committed then does not count."""
+        """Commits are ignored at times (nanoseconds since the epoch) for which `is_over` returns true."""
         self.commit = 0
         """The highest index that is known to be committed."""
         self.committed: Place | None = None
-        """The message that said so."""
+        """The message that showed it to be committed."""
         self._machine = machine
         self._payloads = payloads
         self._is_over = is_over
         self._applied = Indexes()
         self._last = 0
-        self._leader = 0  # its term
+        self._leader = 0  # the latest leader's term
         self._waiting: dict[int, _Entry] = {}
-        self._waiting_indexes: list[int] = []  # its keys, sorted
+        self._waiting_indexes: list[int] = []  # the keys of `_waiting`, sorted
 
     def missing(self) -> tuple[int, int] | None:
-        """The last committed entries of which it is not known what they did, from one index to another, if any."""
+        """Return the last inclusive range of committed indexes that could not be applied, if any."""
         return self._applied.missing(self.commit) if self.commit else None
 
     def is_succeeded_by(self, message: Message) -> bool:
-        """Whether a message is of a cluster that was made anew, whose log begins from the start again.
+        """Whether a message belongs to a re-created cluster, whose log starts over.
 
-        Its leader has committed less than was known long before it connected to an empty server. Should it be the old
-        cluster after all, nothing is lost by forgetting: this server is sent everything.
+        Its leader connects to an empty server with a commit index below one that was known long before. If it is the
+        old cluster after all, starting over loses nothing, because that server is sent the whole log.
         """
         if message.type != table.APPEND_ENTRIES or self.committed is None or not message.entries:
             return False
         fields, opening = message.fields, message.stream.opening
         if fields["prev_log_index"] or fields["leader_commit"] >= self.commit or opening is None:
             return False
-        return opening.asked.time_ns - self.committed.time_ns > _LIFE_NS
+        return opening.asked.time_ns - self.committed.time_ns > _RECREATED_NS
 
     def message(self, message: Message) -> None:
-        """Take a message with its payload."""
+        """Process a message with its payload."""
         if message.type == table.APPEND_ENTRIES and message.fields.keys() >= _NEEDED:
             self._append(message)
         elif message.type == table.INSTALL_SNAPSHOT and (message.payload or message in self._payloads):
@@ -80,7 +80,7 @@ class ReplicatedLog:
         if term > self._leader:
             self._follow(term, before, fields["prev_log_term"])
         self._learn(commit, message.place)
-        # What one leader has committed all later ones have.
+        # Leader Completeness: every later leader has the entries that this one has committed.
         commit = self.commit if term == self._leader else min(commit, self.commit)
         entries = zip(message.entries, self._payloads.entries(message), strict=False)  # no data if bytes are missing
         for index, (entry, data) in enumerate(entries, before + 1):
@@ -108,11 +108,11 @@ class ReplicatedLog:
         if commit > self.commit and (self._is_over is None or not self._is_over(place.time_ns)):
             self.commit, self.committed = commit, place
 
-    def _follow(self, term: int, index: int, term_there: int) -> None:
-        """A new leader speaks, whose log ends at an index: of what waits, it has what is before a matching entry."""
+    def _follow(self, term: int, index: int, previous_term: int) -> None:
+        """Switch to a new leader. Keep the buffered entries up to `index` only if that entry's term matches."""
         self._leader = term
-        there = self._waiting.get(index)
-        matches = there is not None and there.term == term_there
+        previous = self._waiting.get(index)
+        matches = previous is not None and previous.term == previous_term
         while self._waiting_indexes and (not matches or self._waiting_indexes[-1] > index):
             del self._waiting[self._waiting_indexes.pop()]
 

@@ -1,4 +1,4 @@
-"""Names of tables and indexes that no schema tells: what is written together gives them away."""
+"""Infer table and index names without the schema, from the pages that are written together."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from raft_dissect.wire.btree import Cell
 
 MAX_SEQUENCES = 200
-"""Rows of a page that is taken for one of sqlite_sequence, which has one for each table."""
+"""Maximum rows of a candidate sqlite_sequence page, which has one row per table."""
 MAX_SEQUENCE_PAGES = 8
-"""Pages of one entry that may look like sqlite_sequence; with more, they are of an ordinary table and name nothing."""
+"""Maximum candidate sqlite_sequence pages per entry. With more, they belong to an ordinary table."""
 _SEQUENCES = Tree("sqlite_sequence")
-_LEAST_VOTES = 2
-"""Entries that must agree on a name: a number that two tables have in common may mislead one of them."""
+_MIN_VOTES = 2
+"""Number of entries that must agree on a name. A single one can be misled by a row id that two tables share."""
 
 
 class Names:
-    """What entries say of the name of one tree."""
+    """The evidence for the name of one b-tree."""
 
     def __init__(self) -> None:
         self._counted: Counter[Tree] = Counter()
@@ -38,33 +38,33 @@ class Names:
         self._looks_like |= other._looks_like
 
     def count(self, name: Tree) -> None:
-        """An entry has given the tree a row, and counted it for this table."""
+        """Record that an entry added a row to this tree, and advanced the sequence of table `name`."""
         self._counted[name] += 1
 
-    def look_at(self, tree: Btree, encoding: str) -> None:
-        """Compare the rows of a table with those of tables that many clusters have."""
+    def match_known(self, tree: Btree, encoding: str) -> None:
+        """Compare a page's rows with the signatures of well-known tables."""
         name = known_table(tree, encoding)
         if name is not None:
             self._looks_like.add(name)
 
     @property
     def certain(self) -> Tree | None:
-        """The name that several entries agree on."""
+        """The name that several entries agree on and none contradicts, or None."""
         (name, votes), *others = self._counted.most_common(2) or ((None, 0),)
-        return name if votes >= _LEAST_VOTES and not others else None
+        return name if votes >= _MIN_VOTES and not others else None
 
     @property
     def likely(self) -> str | None:
-        """The only table that anything speaks for: of an index, the one that it belongs to."""
+        """The only table that any evidence suggests, or None. For an index, this is its table."""
         tables = {name.table for name in self._counted} | self._looks_like
         return tables.pop() if len(tables) == 1 else None
 
 
 class Sequences:
-    """Follows sqlite_sequence, which has the number of the last row for each table with AUTOINCREMENT.
+    """Follows sqlite_sequence, which holds the last row id of each table with AUTOINCREMENT.
 
-    Without the schema, any table of a text and an integer looks the same, and its texts are values. So a text counts as
-    a name only if it is in `PUBLIC_TABLES`, or if the schema confirms the page, or if values may be shown.
+    Without the schema, any table with a text and an integer column looks the same, and its texts are private values. So
+    a text counts as a name only if it is in `PUBLIC_TABLES`, the schema confirms the page, or values may be shown.
     """
 
     def __init__(self, trees: Trees, *, with_values: bool) -> None:
@@ -73,7 +73,7 @@ class Sequences:
         self._last: dict[str, int] = {}
 
     def names(self, btrees: Mapping[int, Btree]) -> Iterator[tuple[int, Tree]]:
-        """By their pages the trees that an entry names: one new row of a table has the number that was counted."""
+        """Yield (page, tree) for the pages that an entry identifies: a table's new row id equals its new sequence."""
         candidates = [page for page, tree in btrees.items() if self._may_be_sequences(page, tree)]
         if len(candidates) > MAX_SEQUENCE_PAGES:
             return
@@ -91,7 +91,7 @@ class Sequences:
                 continue
             yield page, _SEQUENCES
             yield tables[0], Tree(table)
-            # An index could also be that of another table which has such a row.
+            # The index could also belong to another table that has the same row id.
             if sum(number in ids for other, ids in row_ids.items() if other != page) == 1:
                 yield from ((other, Tree(table, "")) for other in new if other != tables[0])
 
@@ -104,7 +104,7 @@ class Sequences:
             return False
 
     def _counted(self, page: int, tree: Btree) -> list[tuple[str, int]]:
-        """The rows that have changed in a page of sqlite_sequence, as far as their names may be shown."""
+        """Return the changed rows of a sqlite_sequence page whose names may be shown."""
         try:
             found, newest = [self._row(cell) for cell in tree.cells()], self._row(tree.newest())
         except MalformedError:
@@ -113,7 +113,7 @@ class Sequences:
             return []
         rows = dict(filter(None, found))
         changed = [row for row in rows.items() if self._last.get(row[0], row[1]) != row[1]]
-        if self._last.keys().isdisjoint(rows):  # nothing is known of what was there before
+        if self._last.keys().isdisjoint(rows):  # the previous content is unknown
             changed = [newest] if newest and list(rows.values()).count(newest[1]) == 1 else []
         self._last.update(rows)
         return [row for row in changed if self._is_name(row[0], page)]
@@ -138,7 +138,7 @@ def _row_ids(tree: Btree) -> set[int | None]:
 
 
 def _newest_row(tree: Btree) -> int | None:
-    """The number of the row that was probably written last; None if there is none."""
+    """Return the id of the row that was probably written last; None if there is none."""
     try:
         if tree.kind == LEAF_TABLE:
             return tree.last().key if len(tree) else None

@@ -1,6 +1,6 @@
-"""Splits snapshots and large entries into pages while they arrive, so that no payload is ever held as a whole.
+"""Split snapshots and large entries into pages as they arrive, so that no large payload is buffered whole.
 
-A reader is a generator: it yields how many bytes it needs next, is sent them, and returns its result.
+A reader is a generator: it yields how many bytes it needs next, receives them by `send`, and returns its result.
 """
 
 from __future__ import annotations
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     Reader = Generator[int, bytes, T]
 
 MAX_BUFFERED = 1 << 20
-"""Bytes of a payload or an entry that is held as a whole; a larger one is split into pages while it arrives."""
+"""Maximum size in bytes of a payload or entry that is buffered whole. Larger ones are streamed."""
 MAX_NAME = 1 << 16
-"""Bytes of a database's name in a snapshot or a large entry; with a longer one, that counts as missing."""
+"""Maximum size in bytes of a database name. A snapshot or large entry with a longer one counts as missing."""
 MAX_DATABASES = 100_000
-"""Databases in a snapshot; one with more counts as missing."""
+"""Maximum databases per snapshot. A snapshot with more counts as missing."""
 _WORD = 8
 _SKIPPED = 1 << 16
-"""Bytes that are skipped at a time."""
+"""Chunk size in bytes for skipping data."""
 
 
 class SnapshotFile(NamedTuple):
@@ -36,7 +36,7 @@ class SnapshotFile(NamedTuple):
 
     name: str
     pages: dict[int, bytes]
-    """By their numbers, with the committed pages of its WAL."""
+    """The pages by number, with the committed pages of the WAL applied."""
     is_valid: bool
     """Whether its main file is empty or begins with SQLite's header."""
 
@@ -70,7 +70,7 @@ class PayloadStream:
         self._needed = next(reader)
 
     def feed(self, data: bytes) -> None:
-        """Take the next bytes."""
+        """Process the next bytes of the payload."""
         if self._reader is None:
             return
         buffer = self._buffer
@@ -91,7 +91,7 @@ class PayloadStream:
 
 
 class Payloads:
-    """Gives the entries and snapshots of messages, whether their payload was kept or streamed through `open`."""
+    """Provides the entries and snapshots of messages, whether their payload was buffered or streamed via `open`."""
 
     def __init__(self) -> None:
         self.pool = PagePool()
@@ -112,7 +112,7 @@ class Payloads:
         return message in self._streamed
 
     def entries(self, message: Message) -> Sequence[bytes | dqlite.Command]:
-        """The data of each entry of an AppendEntries, decoded if it is large; none if the payload is not whole."""
+        """Return the data of each entry of an AppendEntries, decoded if large; empty if the payload is incomplete."""
         if not message.payload:
             return self._streamed.pop(message, None) or ()
         entries, at = [], 0
@@ -122,7 +122,7 @@ class Payloads:
         return entries
 
     def snapshot(self, message: Message) -> Sequence[SnapshotFile] | None:
-        """The databases of an InstallSnapshot; None if its payload is not whole, or not one of dqlite."""
+        """Return the databases of an InstallSnapshot; None if the payload is incomplete or not from dqlite."""
         if message.payload and (stream := self.open(message)):
             stream.feed(message.payload)
             stream.finish()
@@ -138,7 +138,7 @@ def _entries(sizes: Sequence[int], pool: PagePool) -> Reader[list[bytes | dqlite
 
 
 def _frames(size: int, pool: PagePool) -> Reader[bytes | dqlite.Command]:
-    """Read a large entry. Only FRAMES can be large; of anything else, the first word is returned."""
+    """Read a large entry. Only FRAMES commands can be large; for anything else, return just the first word."""
     head = yield dqlite.HEAD.size
     left = size - len(head)
     format_, type_ = dqlite.HEAD.unpack(head)
@@ -213,7 +213,7 @@ def _pages(name: str, numbers: Sequence[int], size: int, pool: PagePool) -> Read
 
 
 def _name() -> Reader[tuple[str, int]]:
-    """Read a padded text, and return it with its size in the data."""
+    """Read a padded text, and return it with its padded size."""
     text = bytearray((yield _WORD))
     while 0 not in text[-_WORD:]:
         if len(text) > MAX_NAME:

@@ -1,4 +1,4 @@
-"""Rows of tables: which an entry has changed, and by which text a person knows them."""
+"""Find the table rows that an entry changed, and a text value that identifies each."""
 
 from __future__ import annotations
 
@@ -13,14 +13,14 @@ if TYPE_CHECKING:
     from raft_dissect.wire.btree import Cell
 
 _LONGEST = 200
-"""Characters of a text by which a row is known."""
+"""Maximum characters of a text that identifies a row."""
 
 
 def changed_rows(before: Mapping[int, Btree], after: Mapping[int, Btree], encoding: str = "utf-8") -> set[str]:
-    """The rows of one table that are new or other than before, by their first short text.
+    """Return the new or modified rows of one table, each identified by its first short text value.
 
-    Both are pages by their numbers: those that were written together, and what is known of the same ones before. Rows
-    that moved from one to another have not changed.
+    `after` holds the pages that were written together, and `before` their known previous versions, both by page number.
+    A row that only moved between pages counts as unchanged.
     """
     try:
         old = {cell for tree in before.values() if tree.kind != INTERIOR_TABLE for cell in tree.cells()}
@@ -36,7 +36,7 @@ def _changed(tree: Btree, old: set[Cell], *, was_seen: bool) -> Sequence[Cell]:
     changed = [cell for cell in cells if cell not in old]
     if was_seen or len(changed) < len(cells):
         return changed
-    return [tree.newest()]  # nothing is known of its other rows, most of which are old
+    return [tree.newest()]  # its other rows are unknown, and mostly old
 
 
 def _text(record: bytes, encoding: str) -> str | None:

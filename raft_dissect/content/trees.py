@@ -1,4 +1,4 @@
-"""Which table or index each page of a database belongs to, as far as its pages show."""
+"""Map the pages of a database to their tables and indexes, as far as the captured pages allow."""
 
 from __future__ import annotations
 
@@ -12,9 +12,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping
 
 SCHEMA = 1
-"""The root page of the table that names all others."""
+"""The root page of sqlite_schema."""
 MAX_DEPTH = 24
-"""Links that are followed from a page towards its root. SQLite's b-trees have at most 20 levels."""
+"""Maximum links followed from a page towards its root. SQLite's b-trees have at most 20 levels."""
 _SCHEMA_COLUMNS = 5
 
 
@@ -27,7 +27,7 @@ class Tree(NamedTuple):
 
 
 class Trees:
-    """Remembers the parent of each page, and what the schema says of the roots.
+    """Tracks the parent of each page, and the root pages that the schema names.
 
     SQLite reuses freed pages, so each write of a page replaces all links from it. Otherwise rows of a table could be
     mistaken for rows of the schema, and values shown as names.
@@ -37,11 +37,12 @@ class Trees:
         self.roots: dict[int, Tree] = {}
         """The tables and indexes that the schema names, by their root page; replaced, never changed in place."""
         self.encoding = "utf-8"
-        """Of all texts in the database; assumed until page 1 is seen."""
+        """The database's text encoding. UTF-8 is assumed until page 1 is seen."""
         self._first = b""
         self._parents: dict[int, int] = {}
         self._children: dict[int, set[int]] = {}
-        self._schema: dict[int, tuple[bytes, dict[int, Tree]]] = {}  # its pages, and which trees they name
+        # By schema page: its content and the trees it names.
+        self._schema: dict[int, tuple[bytes, dict[int, Tree]]] = {}
 
     @property
     def has_first_page(self) -> bool:
@@ -49,7 +50,7 @@ class Trees:
         return bool(self._first)
 
     def put(self, pages: Mapping[int, bytes]) -> dict[int, Btree]:
-        """Take the pages that were written together; give those that are of b-trees."""
+        """Process pages that were written together, and return those that are b-tree pages."""
         if sqlite.begins_database(pages.get(SCHEMA, b"")):
             self._first = pages[SCHEMA]
             self.encoding = sqlite.text_encoding(self._first)
@@ -59,7 +60,7 @@ class Trees:
         return trees
 
     def top(self, number: int) -> int:
-        """The topmost page that is known above a page: the root of its tree, if nothing is missing."""
+        """Return a page's highest known ancestor, which is the root of its tree if no page is missing."""
         for _ in range(MAX_DEPTH):
             if number not in self._parents:
                 break
@@ -67,7 +68,7 @@ class Trees:
         return number
 
     def tree(self, top: int) -> Tree | None:
-        """What the schema calls the tree that begins at a page."""
+        """Return the table or index whose root is page `top`, if the schema names it."""
         return Tree("sqlite_schema") if top == SCHEMA else self.roots.get(top)
 
     def owner(self, number: int) -> Tree | None:
@@ -83,7 +84,7 @@ class Trees:
                 continue
 
     def _link(self, pages: Mapping[int, bytes], trees: Mapping[int, Btree]) -> None:
-        # Reading every cell is slow, and needed only if overflow pages are written or cells that have some may move.
+        # Reading every cell is slow. It is needed only if overflow pages are written, or cells with overflow may move.
         has_overflow = len(trees) < len(pages) or any(
             self._children.get(number) for number, tree in trees.items() if not tree.is_interior
         )
@@ -133,7 +134,7 @@ def _links(tree: Btree, *, with_overflow: bool) -> tuple[list[int], list[int]]:
 
 
 def _chain(number: int, pages: dict[int, bytes]) -> list[int]:
-    """The overflow pages that follow one, each named by the one before. Those that are read are taken from `pages`."""
+    """Follow an overflow chain from page `number`, removing its pages from `pages`. Return the linked numbers."""
     chain = []
     while number in pages:
         number = int.from_bytes(pages.pop(number)[:4], "big")

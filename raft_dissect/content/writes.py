@@ -1,4 +1,4 @@
-"""What leaders write: which tables and indexes the first entries of a capture change, and how much of them."""
+"""Attribute the writes in the first entries of a capture to tables and indexes."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
     from raft_dissect.wire.dqlite import Command
 
 SAMPLES = 1 << 20
-"""Bytes of entries that a dissection is to sample, to know what is written: to look at more takes too long."""
+"""Bytes of entry data that a dissection samples for this analysis. Examining more takes too long."""
 _COMMAND = 1
 
 
 class Samples:
-    """What the clusters of a capture write, by the first messages that hold it."""
+    """Analyzes the sampled entries of all clusters in a capture."""
 
     def __init__(self, clusters: Clusters[Analysis], with_rows: bool) -> None:
-        """`with_rows` allows values: the row that is written most often, and any name that pages suggest."""
+        """`with_rows` allows private values in the result: the most frequently written row, and inferred names."""
         self._clusters = clusters
         self._with_rows = with_rows
         self._writes: dict[Analysis, tuple[Writes, Callable[[], Analysis]]] = {}
 
     def message(self, message: Message, payload: bytes) -> None:
-        """Take an AppendEntries with its payload, after its cluster did."""
+        """Process an AppendEntries and its payload, after the cluster analysis has seen the message."""
         following = self._clusters.following(message.stream)
         analysis = following()
         if analysis not in self._writes:
@@ -43,13 +43,13 @@ class Samples:
         self._writes[analysis][0].message(message, payload)
 
     def facts(self, analysis: Analysis) -> tuple[Written, ...]:
-        """What a cluster wrote; of one that was thought to be several, the part with most of it."""
+        """Return a cluster's writes. If it was merged from several clusters, use the part with the most entries."""
         found = (writes.facts() for writes, following in self._writes.values() if following() is analysis)
         return max(found, key=lambda written: written[0].of_entries if written else 0, default=())
 
 
 class Writes:
-    """Looks at the entries of one cluster, each once, whichever follower is sent it first."""
+    """Analyzes each entry of one cluster once, whichever follower receives it first."""
 
     def __init__(self, with_rows: bool) -> None:
         self._with_rows = with_rows
@@ -58,7 +58,7 @@ class Writes:
         self._databases: dict[str, _Database] = {}
 
     def message(self, message: Message, payload: bytes) -> None:
-        """Take an AppendEntries with its payload."""
+        """Process an AppendEntries and its payload."""
         at = 0
         for index, entry in enumerate(message.entries, message.fields["prev_log_index"] + 1):
             data = payload[at : at + entry.size]
@@ -78,7 +78,7 @@ class Writes:
             database.take(index, command, place)
 
     def facts(self) -> tuple[Written, ...]:
-        """What was written, most bytes first."""
+        """Return the writes per table and index, most bytes first."""
         found = (
             written._replace(database=name, of_entries=self._entries)
             for name, database in self._databases.items()
@@ -88,7 +88,7 @@ class Writes:
 
 
 class _Count:
-    """What was written of one tree, or of a part of one as long as it is not known where that begins."""
+    """Write totals for one b-tree, or for a subtree whose root is not known yet."""
 
     def __init__(self, place: Place, top: int) -> None:
         self.place = place
@@ -113,18 +113,18 @@ class _Count:
 
 
 class _Database:
-    """Counts each page for the tree that it belongs to when it is written, because SQLite reuses pages."""
+    """Attributes each page to its b-tree at the time of the write, because SQLite reuses pages."""
 
     def __init__(self, with_rows: bool) -> None:
         self._with_rows = with_rows
         self._trees = Trees()
         self._sequences = Sequences(self._trees, with_values=with_rows)
-        self._pages: dict[int, int] = {}  # all bytes of each as one number, to see how many change
+        self._pages: dict[int, int] = {}  # each page as one integer, to count changed bytes with XOR
         self._btrees: dict[int, Btree] = {}
         self._counts: dict[Tree | int, _Count] = {}
-        """By the name of a tree; by its topmost page if the name can no longer be learned."""
+        """Totals by tree, or by topmost page if the tree can no longer be identified."""
         self._unnamed: dict[int, _Count] = {}
-        """By the topmost page that was known. Later entries may show its parent or its name."""
+        """Totals by topmost known page. Later entries may reveal its parent or its name."""
 
     def take(self, index: int, command: Command, place: Place) -> None:
         pages = dict(zip(command.page_numbers, command.pages, strict=True))
@@ -148,7 +148,7 @@ class _Database:
         self._btrees.update(btrees)
 
     def written(self) -> Iterator[Written]:
-        """What was written of each tree; only whoever asks knows the name of the database and all entries."""
+        """Return the totals per tree. The caller fills in `database` and `of_entries`."""
         whole: dict[Tree | int, _Count] = {}
         for key, count in self._counts.items():
             whole.setdefault(key, _Count(count.place, count.top)).add(count, count.top)
@@ -159,7 +159,7 @@ class _Database:
         return (_written(count, key if isinstance(key, Tree) else None) for key, count in whole.items())
 
     def _freed(self, pages: Iterable[int], btrees: Mapping[int, Btree]) -> list[int]:
-        """The unnamed pages that an entry has freed or emptied, so that their next rows may be of another table."""
+        """Return the unnamed pages that an entry freed or emptied. Their next rows may belong to another table."""
         had_rows = (number for number in pages if number in self._unnamed and len(self._btrees.get(number, ())))
         return [number for number in had_rows if not len(btrees.get(number, ()))]
 
@@ -168,7 +168,7 @@ class _Database:
         self._counts.setdefault(key, _Count(count.place, top)).add(count, top)
 
     def _count(self, number: int, before: tuple[int, Tree | None], place: Place) -> _Count:
-        """The count to which a page is added. One that was just freed still counts for the tree that it was in."""
+        """Return the totals to which a page is added. A page that was just freed counts for its former tree."""
         top = self._trees.top(number)
         owner = self._trees.tree(top)
         if owner is None and before[1] is not None:
@@ -192,7 +192,7 @@ class _Database:
         for number, name in self._sequences.names(btrees):
             counts[number].names.count(name)
         for number, tree in btrees.items():
-            counts[number].names.look_at(tree, self._trees.encoding)
+            counts[number].names.match_known(tree, self._trees.encoding)
 
     def _find_rows(self, btrees: Mapping[int, Btree], counts: Mapping[int, _Count]) -> None:
         tables: dict[_Count, dict[int, Btree]] = {}
@@ -205,7 +205,7 @@ class _Database:
 
 
 def _kind(count: _Count, tree: Tree | None) -> Literal["table", "index", "other"]:
-    """What a tree is. Its name decides, because a WITHOUT ROWID table has the pages of an index."""
+    """Classify a tree. Its name takes precedence, because a WITHOUT ROWID table uses index pages."""
     if tree is None:
         return count.kind
     return "table" if tree.index_name is None else "index"

@@ -1,4 +1,4 @@
-"""Scapy layers for the C-Raft protocol, made from the wire table: one class per message, handshake and structure."""
+"""Scapy layers for the C-Raft protocol, built from the wire table: one class per message, handshake and structure."""
 
 from raft_dissect.layers.base import Raft, RaftMessage
 from raft_dissect.layers.clients import DqliteRequest, DqliteResponse

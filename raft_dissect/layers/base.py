@@ -1,4 +1,4 @@
-"""What the layers of a stream have in common: how they follow one another, preamble and layouts of messages."""
+"""Base classes of the layers: chaining within a segment, the preamble, and the choice of layout."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message
 
 MAX_CHAIN = 50
-"""Layers that are dissected from one segment; Scapy handles layers by recursion, so more would exhaust the stack."""
+"""Maximum layers dissected from one segment. Scapy recurses into each layer, so more would overflow the stack."""
 PREAMBLE = {(f"preamble_{field.name}" if field.kind == "unused" else field.name): field for field in table.PREAMBLE}
-"""The preamble's fields; its reserved bytes have a longer name, because RequestVoteResult has reserved bytes too."""
+"""The preamble's fields. Its reserved bytes get a prefix, because RequestVoteResult has fields of the same names."""
 
 
 LAYERS: list[type[Packet]] = []
@@ -28,28 +28,28 @@ LAYERS: list[type[Packet]] = []
 
 
 class Raft(Structure):
-    """What a C-Raft stream consists of; `Raft(data)` finds out which layer some bytes are.
+    """Base class of all layers of a C-Raft stream. `Raft(data)` detects the specific layer.
 
-    `Raft in packet` asks for any of them. `evidence` is what a session knows of the message: where it was seen.
+    `Raft in packet` matches any subclass. If a session found the message, `evidence` is its `Message`.
     """
 
     name = "Raft"
     match_subclass = True
     __slots__ = ["evidence", "pair"]
     exchange: ClassVar[bytes] = b""
-    """Names the pair of request and result that the layer belongs to; empty if it belongs to none."""
+    """Identifies the request/result pair that this layer belongs to; empty if it belongs to none."""
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **fields: Any) -> type[Packet]:  # noqa: ARG003 - Scapy's
-        """Scapy's hook: the layer of bytes that may be anything."""
-        from raft_dissect.layers.recognition import classify  # these are layers, which are made from this class
+        """Scapy's hook: choose the layer class for arbitrary bytes."""
+        from raft_dissect.layers.recognition import classify  # avoids an import cycle
 
         return classify(bytes(_pkt), fields.get("_underlayer")) if _pkt else cls
 
     @classmethod
     def tcp_reassemble(cls, data: bytes, metadata: dict[str, Any], session: dict[str, Any]) -> Packet | None:  # noqa: ARG003
-        """Scapy's hook for TCPSession: the first whole layer of a stream's bytes, None while it is not whole."""
-        from raft_dissect.layers.recognition import first_whole  # as above
+        """Scapy's hook for TCPSession: return a stream's first layer, or None if it is incomplete."""
+        from raft_dissect.layers.recognition import first_whole  # avoids an import cycle
 
         segment = metadata.get("original")
         packet, wanted = first_whole(data, segment and segment[TCP])
@@ -65,43 +65,43 @@ class Raft(Structure):
 
     @property
     def frame(self) -> int | None:
-        """Number of the packet that completed the message, as Wireshark counts; None when no session found it."""
+        """Frame number of the packet that completed the message; None unless a session found it."""
         return self.evidence.place.frame if self.evidence else None
 
     @property
     def stream(self) -> int | None:
-        """Number of the stream, one direction of a TCP connection; half of it is Wireshark's tcp.stream."""
+        """Index of the stream (one direction of a TCP connection). `stream // 2` is Wireshark's tcp.stream."""
         return self.evidence.stream.number if self.evidence else None
 
     @property
     def src(self) -> str | None:
-        """Address and port that sent the message."""
+        """Source address and port; None unless a session found the message."""
         return str(self.evidence.stream.source) if self.evidence else None
 
     @property
     def dst(self) -> str | None:
-        """Address and port to which the message was sent."""
+        """Destination address and port; None unless a session found the message."""
         return str(self.evidence.stream.destination) if self.evidence else None
 
     def copy(self) -> Any:
-        """A deep copy, with the same evidence."""
+        """Return a deep copy with the same evidence."""
         clone: Any = super().copy()
         clone.evidence, clone.pair = self.evidence, self.pair
         return clone
 
     def clone_with(self, payload: Any = None, **kargs: Any) -> Any:
-        """Scapy's hook: the packet with other fields, which iterating gives, with the same evidence."""
+        """Scapy's hook, used during iteration: return a clone with other field values and the same evidence."""
         clone = super().clone_with(payload, **kargs)
         clone.evidence, clone.pair = self.evidence, self.pair
         return clone
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Pickle it with the evidence, which Scapy 2.7 leaves out, and the layout, which bytes may not show."""
+        """Pickle with the evidence, which Scapy 2.7 omits, and the layout, which the bytes do not always determine."""
         _, (data,), state = super().__reduce__()
         return _unpickled, (type(self), data, self.value("layout"), state, self.evidence, self.pair)
 
     def hashret(self) -> bytes:
-        """Scapy's hook: the same for a request and its answer. C-Raft has no request id, so it names the RPC only."""
+        """Scapy's hook: return a key shared by a request and its result. C-Raft has no request ids, only RPC types."""
         return self.exchange or self.payload.hashret()
 
     def answers(self, other: Packet) -> int:
@@ -119,16 +119,16 @@ class Raft(Structure):
             return self.is_answer_to(other)
         return self.pair == -other.pair < 0
 
-    def is_answer_to(self, request: Raft) -> bool:  # noqa: ARG002 - results and responses look at it
-        """Whether this layer answers another one of the same `exchange`."""
+    def is_answer_to(self, request: Raft) -> bool:  # noqa: ARG002 - used by subclasses
+        """Whether this layer answers `request`, which has the same `exchange`."""
         return False
 
     def guess_payload_class(self, payload: bytes) -> type[Packet]:
-        """Scapy's hook: another message, or bytes."""
+        """Scapy's hook: the payload is another message, or Raw."""
         return next_message(payload) if self.depth() < MAX_CHAIN else conf.raw_layer
 
     def depth(self) -> int:
-        """How many of our layers there are up to this one, itself included."""
+        """Return the number of Raft layers from the lowest one up to and including this one."""
         depth = 1
         below = self.underlayer
         while isinstance(below, Raft):
@@ -140,11 +140,11 @@ class Raft(Structure):
         LAYERS.append(cls)
 
     def line(self) -> str:
-        """What mysummary() says, without where it was seen."""
+        """Return the summary text, without the addresses."""
         return str(self.name)
 
     def mysummary(self) -> Any:
-        """Scapy's hook: one line, with the addresses if a session found this message."""
+        """Scapy's hook: return a one-line summary, with the addresses if a session found this message."""
         where = f"{self.src} > {self.dst} " if self.evidence else ""
         return where + self.line(), [TCP, *LAYERS]
 
@@ -163,7 +163,7 @@ BY_NUMBER: dict[int, type[RaftMessage]] = {}
 
 
 def next_message(data: bytes) -> type[Packet]:
-    """The layer of bytes at a place where a message must begin, or Raw."""
+    """Return the layer class for bytes at a known message boundary, or Raw."""
     preamble = wire.decode_preamble(data)
     if preamble is None or not preamble.reserved_zero:
         return conf.raw_layer
@@ -173,7 +173,7 @@ def next_message(data: bytes) -> type[Packet]:
 
 
 def certain_message(data: bytes) -> type[Packet]:
-    """The layer of bytes of which it is not known whether a message begins there, or Raw."""
+    """Return the layer class for bytes that may not be at a message boundary; Raw unless they pass strict checks."""
     preamble = wire.decode_preamble(data)
     if preamble is None or preamble.type not in BY_NUMBER:
         return conf.raw_layer
@@ -184,34 +184,34 @@ def certain_message(data: bytes) -> type[Packet]:
 
 
 def smallest_header(type_: int) -> int:
-    """Bytes that every header of a type has; fewer prove nothing."""
+    """Return the minimum header size of a message type. Fewer bytes are too weak as evidence."""
     forms = [form for message in table.MESSAGES if message.number == type_ for form in message.forms]
     return min((sum(f.size for f in form.fields if f.kind != "unused") for form in forms), default=0)
 
 
 class RaftMessage(Raft):
-    """An RPC message: the preamble, the header that it announces, and the payload that the header announces.
+    """An RPC message: preamble, header and payload.
 
-    `RaftMessage(data)` gives the layer of a message that is known to begin there, even one that no server would send.
+    `RaftMessage(data)` dissects bytes that are known to start a message, even one that no server would send.
 
-    `layout` decides which fields a message has when it is built, by default those of the newest layout. `version`,
-    `header_length` and every other length and count only say what is written: they follow from the rest unless they
-    are set. `extra` is what a header holds after the fields that its layout has.
+    `layout` selects the fields of a message that is built (default: the newest layout). `version`, `header_length` and
+    all other lengths and counts are computed unless they are set; setting one changes only that field on the wire.
+    `extra` holds any header bytes after the layout's fields.
     """
 
     name = "RaftMessage"
     __slots__ = ["asked"]
     numbers: ClassVar[tuple[int, ...]] = ()
-    """The message types that the class stands for."""
+    """The message type numbers that this class handles."""
     by_layout: ClassVar[dict[str, table.Form]] = {"": table.Form((), 0, ())}
     """The form of the header in each layout that has the message, oldest first."""
     sizes_by_layout: ClassVar[dict[str, dict[str, table.Field]]] = {"": {}}
     header_fields: ClassVar[list[AnyField]] = []
-    """The Scapy fields of all forms together."""
+    """The union of the Scapy fields of all forms."""
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **fields: Any) -> type[Packet]:  # noqa: ARG003 - Scapy's
-        """Scapy's hook: the layer of bytes that are a message."""
+        """Scapy's hook: choose the layer class for bytes that start a message."""
         return next_message(bytes(_pkt)) if _pkt else cls
 
     def __init__(self, _pkt: bytes = b"", *args: Any, **fields: Any) -> None:
@@ -231,7 +231,7 @@ class RaftMessage(Raft):
 
     @property
     def form(self) -> table.Form:
-        """The shape of the header: that of the layout that was asked for or found, by default the newest."""
+        """The header form of the requested or detected layout (default: the newest)."""
         return self.by_layout[self._label()]
 
     def _label(self) -> str:
@@ -264,21 +264,21 @@ class RaftMessage(Raft):
         return payload[size or 0 :]
 
     def payload_length(self, header: bytes) -> int | None:
-        """What a whole header says of the payload's length; None when it contradicts itself or its type is reserved."""
+        """Return the payload size that a complete header announces; None if it is malformed or its type is reserved."""
         try:
             return wire.payload_length(self.numbers[0], header) if self.header_fields else None
         except wire.MalformedError:
             return None
 
     def take(self, payload: bytes) -> None:
-        """Set the fields that hold the payload."""
+        """Store the payload in the fields that hold it."""
 
-    def variable_length(self, header: bytes) -> int:  # noqa: ARG002 - only one message has such a part
-        """Bytes of the header's part of variable size, as far as it bears on which layout the header has."""
+    def variable_length(self, header: bytes) -> int:  # noqa: ARG002 - used by InstallSnapshot
+        """Return the size of the header's variable part, if it is needed to detect the layout; otherwise 0."""
         return 0
 
     def _choose(self, header_length: int | None, header: bytes) -> str:
-        """The newest layout of this version and length; of an odd length, the longest of this version."""
+        """Return the newest layout with this version and length. For an unknown length, the longest that fits."""
         newest_first = list(reversed(self.by_layout))
         if header_length is None:
             return newest_first[0]
@@ -294,13 +294,13 @@ class RaftMessage(Raft):
         return (exact or longest_first or newest_first[-1:])[0]
 
     def guess_payload_class(self, payload: bytes) -> type[Packet]:
-        """Scapy's hook: another message; a doubtful one is Raw where this message did not say where it ends."""
+        """Scapy's hook: the payload is another message. If this one's end is uncertain, strict checks apply."""
         if self.payload_length(self.header()) is None:
             return certain_message(payload) if self.depth() < MAX_CHAIN else conf.raw_layer
         return super().guess_payload_class(payload)
 
     def line(self) -> str:
-        """What mysummary() says, without where the message was seen."""
+        """Return the summary text, without the addresses."""
         return f"{self.shown('type')} term {self.shown('term')}"
 
     def is_pre_vote(self) -> bool | None:

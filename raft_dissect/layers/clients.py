@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 _HEAD = {field.name: field for field in client_table.CLIENT_HEAD}
 _TYPES = {bool: 11, int: 1, float: 2, str: 3, bytes: 4, type(None): 5}
-"""Of Python's values: the types that they have in the protocol."""
+"""The protocol's type number for each Python type."""
 _LONGEST = 60
 
 
@@ -37,8 +37,8 @@ def _value(value: object) -> Value:
     return value if isinstance(value, Value) else Value(_TYPES[type(value)], value)  # type: ignore[arg-type]
 
 
-def _values(some: Iterable[object]) -> tuple[Value, ...]:
-    return tuple(map(_value, some))
+def _values(values: Iterable[object]) -> tuple[Value, ...]:
+    return tuple(map(_value, values))
 
 
 def _rows(rows: Iterable[Iterable[object]]) -> tuple[tuple[Value, ...], ...]:
@@ -52,11 +52,11 @@ _TUPLES: dict[str, Callable[[Any], tuple[Any, ...]]] = {
     "rows": _rows,
     "rows_before_error": _rows,
 }
-"""How to take each kind of list: as a list, Scapy would make a set of packets of it."""
+"""Converters from lists to tuples, by field kind. Scapy would expand a list into a set of packets."""
 
 
 class Part(Field[Any, bytes]):
-    """A part of the body as a Python value: a number, text, or a list; written with all others at once."""
+    """One body field as a Python number, string or tuple. The layer encodes all of them together."""
 
     __slots__ = ["kind"]
 
@@ -65,7 +65,7 @@ class Part(Field[Any, bytes]):
         super().__init__(field.name, None, "0s")
 
     def any2i(self, pkt: Packet | None, x: Any) -> Any:  # noqa: ARG002 - Scapy's signature
-        """Take lists, and values in them, as they are in Python."""
+        """Convert Python lists and their values to the codec's types."""
         as_tuple = _TUPLES.get(self.kind)
         return as_tuple(x) if as_tuple is not None and x is not None else x
 
@@ -74,8 +74,8 @@ class Part(Field[Any, bytes]):
         return s
 
     def i2repr(self, pkt: Packet | None, x: Any) -> str:  # noqa: ARG002 - Scapy's signature
-        """The value as Python writes it, and of a long one the beginning."""
-        text = repr([one.value for one in x]) if self.kind.startswith("parameters") and x else repr(x)
+        """Return the value's `repr`, truncated if it is long."""
+        text = repr([parameter.value for parameter in x]) if self.kind.startswith("parameters") and x else repr(x)
         return visible(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...")
 
     def randval(self) -> Any:
@@ -83,19 +83,19 @@ class Part(Field[Any, bytes]):
         return None
 
 
-def _is_there(name: str, packet: Packet) -> bool:
+def _is_set(name: str, packet: Packet) -> bool:
     return packet.getfieldval(name) is not None
 
 
 def _parts(messages: Iterable[ClientMessageType]) -> list[AnyField]:
-    """A field for each name in the bodies of some messages, which is there where the message has it."""
-    fields = [field for one in messages for form in one.forms for field in form.fields if field.kind != "unused"]
+    """Return one conditional field for each field name in the bodies of `messages`."""
+    fields = [field for kind in messages for form in kind.forms for field in form.fields if field.kind != "unused"]
     found = {field.name: field for field in fields}
-    return [ConditionalField(Part(field), partial(_is_there, name)) for name, field in found.items()]
+    return [ConditionalField(Part(field), partial(_is_set, name)) for name, field in found.items()]
 
 
 class _Message(Raft):
-    """A head and a body; what is dissected and not changed is built again byte for byte."""
+    """A header and a body. A dissected message that is not modified rebuilds to the same bytes."""
 
     messages: ClassVar[dict[int, ClientMessageType]] = {}
     is_request = True
@@ -103,11 +103,11 @@ class _Message(Raft):
 
     @classmethod
     def dispatch_hook(cls, _pkt: bytes = b"", *args: Any, **fields: Any) -> type[Packet]:  # noqa: ARG003 - Scapy's
-        """Scapy's hook: these bytes are this layer."""
+        """Scapy's hook: always use this class."""
         return cls
 
     def do_dissect(self, s: bytes) -> bytes:
-        """Scapy's hook: set the fields, return what follows; a body that is not as the table says stays bytes."""
+        """Scapy's hook: set the fields and return the remaining bytes. A malformed body is left undissected."""
         self.raw_packet_cache, self.raw_packet_cache_fields = b"", {}
         if len(s) < client_table.CLIENT_HEAD_LENGTH:
             return s
@@ -124,7 +124,7 @@ class _Message(Raft):
         return s[end:]
 
     def self_build(self) -> bytes:
-        """Scapy's hook: the bytes of this layer; raises KeyError for fields that the message does not have."""
+        """Scapy's hook: encode this layer. Raises KeyError for fields that the message type does not have."""
         if self.raw_packet_cache is not None:
             return bytes(self.raw_packet_cache)
         type_, schema = self.getfieldval("type"), self.getfieldval("schema")
@@ -133,52 +133,52 @@ class _Message(Raft):
         return encode(type_, _completed(self.messages[type_].forms, schema, given), schema=schema)
 
     def guess_payload_class(self, payload: bytes) -> type[Packet]:
-        """Scapy's hook: another message of the same side, such as more rows."""
+        """Scapy's hook: the payload is another message from the same side, such as more rows, or Raw."""
         return type(self) if are_messages(payload, is_request=self.is_request) else conf.raw_layer
 
     def line(self) -> str:
-        """The name of the message, with the statement or what is wrong."""
-        said = self.fields.get("sql") or self.fields.get("message") or ""
-        return visible(f"{type(self).__name__} {self.messages[self.getfieldval('type')].name} {said}".rstrip())
+        """Return the message name, with the SQL or the error message."""
+        detail = self.fields.get("sql") or self.fields.get("message") or ""
+        return visible(f"{type(self).__name__} {self.messages[self.getfieldval('type')].name} {detail}".rstrip())
 
 
 def _completed(forms: Iterable[ClientForm], schema: int, given: dict[str, Any]) -> dict[str, Any]:
-    """The fields of the shortest form that has all that were given, with nothing in the others."""
+    """Complete `given` with empty values, to match the shortest form that has all the given fields."""
     fitting = [form.fields for form in forms if form.schema == schema]
     fitting = [fields for fields in fitting if given.keys() <= {field.name for field in fields}]
     if not fitting:
         return given
     shortest = min(fitting, key=len)
-    empty = {field.name: _nothing(field) for field in shortest if field.kind != "unused"}
+    empty = {field.name: _empty_value(field) for field in shortest if field.kind != "unused"}
     return {**empty, **given}
 
 
-def _nothing(field: table.Field) -> Any:
+def _empty_value(field: table.Field) -> Any:
     if field.name == "end":
         return client_table.ROWS_DONE
     return 0 if field.size else "" if field.kind == "text" else ()
 
 
 class DqliteRequest(_Message):
-    """What a client asks: `DqliteRequest(type="EXEC_SQL", sql="INSERT INTO t VALUES (?)", parameters=[1])`."""
+    """A client request: `DqliteRequest(type="EXEC_SQL", sql="INSERT INTO t VALUES (?)", parameters=[1])`."""
 
     name = "DqliteRequest"
-    messages: ClassVar[dict[int, ClientMessageType]] = {one.number: one for one in client_table.REQUESTS}
+    messages: ClassVar[dict[int, ClientMessageType]] = {kind.number: kind for kind in client_table.REQUESTS}
     fields_desc: ClassVar[list[AnyField]] = [
-        TypeNumber(_HEAD["type"], names={one.number: one.name for one in client_table.REQUESTS}),
+        TypeNumber(_HEAD["type"], names={kind.number: kind.name for kind in client_table.REQUESTS}),
         TypeNumber(_HEAD["schema"]),
         *_parts(client_table.REQUESTS),
     ]
 
 
 class DqliteResponse(_Message):
-    """What it is answered: `DqliteResponse(type="FAILURE", code=5, message="database is locked")`."""
+    """A server's response: `DqliteResponse(type="FAILURE", code=5, message="database is locked")`."""
 
     name = "DqliteResponse"
     is_request = False
-    messages: ClassVar[dict[int, ClientMessageType]] = {one.number: one for one in client_table.RESPONSES}
+    messages: ClassVar[dict[int, ClientMessageType]] = {kind.number: kind for kind in client_table.RESPONSES}
     fields_desc: ClassVar[list[AnyField]] = [
-        TypeNumber(_HEAD["type"], names={one.number: one.name for one in client_table.RESPONSES}),
+        TypeNumber(_HEAD["type"], names={kind.number: kind.name for kind in client_table.RESPONSES}),
         TypeNumber(_HEAD["schema"]),
         *_parts(client_table.RESPONSES),
     ]
@@ -194,7 +194,7 @@ class DqliteResponse(_Message):
 
 
 def are_messages(data: bytes, *, is_request: bool) -> bool:
-    """Whether bytes are whole messages of one side, each of which decodes to its last byte."""
+    """Whether `data` consists entirely of valid requests, or entirely of valid responses."""
     decode = client_codec.decode_request if is_request else client_codec.decode_response
     start = 0
     while start + client_table.CLIENT_HEAD_LENGTH < len(data):
@@ -211,9 +211,9 @@ def are_messages(data: bytes, *, is_request: bool) -> bool:
 
 
 def client_layer(data: bytes, below: Packet | None) -> type[Packet]:
-    """The layer of a segment that is a client's message; Raw where it is none, or could be either side's.
+    """Return the client protocol layer for a segment; Raw if it is neither a request nor a response.
 
-    Where both could have sent it, the side with the lower port is the server.
+    If it could be either, the side with the lower port is assumed to be the server. Without a TCP layer it is Raw.
     """
     sides = [layer for layer in (DqliteRequest, DqliteResponse) if are_messages(data, is_request=layer.is_request)]
     if len(sides) == 2 and isinstance(below, TCP):
@@ -222,9 +222,9 @@ def client_layer(data: bytes, below: Packet | None) -> type[Packet]:
 
 
 def client_length(data: bytes) -> int:
-    """Bytes of a client's request or of its response that may begin here, 0 if none does.
+    """Return the size in bytes of the request or response that may start here, or 0 if none does.
 
-    Those of type 0 are short, and any small number looks like one.
+    Type 0 is excluded: its messages are short, and any small integer looks like one.
     """
     if len(data) < client_table.CLIENT_HEAD_LENGTH:
         return 0

@@ -1,4 +1,4 @@
-"""Make a Scapy packet of a message that the stream engine found."""
+"""Convert a message from the stream engine to a Scapy packet."""
 
 from __future__ import annotations
 
@@ -15,9 +15,9 @@ if TYPE_CHECKING:
 
 
 def from_message(message: Message) -> RaftMessage:
-    """The message as a layer, as far as it was captured; `evidence` is the message itself.
+    """Return the captured part of a message as a layer, with the message as its `evidence`.
 
-    `time` is when the message was complete. Of a payload that was not kept or is not whole, nothing is there.
+    `time` is when the message was completed. A payload that was not kept, or is incomplete, is omitted.
     """
     type_, version, header_length, _ = message.preamble
     data = wire.encode_preamble(type_, version, header_length) + message.header + (message.payload or b"")

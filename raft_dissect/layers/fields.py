@@ -18,16 +18,16 @@ if TYPE_CHECKING:
 
 _FORMATS = {1: "<B", 2: "<H", 4: "<I", 8: "<Q"}
 _SHOWN = 32
-"""Bytes of an entry's data or of a snapshot that show() prints."""
+"""Maximum bytes of entry or snapshot data that show() prints."""
 MAX_ELEMENTS = 1 << 16
-"""Entries or servers of one message that become packets, about 2 KB each; what is beyond them stays bytes."""
+"""Maximum entries or servers per message that become packets (about 2 KB each). The rest stay bytes."""
 YES_NO = {0: "no", 1: "yes"}
 _DEFAULTS = {"term": 1, "candidate_id": 1, "id": 1, "protocol": 1, "format": 1}
-"""What no server would accept as 0; every other number starts at 0."""
+"""Defaults for the fields in which servers reject 0. All other numbers default to 0."""
 
 
 class _Absent:
-    """The value of a field whose bytes are not there."""
+    """The value of a field whose bytes are missing."""
 
     __slots__ = ()
 
@@ -45,7 +45,7 @@ def _pack(name: str, number: int, width: int) -> bytes:
 
 
 class Integer(EnumField[int]):
-    """A little-endian unsigned integer of the size that the wire table gives it, shown by name if it has one."""
+    """A little-endian unsigned integer, sized by the wire table. Values that have a name are shown by name."""
 
     __slots__ = ["compute"]
 
@@ -63,14 +63,14 @@ class Integer(EnumField[int]):
         super().__init__(field.name, default, names or {}, _FORMATS[field.size])
 
     def any2i_one(self, pkt: Packet | None, x: Any) -> int:
-        """The number that a name stands for; raises ValueError for a name that there is not."""
+        """Convert a name to its number. Raises ValueError for an unknown name."""
         if isinstance(x, str) and x not in (self.s2i or ()):
             known = ", ".join(self.s2i or ()) or "only numbers"
             raise ValueError(f"{self.name} cannot be {x!r}; it can be: {known}")
         return super().any2i_one(pkt, x)
 
     def i2m(self, pkt: Packet | None, x: Any) -> int:
-        """The number to write, worked out from the rest of the packet when nobody has set it."""
+        """Return the number to write, computed from the rest of the packet if it is not set."""
         if x is None:
             return self.compute(pkt) if self.compute else 0
         return int(x)
@@ -80,7 +80,7 @@ class Integer(EnumField[int]):
         return s + _pack(self.name, self.i2m(pkt, val), pkt.width(self.name))
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, Any]:
-        """Read the number, or ABSENT when its bytes are not all there."""
+        """Read the number, or ABSENT if it is truncated."""
         width = pkt.width(self.name)
         if len(s) < width:
             return s, ABSENT
@@ -88,10 +88,10 @@ class Integer(EnumField[int]):
 
 
 class TypeNumber(Integer):
-    """The number that says what a message is, which fuzz() leaves alone."""
+    """A number that identifies the message type. fuzz() leaves it unchanged."""
 
     def randval(self) -> Any:
-        """No random value: a message of a random type would not be that message."""
+        """Return None: a random type would turn the message into a different one."""
         return None
 
 
@@ -103,7 +103,7 @@ class Bits(FlagsField):
         super().__init__(field.name, 0, 8 * field.size, names)
 
     def any2i(self, pkt: Packet | None, x: Any) -> Any:
-        """Accept names as summaries print them, with hyphens, as well."""
+        """Also accept flag names with hyphens, as summaries print them."""
         return super().any2i(pkt, x.replace("-", "_") if isinstance(x, str) else x)
 
     def addfield(self, pkt: Any, s: Any, val: Any) -> bytes:
@@ -111,7 +111,7 @@ class Bits(FlagsField):
         return bytes(s) + _pack(self.name, int(val or 0), pkt.width(self.name))
 
     def getfield(self, pkt: Any, s: Any) -> tuple[bytes, Any]:
-        """Read the word, or ABSENT when its bytes are not all there."""
+        """Read the word, or ABSENT if it is truncated."""
         width = pkt.width(self.name)
         if len(s) < width:
             return s, ABSENT
@@ -119,7 +119,7 @@ class Bits(FlagsField):
 
 
 class Blob(Field[Any, bytes]):
-    """Bytes up to the end of what is dissected; worked out from the rest of the packet when None."""
+    """All remaining bytes. If the value is None, it is computed from the rest of the packet."""
 
     __slots__ = ["compute"]
 
@@ -146,21 +146,21 @@ class Blob(Field[Any, bytes]):
         return b"", s
 
     def i2repr(self, pkt: Packet | None, x: Any) -> str:
-        """The start of the bytes, and how many there are if that is not all."""
+        """Return the bytes; for long values, their start and their size."""
         if isinstance(x, bytes) and len(x) > _SHOWN:
             return f"{x[:_SHOWN]!r}... ({len(x)} bytes)"
         return super().i2repr(pkt, x)
 
     def randval(self) -> Any:
-        """No random value: fuzz() leaves alone what receivers ignore."""
+        """Return None: fuzz() skips the bytes that receivers ignore."""
         return None
 
 
 class Text(Blob):
-    """Text up to a NUL byte, which belongs to the padding that follows."""
+    """Text up to a NUL byte. The NUL belongs to the padding field that follows."""
 
     def getfield(self, pkt: Packet, s: bytes) -> tuple[bytes, Any]:  # noqa: ARG002 - Scapy's signature
-        """Take what is before the NUL byte, or everything."""
+        """Read up to the NUL byte, or to the end if there is none."""
         text = s.partition(b"\0")[0]
         return s[len(text) :], text
 
@@ -173,19 +173,19 @@ class TerminatedText(Blob):
         return s + self.i2m(pkt, val) + b"\0"
 
     def getfield(self, pkt: Packet, s: bytes) -> tuple[bytes, Any]:  # noqa: ARG002 - Scapy's signature
-        """Take what is before the NUL byte, or ABSENT when there is none."""
+        """Read up to the NUL byte, or return ABSENT if there is none."""
         text, nul, rest = s.partition(b"\0")
         return (rest, text) if nul else (s, ABSENT)
 
 
 class UnusedField(Blob):
-    """Bytes without a meaning, of the size that the wire table gives them."""
+    """Unused bytes, sized by the wire table."""
 
     def __init__(self, field: table.Field, name: str) -> None:
         super().__init__(name, bytes(field.size))
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, Any]:
-        """Take the bytes, or ABSENT when they are not all there."""
+        """Read the bytes, or ABSENT if they are truncated."""
         width = pkt.width(self.name)
         return (s[width:], s[:width]) if len(s) >= width else (s, ABSENT)
 
@@ -195,18 +195,18 @@ class UnusedField(Blob):
 
 
 class Content(Blob):
-    """Bytes that may be a structure of their own: then the value is that structure's packet."""
+    """Bytes that may hold a nested structure, in which case the value is a packet."""
 
     holds_packets = 1
     ismutable = True
 
     def randval(self) -> Any:
-        """Random bytes, but only in the place of bytes."""
+        """Return random bytes, unless the field holds a packet by default."""
         return None if isinstance(self.default, Packet) else RandBin()
 
 
 class Several(PacketListField):
-    """As many structures as a count says, or fewer when the bytes end."""
+    """A counted list of structures. It is shorter than its count if the data is truncated."""
 
     __slots__ = ["count", "element"]
 
@@ -216,7 +216,7 @@ class Several(PacketListField):
         super().__init__(name, [], element)
 
     def getfield(self, pkt: Packet, s: bytes) -> tuple[bytes, Any]:
-        """Take the structures that are whole, up to MAX_ELEMENTS of them."""
+        """Read the complete structures, at most MAX_ELEMENTS."""
         found: list[Packet] = []
         count = min(self.count(pkt) or 0, MAX_ELEMENTS)
         start = 0
@@ -229,7 +229,7 @@ class Several(PacketListField):
 
 
 class LayoutField(Field[Any, bytes]):
-    """Which of the table's layouts a message has; no byte on the wire, but it decides which fields there are."""
+    """A pseudo-field for the message's layout. It takes no bytes on the wire, but selects the other fields."""
 
     def __init__(self) -> None:
         super().__init__("layout", None, "0s")
@@ -245,7 +245,7 @@ class LayoutField(Field[Any, bytes]):
         return s
 
     def i2repr(self, pkt: Any, x: Any) -> str:  # noqa: ARG002 - Scapy's signature
-        """All layouts that share the message's fields, as ranges."""
+        """Return the ranges of layouts that have the same fields as this message."""
         labels = [layout.label for layout in table.LAYOUTS]
         shared = [label in pkt.form.layouts for label in labels]
         starts = [i for i, here in enumerate(shared) if here and not (i and shared[i - 1])]
@@ -258,25 +258,24 @@ class LayoutField(Field[Any, bytes]):
         return ", ".join(ranges)
 
     def randval(self) -> Any:
-        """Nothing random."""
+        """No random value."""
         return None
 
 
 class OptionalField(ConditionalField):
-    """A field that a structure may lack.
+    """A field that can be absent: not in the layout, not captured, or set to None to omit it.
 
-    Its layout may not have it, its bytes may not have been there, or somebody set it to None to leave it out. In the
-    packet's own dictionary it is ABSENT then; who reads it as an attribute gets None.
+    It is then stored as ABSENT in the packet's `fields`, and reads as None as an attribute.
     """
 
     def __init__(self, fld: Field[Any, Any]) -> None:
-        super().__init__(fld, self._there)
+        super().__init__(fld, self._is_present)
 
-    def _there(self, pkt: Any) -> bool:
+    def _is_present(self, pkt: Any) -> bool:
         return pkt.has(self.fld.name) and pkt.getfieldval(self.fld.name) is not ABSENT
 
     def any2i(self, pkt: Packet | None, x: Any) -> Any:
-        """None leaves the field out, unless the field is one that works out its own value."""
+        """None omits the field, unless the field computes its own value."""
         if x is ABSENT or (x is None and getattr(self.fld, "compute", None) is None):
             return ABSENT
         return self.fld.any2i(pkt, x)
@@ -287,18 +286,18 @@ class OptionalField(ConditionalField):
 
 
 class Leftover(OptionalField):
-    """Bytes that show() prints only when they say something: when they are there and are not all zero."""
+    """Bytes that show() prints only if they are present and not all zero."""
 
-    def _there(self, pkt: Any) -> bool:
+    def _is_present(self, pkt: Any) -> bool:
         value = pkt.getfieldval(self.fld.name)
         return bool(value) and value is not ABSENT and any(bytes(value))
 
     def i2h(self, pkt: Packet | None, val: Any) -> Any:
-        """The bytes, also when they are not shown."""
+        """Return the bytes, even if show() hides them."""
         return None if val is ABSENT else self.fld.i2h(pkt, val)
 
     def addfield(self, pkt: Packet, s: bytes, val: Any) -> bytes:
-        """Append the bytes, also when they are not shown."""
+        """Append the bytes, even if show() hides them."""
         return s if val is ABSENT else self.fld.addfield(pkt, s, val)
 
 
@@ -309,7 +308,7 @@ def part(
     default: int | None = None,
     compute: Callable[[Structure], int] | None = None,
 ) -> OptionalField:
-    """The Scapy field for a field of fixed size."""
+    """Return the Scapy field for a fixed-size field of the wire table."""
     if field.kind == "bits":
         return OptionalField(Bits(field))
     if field.kind == "unused":

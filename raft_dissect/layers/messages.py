@@ -33,11 +33,11 @@ def _reserved(name: str) -> OptionalField:
 
 
 def _fields(number: int, *special: AnyField, payload: tuple[AnyField, ...] = ()) -> list[AnyField]:
-    """The Scapy fields of a message: preamble, layout, those of all forms of the header, payload."""
+    """Return the Scapy fields of a message: preamble, layout, the header fields of all forms, and payload."""
     known = {field.name: field for field in special}
     found: dict[str, table.Field] = {}
     for form in (form for message in table.MESSAGES if message.number == number for form in message.forms):
-        # The newest form's size comes last: it is the size of random values.
+        # The newest form is applied last, so random values get its field sizes.
         found.update(by_name(form.fields))
     return [
         OptionalField(TypeNumber(PREAMBLE["type"], names=table.MESSAGE_NAMES, default=number)),
@@ -77,8 +77,8 @@ class RequestVoteResult(RaftMessage):
     def is_answer_to(self, request: Raft) -> bool:
         """Whether the servers and the kind of vote match, and a granted vote is for the requested term.
 
-        A refusal has the voter's own term, which may be any. So has a granted pre-vote before canonical/raft v0.14.0,
-        but that term is not above the requested one.
+        A denial carries the voter's own term, which can be any. Before canonical/raft v0.14.0 a granted pre-vote also
+        does, but that term is never above the requested one.
         """
         if not isinstance(request, RequestVote) or not may_be_result(self, request):
             return False
@@ -110,7 +110,7 @@ def _contents(packet: Structure) -> bytes:
 class AppendEntries(RaftMessage):
     """The leader replicates entries: `AppendEntries(term=3, entries=[Entry(term=3, data=b"...")])`.
 
-    The data of the entries follows the header, one after the other; set `data` to send something else in its place.
+    The payload is the concatenated data of the entries. Set `data` to override it.
     """
 
     name = "AppendEntries"
@@ -188,16 +188,16 @@ class AppendEntriesResult(RaftMessage):
         return bool(self.value("rejected") == index if self.value("rejected") else last >= index)
 
     def line(self) -> str:
-        """Term, what is refused, last entry."""
+        """Term, rejected index, last entry."""
         rejected = f"rejected {self.shown('rejected')} " if self.value("rejected") else ""
         return f"{super().line()} {rejected}last {self.shown('last_log_index')}"
 
 
 class _Configuration(Content):
-    """A configuration of the length that another field says."""
+    """A configuration whose size is given by `conf_length`."""
 
     def getfield(self, pkt: Any, s: bytes) -> tuple[bytes, Any]:
-        """Take that many bytes, or those that there are."""
+        """Read `conf_length` bytes, or as many as are available."""
         length = pkt.value("conf_length")
         return s[length:], as_configuration(s[:length])
 
@@ -208,7 +208,7 @@ _SNAPSHOT = by_name(table.MESSAGES[table.INSTALL_SNAPSHOT - 1].forms[-1].fields)
 class InstallSnapshot(RaftMessage):
     """The leader sends a whole snapshot: `InstallSnapshot(term=2, last_index=9, last_term=2, data=b"...")`.
 
-    `configuration` is a Configuration, or bytes for one that is broken.
+    `configuration` is a Configuration, or bytes if it is malformed.
     """
 
     name = "InstallSnapshot"
@@ -231,7 +231,7 @@ class InstallSnapshot(RaftMessage):
         self.fields["data"] = payload
 
     def variable_length(self, header: bytes) -> int:
-        """Bytes of the configuration: only what is left beside it shows the layout."""
+        """Return the size of the configuration. The layout is detected from the size of the rest."""
         before = 0
         for name, field in _SNAPSHOT.items():
             if name == "conf_length":

@@ -1,4 +1,4 @@
-"""How a connection begins, as Scapy layers."""
+"""Scapy layers for the first bytes of a connection: the handshakes, and a client's first request."""
 
 from __future__ import annotations
 
@@ -19,11 +19,11 @@ if TYPE_CHECKING:
 CLIENT_EXCHANGE = b"client"
 """The `exchange` of all requests and responses of dqlite's client protocol."""
 _ADDRESS = "127.0.0.1:9001"
-"""By default, because a handshake without one is none."""
+"""The default address. A handshake without an address is invalid."""
 
 
 def _kind(field: table.Field, **options: Any) -> OptionalField:
-    """A field without whose value it would be another opening."""
+    """Return a field that identifies the kind of handshake, so fuzz() must not change it."""
     return OptionalField(TypeNumber(field, **options))
 
 
@@ -37,7 +37,7 @@ def _address_length(packet: Structure) -> int:
 
 
 class _Handshake(Raft):
-    """What a connecting server says of itself, once, before its first message."""
+    """The id and address that a connecting server sends before its first message."""
 
     def do_dissect(self, s: bytes) -> bytes:
         """Scapy's hook: set the fields, return what follows the handshake."""
@@ -48,11 +48,11 @@ class _Handshake(Raft):
         return s[length:]
 
     def announced_length(self) -> int:
-        """Bytes of the address with its padding."""
+        """Return the size in bytes of the address with its padding."""
         raise NotImplementedError
 
     def line(self) -> str:
-        """Who connects."""
+        """Server id and address."""
         return f"{self.name} server {self.shown('id')} at {self.shown('address')}"
 
 
@@ -70,7 +70,7 @@ class RaftHandshake(_Handshake):
     ]
 
     def announced_length(self) -> int:
-        """Bytes of the address with its padding."""
+        """Return the size in bytes of the address with its padding."""
         return self.value("address_length") or 0
 
 
@@ -94,12 +94,12 @@ class DqliteHandshake(_Handshake):
     ]
 
     def announced_length(self) -> int:
-        """Bytes of the address with its padding."""
+        """Return the size in bytes of the address with its padding."""
         return (self.value("words") or 0) * 8 - self.sizes["id"].size
 
 
 class DqliteClient(Raft):
-    """The first request of a dqlite client, which talks to the port of the Raft servers but not Raft."""
+    """The protocol version and first request of a dqlite client, which shares its port with Raft."""
 
     name = "DqliteClient"
     exchange = CLIENT_EXCHANGE
@@ -122,7 +122,7 @@ class DqliteClient(Raft):
         return s[length:]
 
     def guess_payload_class(self, payload: bytes) -> type[Packet]:  # noqa: ARG002 - Scapy's signature
-        """Scapy's hook: more requests, which are not ours to read."""
+        """Scapy's hook: further requests stay Raw."""
         return conf.raw_layer
 
     def line(self) -> str:

@@ -1,7 +1,7 @@
-"""Decide which request each result of a session answers.
+"""Match each result in a session to its request.
 
-`PacketList.sr()` gives each request the first later result that fits. Heartbeats look alike, so one that was never
-answered would take the result of the next, and shift all later pairs. A session sees the connections, and knows better.
+`PacketList.sr()` pairs each request with the first later result that fits. Heartbeats are identical, so an unanswered
+one would take the result of the next, and shift all later pairs. A session tracks connections, and avoids that.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Stream
 
 _MAX_PENDING = 1024
-"""Requests on one stream that wait for a result; the oldest are dropped first."""
+"""Maximum unanswered requests kept per stream. The oldest are dropped."""
 _MAX_SEARCHED = 64
 _MAX_STREAMS = 256
 
@@ -32,7 +32,7 @@ class Pairing:
         self._numbers = count(1)
 
     def add(self, message: RaftMessage, stream: Stream) -> None:
-        """Take the next message of the capture."""
+        """Process the next message of the capture."""
         if not isinstance(message, (AppendEntries, InstallSnapshot, AppendEntriesResult)):
             return
         if isinstance(message, AppendEntriesResult):
@@ -46,12 +46,12 @@ class Pairing:
             del self._pending[next(iter(self._pending))]
 
     def interrupt(self, stream: Stream) -> None:
-        """A stream ended or has a gap, so results that were due on it may be lost."""
+        """Drop the pending requests of a stream that ended or has a gap, because their results may be lost."""
         for pending in self._answered_on(stream):
             pending.clear()
 
     def _answered_on(self, stream: Stream) -> list[deque[RaftMessage]]:
-        """The requests whose results come on a stream, those of the newest connection first."""
+        """Return the request queues whose results arrive on `stream`, newest connection first."""
         return [pending for forth, pending in reversed(self._pending.items()) if is_return_path(stream, forth)]
 
 
@@ -62,7 +62,7 @@ def _take_request(pending: deque[RaftMessage], result: RaftMessage) -> RaftMessa
         return None
     request = pending[at]
     del pending[at]
-    if _is_acknowledged(request, result):  # nothing is answered later than a write that was sent after it
+    if _is_acknowledged(request, result):  # results never follow that of a later write
         for _ in range(at):
             pending.popleft()
     return request
@@ -79,9 +79,10 @@ def _position(pending: deque[RaftMessage], result: RaftMessage) -> int | None:
 
 
 def _repeated(pending: deque[RaftMessage], result: RaftMessage) -> int | None:
-    """The request of a success that acknowledges none: a follower answers at once if it is still writing the entries.
+    """Find the request for a success that acknowledges no write.
 
-    That is the first request that overlaps the one before it, or else the first of the term.
+    A follower replies immediately to entries that it is still writing. So the request is the first one that overlaps
+    its predecessor, or else the first of the term.
     """
     candidates = [
         (at, request)
@@ -104,6 +105,6 @@ def _is_acknowledged(request: RaftMessage, result: RaftMessage) -> bool:
 
 
 def _last_index(request: RaftMessage) -> int | None:
-    """The index at which the follower's log ends when it has stored the request."""
+    """Return the follower's last log index after it has stored the request."""
     index: int | None = request.value("last_index" if isinstance(request, InstallSnapshot) else "prev_log_index")
     return None if index is None else index + (request.value("n_entries") or 0)

@@ -1,4 +1,4 @@
-"""Tell Scapy which TCP ports carry C-Raft."""
+"""Bind TCP ports to the C-Raft layers in Scapy."""
 
 from __future__ import annotations
 
@@ -10,11 +10,10 @@ from raft_dissect.layers.clients import DqliteResponse
 
 
 def bind(port: int, *ports: int) -> None:
-    """Dissect what goes to and comes from these TCP ports as C-Raft, from now on, and build packets for the first.
+    """Bind TCP ports to C-Raft: their traffic is dissected as C-Raft, and new packets use the first port.
 
-    `TCP() / RequestVote()` gets `port` as its destination, `TCP() / DqliteResponse()` as its source.
-    This goes before whatever else Scapy has at a port: 8080, dqlite's default, is HTTP otherwise.
-    Raises ValueError for a number that is no port.
+    `TCP() / RequestVote()` gets `port` as its destination, and `TCP() / DqliteResponse()` as its source. The binding
+    overrides Scapy's own, such as HTTP on dqlite's default port 8080. Raises ValueError for an invalid port.
     """
     chosen = checked(port, *ports)
     unbind(*chosen)
@@ -24,9 +23,9 @@ def bind(port: int, *ports: int) -> None:
 
 
 def unbind(port: int, *ports: int) -> None:
-    """Leave these TCP ports alone again; a port that is not bound stays as it is.
+    """Undo `bind`. Ports that are not bound are ignored.
 
-    Raises ValueError for a number that is no port.
+    Raises ValueError for an invalid port.
     """
     for number in checked(port, *ports):
         split_bottom_up(TCP, Raft, dport=number)
@@ -44,7 +43,7 @@ def _bind_for_building() -> None:
 
 
 def checked(*ports: int) -> tuple[int, ...]:
-    """The same ports; raises ValueError for a number that is no port."""
+    """Return the ports unchanged. Raises ValueError for an invalid port."""
     for port in ports:
         if not isinstance(port, int):
             raise ValueError(f"a TCP port is a number, not {port!r}")

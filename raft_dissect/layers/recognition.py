@@ -1,4 +1,4 @@
-"""What the bytes of a segment or of a stream are."""
+"""Detect the layer that a segment or a stream starts with."""
 
 from __future__ import annotations
 
@@ -16,14 +16,14 @@ if TYPE_CHECKING:
     from scapy.packet import Packet
 
 
-_WHO_LEADS = client_codec.encode_request("LEADER", {})
-"""A whole request, and no beginning of a handshake: that would be one of server 0."""
+_LEADER_REQUEST = client_codec.encode_request("LEADER", {})
+"""A complete request. It cannot be the start of a handshake, which would have the server id 0."""
 
 
 def classify(data: bytes, below: Packet | None = None) -> type[Packet]:
-    """The layer of the first bytes of a segment or a stream: a message, a handshake, what a client says, or Raw.
+    """Return the layer class for the start of a segment or stream: a message, a handshake, client traffic, or Raw.
 
-    `below` is the layer that they came in. What no server would send is a message only if its lengths fit the bytes.
+    `below` is the enclosing layer. An invalid message is accepted only if its lengths match the data exactly.
     """
     found = certain_message(data)
     if found is not conf.raw_layer:
@@ -31,7 +31,7 @@ def classify(data: bytes, below: Packet | None = None) -> type[Packet]:
     opening = wire.recognise(data)
     if opening.handshake is not None:
         return RaftHandshake if opening.handshake.kind == "raft" else DqliteHandshake
-    # A request alone could as well be a broken AppendEntries.
+    # Without the protocol word, a request could also be a malformed AppendEntries.
     if opening.kind == "dqlite_client" and are_messages(data[table.DQLITE_HANDSHAKE[0].size :], is_request=True):
         return DqliteClient
     found = client_layer(data, below)
@@ -39,7 +39,7 @@ def classify(data: bytes, below: Packet | None = None) -> type[Packet]:
 
 
 def _are_whole_messages(data: bytes) -> bool:
-    """Whether bytes are messages to the last one, of versions and lengths that some release writes."""
+    """Whether `data` consists entirely of complete messages with plausible versions and lengths."""
     start = 0
     while start < len(data):
         preamble = wire.decode_preamble(data, start)
@@ -56,9 +56,10 @@ def _are_whole_messages(data: bytes) -> bool:
 
 
 def first_whole(data: bytes, below: Packet | None = None) -> tuple[Packet | None, int]:
-    """The first layer of a stream's bytes, with the rest as padding; or None and how many bytes it needs, 0 if unknown.
+    """Dissect the first layer of a stream, and attach the remaining bytes as padding.
 
-    `below` is the layer that the last of them came in. Bytes that cannot become anything of ours are given as Raw.
+    Returns (packet, 0), or (None, bytes needed) if the layer is incomplete; 0 bytes needed means unknown. `below` is
+    the enclosing layer of the last segment. Bytes that cannot be C-Raft are returned as Raw.
     """
     layer = classify(data, below)
     if issubclass(layer, RaftMessage):
@@ -67,7 +68,7 @@ def first_whole(data: bytes, below: Packet | None = None) -> tuple[Packet | None
     opening = wire.recognise(data)
     if opening.length:
         return _with_rest(layer, data, opening.length), 0
-    if opening.kind == "more" and data != _WHO_LEADS:
+    if opening.kind == "more" and data != _LEADER_REQUEST:
         return None, 0
     if layer is not conf.raw_layer:
         return layer(data), 0
@@ -87,7 +88,7 @@ def _with_rest(layer: type[Packet], data: bytes, length: int) -> Packet:
 
 
 def _message_length(data: bytes) -> int:
-    """Bytes of the message that begins here, or of its preamble and header while the header is not all there."""
+    """Return the size of the message that starts here, excluding the payload while the header is incomplete."""
     preamble = wire.decode_preamble(data)
     end = table.PREAMBLE_LENGTH + (preamble.header_length if preamble else 0)
     if preamble is None or len(data) < end:
@@ -96,7 +97,7 @@ def _message_length(data: bytes) -> int:
 
 
 def _may_become_message(data: bytes) -> bool:
-    """Whether a header begins here of which too little is there to be certain."""
+    """Whether the bytes could start a message, but are too few to be sure."""
     preamble = wire.decode_preamble(data)
     if preamble is None:
         return True

@@ -48,7 +48,7 @@ def may_be_response(response: Raft, request: Raft) -> bool:
     if back is None or forth is None:
         return True
     is_reverse = (_hosts(back), back.sport, back.dport) == (_hosts(forth)[::-1], forth.dport, forth.sport)
-    # The second holds for further segments with rows, the first also for a request that was reassembled.
+    # The ACK test matches later segments with rows; the sequence test also matches a reassembled request.
     return is_reverse and bool(
         back.seq == forth.ack or back.ack == (forth.seq + len(forth.payload)) % _SEQUENCE_NUMBERS
     )
@@ -81,7 +81,7 @@ def _is_sent_by(route: _Route, server: Endpoint) -> bool:
         if (host, port) == (server.host, str(server.port)):
             return True
         if route.source_host == route.destination.host or addresses.is_loopback(route.source_host):
-            # Servers share this host, so only the advertised address tells them apart.
+            # The servers share this host, so only the advertised address distinguishes them.
             return not addresses.is_literal(host) and port == str(server.port)
     return route.source_host == server.host
 

@@ -1,4 +1,4 @@
-"""The common ground of all layers, and the structures inside messages: entries, servers, configurations."""
+"""The base class of all layers, and the structures inside messages: entries, servers and configurations."""
 
 from __future__ import annotations
 
@@ -27,27 +27,27 @@ def by_name(fields: Iterable[table.Field]) -> dict[str, table.Field]:
 class Structure(Packet):
     """A structure of the wire table.
 
-    Whatever bytes it is given, it takes what is there and never raises; a field that is not there reads as None. What
-    it has dissected it builds again from its fields, byte for byte, so a change in any of them takes effect.
+    Dissection accepts any bytes and never raises; missing fields read as None. The packet is always rebuilt from its
+    fields, so edits take effect, and an unmodified packet rebuilds to the same bytes.
     """
 
     sizes: ClassVar[Mapping[str, table.Field]] = {}
-    """The table's fields by the names that they have here."""
+    """The table's fields, by their names in this layer."""
 
     def width(self, name: str) -> int:
         """The size of a field in bytes."""
         return self.sizes[name].size
 
-    def has(self, name: str) -> bool:  # noqa: ARG002 - messages look at their layout
+    def has(self, name: str) -> bool:  # noqa: ARG002 - used by subclasses
         """Whether the structure has this field at all."""
         return True
 
-    def ends_in(self, name: str) -> bool:  # noqa: ARG002 - structures of variable size look at it
-        """Whether the bytes ended inside this field, which was just read."""
+    def ends_in(self, name: str) -> bool:  # noqa: ARG002 - used by subclasses
+        """Whether the data was truncated inside the field that was just read."""
         return False
 
     def read(self, fields: Iterable[AnyField], s: bytes) -> bytes:
-        """Set the fields from bytes, and return what is left; what comes after an absent field is absent too."""
+        """Set the fields from `s`, and return the remaining bytes. All fields after an absent one are absent too."""
         cut = False
         for field in fields:
             if not self.has(field.name):
@@ -65,16 +65,16 @@ class Structure(Packet):
         return self.read(self.fields_desc, s)
 
     def self_build(self) -> bytes:
-        """Scapy's hook: settle random values first, because lengths are worked out from the same bytes."""
+        """Scapy's hook: fix the random values first, so that computed lengths match the bytes that are written."""
         return Packet.self_build(_settled(self) if _is_random(self) else self)
 
     def value(self, name: str) -> Any:
-        """A field's value, or None when it is not there; unlike an attribute it never comes from the next layer."""
+        """Return a field's value, or None if it is absent. Unlike attribute access, this never searches the payload."""
         found = self.getfieldval(name) if name in self.fieldtype and self.has(name) else None
         return None if found is ABSENT else found
 
     def built(self, fields: Iterable[AnyField]) -> bytes:
-        """The bytes of some fields."""
+        """Return the encoded bytes of `fields`."""
         found = b""
         for field in fields:
             value = self.getfieldval(field.name)
@@ -85,11 +85,11 @@ class Structure(Packet):
         return found
 
     def built_length(self, *names: str) -> int:
-        """How many bytes some fields take."""
+        """Return the encoded size of the named fields in bytes."""
         return len(self.built(self.get_field(name) for name in names))
 
     def shown(self, name: str) -> str:
-        """A field's value as show() prints it, with a question mark when it is not there."""
+        """Return a field's value as show() prints it, or `?` if it is absent."""
         found = self.value(name)
         if found is None:
             return "?"
@@ -99,37 +99,37 @@ class Structure(Packet):
 
 
 def _is_random(value: Any) -> bool:
-    """Whether a value, or one inside of it, is another one each time that it is written."""
+    """Whether a value is or contains a Scapy volatile value, which changes each time it is built."""
     if isinstance(value, Structure):
         return any(_is_random(value.getfieldval(field.name)) for field in value.fields_desc)
     return any(map(_is_random, value)) if isinstance(value, list) else isinstance(value, VolatileValue)
 
 
 def _settled(value: Any) -> Any:
-    """The same with one of its random values."""
+    """Return `value` with each volatile value replaced by a fixed one."""
     if isinstance(value, Structure):
-        one = next(iter(value))
-        one.fields = {field.name: _settled(one.getfieldval(field.name)) for field in one.fields_desc}
-        return one
+        fixed = next(iter(value))
+        fixed.fields = {field.name: _settled(fixed.getfieldval(field.name)) for field in fixed.fields_desc}
+        return fixed
     if isinstance(value, VolatileValue):
         return value._fix()
     return list(map(_settled, value)) if isinstance(value, list) else value
 
 
 class Inner(Structure):
-    """A structure inside a message, in which no other layer begins."""
+    """A structure nested in a message. It has no payload layer."""
 
     def extract_padding(self, s: bytes) -> tuple[bytes, bytes | None]:
-        """Scapy's hook: what is left is no payload."""
+        """Scapy's hook: treat the remaining bytes as padding."""
         return b"", s
 
 
 class Element(Inner):
-    """One of several structures that follow one another."""
+    """An item of a list of structures."""
 
     @classmethod
     def end_of(cls, s: bytes, start: int) -> int:
-        """Where the structure that begins at `start` ends, 0 if the bytes end before it does."""
+        """Return the end offset of the structure at `start`, or 0 if it is truncated."""
         raise NotImplementedError
 
 
@@ -146,7 +146,7 @@ class Server(Element):
 
     @classmethod
     def end_of(cls, s: bytes, start: int) -> int:
-        """Where the server that begins at `start` ends, 0 if the bytes end before it does."""
+        """Return the end offset of the server at `start`, or 0 if it is truncated."""
         nul = s.find(b"\0", start + cls.sizes["id"].size)
         return nul + 2 if 0 <= nul < len(s) - 1 else 0
 
@@ -180,7 +180,7 @@ class Configuration(Inner):
 
 
 def as_configuration(data: bytes) -> Configuration | bytes:
-    """A configuration as a packet if it decodes, otherwise the bytes."""
+    """Return a Configuration packet if `data` is a valid configuration, otherwise `data` itself."""
     try:
         wire.decode_configuration(data)
     except wire.MalformedError:
@@ -191,7 +191,7 @@ def as_configuration(data: bytes) -> Configuration | bytes:
 class Entry(Element):
     """One log entry: `Entry(term=3, type="command", data=b"...")`.
 
-    Its own bytes are the 16 of the entry header; `data` travels in the payload of the message that holds the entry.
+    The layer builds only the 16-byte entry header. `data` goes into the payload of the enclosing message.
     """
 
     name = "Entry"
@@ -206,11 +206,11 @@ class Entry(Element):
 
     @classmethod
     def end_of(cls, s: bytes, start: int) -> int:
-        """Where the entry header that begins at `start` ends, 0 if the bytes end before it does."""
+        """Return the end offset of the entry header at `start`, or 0 if it is truncated."""
         return start + table.ENTRY_LENGTH if len(s) >= start + table.ENTRY_LENGTH else 0
 
     def do_dissect(self, s: bytes) -> bytes:
-        """Scapy's hook: the data is not here."""
+        """Scapy's hook: read the entry header. The enclosing message sets `data`."""
         self.explicit = 1
         return self.read(self.fields_desc[:-1], s)
 
@@ -223,7 +223,7 @@ class Entry(Element):
         return self.built(self.fields_desc[-1:])
 
     def take(self, data: bytes) -> None:
-        """Set the data; that of a change is shown as the configuration that it is."""
+        """Set the data. A change entry's data is dissected as a Configuration."""
         self.fields["data"] = as_configuration(data) if self.value("type") == table.CHANGE else data
 
     def mysummary(self) -> str:

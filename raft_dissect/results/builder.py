@@ -1,4 +1,4 @@
-"""From messages to the report of a capture."""
+"""Build the report of a capture from its messages."""
 
 from __future__ import annotations
 
@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 
 
 class ReportBuilder:
-    """Takes the batches of a dissection, and makes the report of them."""
+    """Consumes the batches of a dissection, and builds the report from them."""
 
     def __init__(self, *, with_rows: bool = False) -> None:
-        """`with_rows` finds the row of each table that is written most often."""
+        """With `with_rows`, also find the most frequently written row of each table."""
         self._clusters = Clusters(Analysis)
         self._writes = Samples(self._clusters, with_rows)
         self._messages = 0
@@ -32,7 +32,7 @@ class ReportBuilder:
         self._estimated = EstimatedClusters()
 
     def feed(self, batch: MessageBatch) -> None:
-        """Take a batch of events."""
+        """Process a batch of events."""
         sampled = batch.take_payloads()
         self._clusters.feed_batch(batch)
         for message, payload in sampled:
@@ -47,7 +47,7 @@ class ReportBuilder:
                     self._diagnostics.append(event)
 
     def forget(self, before_ns: int, dissection: Dissection | None = None) -> None:
-        """Forget what was over before a time, in nanoseconds since the epoch, so that memory stays bounded."""
+        """Drop everything that ended before `before_ns` (nanoseconds since the epoch), to bound memory."""
         for analysis in self._clusters.present():
             analysis.forget(before_ns)
         self._estimated.forget(before_ns)
@@ -55,9 +55,9 @@ class ReportBuilder:
             dissection.forget(before_ns)
 
     def report(self, dissection: Dissection, now_ns: int | None = None) -> Report:
-        """The report of all batches that were fed, which came from this dissection.
+        """Return the report for all batches fed so far, which must have come from `dissection`.
 
-        `now_ns` is the time of the capture where it goes on; without it the capture ended with its last packet.
+        `now_ns` is the current time of a running capture. Without it, the capture ends with its last packet.
         """
         statistics = dissection.statistics
         other = {kind: n for kind, n in sorted(statistics.streams.items()) if kind != "raft"}
@@ -93,7 +93,7 @@ class ReportBuilder:
             estimated=estimated,
             observed_by=[
                 *(analysis.evidence(end_ns) for analysis, _ in read),
-                *(one.evidence(end_ns) for one in unread),
+                *(analysis.evidence(end_ns) for analysis in unread),
             ],
         )
         sealed = () if read else dissection.sealed()

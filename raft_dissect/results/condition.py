@@ -1,4 +1,4 @@
-"""How each cluster of a report is at its end, and what to do next."""
+"""The health of each cluster at the end of a report, and the next step for the operator."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
     from raft_dissect.results.model import CaptureFacts, Report
     from raft_dissect.values import Place
 
-_LACKING: dict[LeaderUnknownCause, tuple[str, str]] = {
+_LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "one_sender": ("the capture has the messages of one server alone", "capture both directions"),
     "unseen_leader": ("followers respond to a leader that is not in the capture", "capture both directions"),
     "begun_midway": ("the capture shows no leader and no election", "capture for longer"),
@@ -33,39 +33,39 @@ _LACKING: dict[LeaderUnknownCause, tuple[str, str]] = {
     "voter_has_leader": ("a voter says that it has a leader, which the capture lacks", "capture at that voter"),
     "unreadable": ("what the last leader sent could not be read", "capture without gaps"),
 }
-"""By what a capture lacks: the same in words, and what would show who leads."""
+"""For each reason why the leader is unknown: its description, and how to get a capture that shows the leader."""
 _ISOLATING = ("peers_down", "handshakes_aborted")
-"""Kinds of findings that say why a server sees no leader."""
+"""The kinds of findings that explain why a server sees no leader."""
 
 
 class Condition(NamedTuple):
-    """How one cluster is, and what to do next."""
+    """The health of one cluster, and the next step for the operator."""
 
     state: HealthState
     members: Quorum | None
-    """None when nothing is known of them."""
+    """None if nothing is known about the members."""
     leader: ServerName | None = None
     term: int | None = None
     since: Place | None = None
-    """Since when it leads, or since when nobody does; None when that was before the capture."""
+    """Start of the current leadership or leaderless period; None if that was before the capture."""
     reason: str | None = None
-    """Why the state is not known."""
+    """Why the state is `unknown`."""
     next_step: str | None = None
-    """None when nothing has to be done."""
+    """None if no action is needed."""
     estimated: bool = False
-    """Whether it is estimated from what can be seen of TLS without its keys."""
+    """Whether the state is estimated from TLS traffic that could not be decrypted."""
     absences: tuple[Absence, ...] = ()
     """The servers that are still missing, stand-bys and spares included."""
     findings: tuple[Finding, ...] = ()
-    """The root causes that still last, worst first."""
+    """The root causes that are still active, most severe first."""
     writes_succeed: bool | None = None
-    """None when the capture does not show it."""
+    """None if the capture does not show whether writes succeed."""
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) -> tuple[Condition, ...]:
-    """How the clusters of a report are, at least one.
+    """Return the condition of each cluster in a report; a single `unknown` one if there is no cluster.
 
-    `ports` are those that are known to carry Raft. So many servers must be heard at `least` to be taken for all.
+    `ports` are known to carry Raft. At `least` this many servers must be seen to count as the whole cluster.
     """
     found = [
         condition(facts, [finding for finding in report.root_causes if finding.cluster == number], ports, least)
@@ -77,7 +77,7 @@ def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) ->
 def condition(
     facts: ClusterFacts, root_causes: Sequence[Finding], ports: Collection[int] = (), least: int = FEW
 ) -> Condition:
-    """Return how one cluster is at the end of its facts; `ports` and `least` are as for `conditions`."""
+    """Return the final condition of one cluster. `ports` and `least` are as for `conditions`."""
     ranked = sorted(root_causes, key=rank)
     found = _condition(_confirmed(facts, ports), ranked, least)
     absences = {absence.server: absence for absence in facts.absences if not (absence.ended or absence.unwatched)}
@@ -92,7 +92,7 @@ def condition(
 
 
 def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
-    """Any client may fail to connect. On a port that is known to carry Raft, the hosts that do are its servers."""
+    """Confirm a cluster known only from failed connections, if all of them go to ports known to carry Raft."""
     addresses = (address for server in facts.servers for address in server.addresses[:1])
     if facts.confirmed or not all(split(address)[1] in map(str, ports) for address in addresses):
         return facts
@@ -139,7 +139,7 @@ def _why_no_leader_is_seen(facts: ClusterFacts, findings: Sequence[Finding]) -> 
     if isolated is not None:
         reason = first_sentence(isolated.text)
         return reason if isolated.kind == "peers_down" else reason.partition(": ")[0], first_sentence(isolated.advice)
-    return _LACKING[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
+    return _LEADER_UNKNOWN[facts.leader_unknown[-1].cause if facts.leader_unknown else "begun_midway"]
 
 
 def _why_followers_are_unknown(leader: ServerName, members: Quorum) -> str:

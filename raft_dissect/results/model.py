@@ -1,4 +1,4 @@
-"""The whole result of an analysis: what was captured, and the clusters that were found in it."""
+"""The result of an analysis: a summary of the capture, and the clusters found in it."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic
 
 MAX_DIAGNOSTICS = 10_000
-"""Diagnostics that a report keeps one by one; more are only counted."""
+"""Maximum diagnostics that a report lists individually. Further ones are only counted."""
 SCHEMA = 1
-"""Number of the JSON schema; keys may be added to it, and are never renamed or dropped."""
+"""Version of the JSON schema. Keys may be added, but are never renamed or removed."""
 
 
 class CaptureFacts(NamedTuple):
@@ -30,45 +30,45 @@ class CaptureFacts(NamedTuple):
     """Nanoseconds since the Unix epoch; None when there was no packet."""
     last_ns: int | None
     raft_streams: int
-    """Connections that carry Raft."""
+    """Number of connections that carry Raft."""
     other_streams: Mapping[str, int]
-    """Connections that do not, by what they carry."""
+    """Number of other connections, by protocol."""
     messages: int
     partial: int
-    """Messages that a gap or a short snaplen cut."""
+    """Number of messages truncated by a gap or a short snaplen."""
     cut_packets: int
-    """Packets of which the snaplen cut the end."""
+    """Number of packets truncated by the snaplen."""
     skipped: Mapping[str, int]
-    """Packets that are not TCP or could not be read, by reason."""
+    """Number of packets that are not TCP or could not be parsed, by reason."""
     diagnosed: Mapping[str, int]
-    """How many diagnostics of each kind there were."""
+    """Number of diagnostics, by kind."""
     diagnostics: tuple[Diagnostic, ...]
-    """The first ones: what is missing or does not make sense, in the order in which it was noticed."""
+    """The first `MAX_DIAGNOSTICS` diagnostics, in the order in which they were detected."""
     tls_ports: tuple[int, ...] = ()
-    """Ports that connections with TLS go to, most of them first."""
+    """Destination ports of TLS connections, most frequent first."""
     unread_beside_raft: int = 0
-    """Connections with TLS that could not be read although others to the same ports could."""
+    """Number of TLS connections that could not be decrypted, although others to the same ports could."""
     wrappers: tuple[str, ...] = ()
-    """What packets were passed over in that tshark may unwrap, and was not asked to."""
+    """Encapsulations whose packets were skipped, and which `--via-tshark` may be able to unwrap."""
 
 
 class Report(NamedTuple):
-    """What `analyze` gives."""
+    """The result of `analyze`."""
 
     capture: CaptureFacts
     clusters: tuple[ClusterFacts, ...]
     findings: tuple[Finding, ...] = ()
     """What went wrong: the root causes, most severe first, and then their effects."""
     sealed: tuple[SealedFacts, ...] = ()
-    """What is estimated of servers whose TLS was not decrypted."""
+    """Estimates for the servers whose TLS traffic was not decrypted."""
     unreached: tuple[Unreached, ...] = ()
-    """Whom hosts could not reach, by hosts and addresses, where there is no cluster whose facts have it."""
+    """Failed connection attempts, by host and address, that belong to no cluster."""
     estimated: tuple[ClusterFacts, ...] = ()
-    """Where no Raft message could be read: the clusters that TLS records and failed connections show."""
+    """If no Raft message could be read: the clusters inferred from TLS records and failed connections."""
 
     @property
     def all_clusters(self) -> tuple[ClusterFacts, ...]:
-        """The clusters that `Finding.cluster` counts, whether they were read or estimated."""
+        """The decoded and the estimated clusters. `Finding.cluster` is an index into this tuple."""
         return (*self.clusters, *self.estimated)
 
     @property

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 _DEFAULT_PORT = "8080"
-"""C-Raft's port for an address that names none."""
+"""C-Raft's default for an address without a port."""
 
 
 def split(address: str) -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""What is remembered is bounded: neither days of live capture nor hostile captures make it grow without end."""
+"""Size-limited dictionaries and lists, so that neither a long live capture nor a hostile one exhausts memory."""
 
 from __future__ import annotations
 
@@ -8,25 +8,25 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 MOST = 4096
-"""Servers, pairs of servers, or connections of which something is remembered."""
+"""Default maximum number of tracked servers, server pairs or connections."""
 MOST_TERMS = 256
-"""Terms of which something is remembered, of one server or of all of them.
+"""Maximum number of tracked terms, per server or per cluster.
 
-A message of an older one is not judged by what was known of it then.
+A message from an older term is checked without the state of that term.
 """
 K = TypeVar("K")
 V = TypeVar("V")
 
 
 def put(known: dict[K, V], key: K, value: V, most: int = MOST) -> None:
-    """Remember a value; when there are more than `most`, the one that was put in first is forgotten."""
+    """Store a value, and evict the oldest key if there are more than `most`."""
     known[key] = value
     if len(known) > most:
         del known[next(iter(known))]
 
 
 def kept(known: dict[K, V], key: K, make: Callable[[], V], most: int = MOST) -> V:
-    """What is remembered under a key; where there is nothing, it is made and put in."""
+    """Return the value for `key`. If there is none, create it with `make` and store it with `put`."""
     found = known.get(key)
     if found is None:
         found = make()
@@ -35,14 +35,14 @@ def kept(known: dict[K, V], key: K, make: Callable[[], V], most: int = MOST) -> 
 
 
 def kept_latest(known: dict[K, V], key: K, make: Callable[[], V]) -> V:
-    """The same of one term, as with `put_latest`."""
+    """Like `kept`, for per-term state: the limit is `MOST_TERMS`."""
     return kept(known, key, make, MOST_TERMS)
 
 
 def put_last(known: list[V], value: V, most: int) -> None:
-    """Remember a value behind the others; when there are more than `most`, the first is forgotten.
+    """Append a value, and evict the oldest if there are more than `most`.
 
-    There are lists of each pair of servers, and most stay short: a deque takes ten times as much memory then.
+    Every pair of servers has such lists, and most stay short. A deque would take ten times the memory.
     """
     known.append(value)
     if len(known) > most:
@@ -50,23 +50,23 @@ def put_last(known: list[V], value: V, most: int) -> None:
 
 
 def put_anew(known: dict[K, V], key: K, value: V) -> None:
-    """Remember a value as the latest one, also where the key is known."""
+    """Store a value as the newest, even if its key already exists."""
     known.pop(key, None)
     put(known, key, value)
 
 
 def put_latest(known: dict[K, V], key: K, value: V) -> None:
-    """Remember a value of one term; when there are more than `MOST_TERMS`, the first one is forgotten."""
+    """Like `put`, for per-term state: the limit is `MOST_TERMS`."""
     put(known, key, value, MOST_TERMS)
 
 
 def put_highest(known: dict[int, V], term: int, value: V) -> int | None:
-    """Remember the value of a term; when there are more than `MOST_TERMS`, the lowest is forgotten, and returned.
+    """Store the value of a term, keeping the terms sorted.
 
-    The terms are kept in their order.
+    If there are more than `MOST_TERMS`, evict the lowest term and return it.
     """
     if known and term not in known and term < next(reversed(known)):
-        later = {one: known.pop(one) for one in list(known) if one > term}
+        later = {higher: known.pop(higher) for higher in list(known) if higher > term}
         known[term] = value
         known.update(later)
     else:
@@ -79,9 +79,9 @@ def put_highest(known: dict[int, V], term: int, value: V) -> int | None:
 
 
 def of_term(known: dict[int, dict[K, V]], term: int) -> tuple[dict[K, V], int]:
-    """What is remembered of a term, to be added to, and the term that was forgotten for it, -1 if none was.
+    """Return the dictionary for a term, creating it if needed, and the term evicted to make room (-1 if none).
 
-    Where `MOST_TERMS` higher ones are known it is that term itself.
+    If `MOST_TERMS` higher terms are already stored, the evicted term is `term` itself.
     """
     found = known.get(term)
     if found is not None:

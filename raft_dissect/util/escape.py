@@ -1,15 +1,15 @@
-"""Text that others chose, made fit to show: one function for each kind of output, whatever the text is about."""
+"""Escape untrusted text for display, with one function for each output format."""
 
 from __future__ import annotations
 
 import re
 
-# Patterns are compiled when they are first needed, because nearly all text is short and ASCII.
+# The patterns are compiled on first use, because nearly all text is short and ASCII.
 _LONGEST_WORD, _LONGEST = 200, 2000
-"""Characters of a word and of a whole text that are shown: a configuration sets no limit to its addresses."""
+"""Maximum characters displayed per word and per text. Addresses in a configuration can be of any length."""
 _FLOOD = rf"(?<!\S)(\S{{{_LONGEST_WORD - 3}}})\S{{4,}}"
 _WORD = r"[^ -/:-@\[-`{-~…▁-█]+"
-"""Letters, digits, and whatever is not ASCII, but for signs of our own that look like no others."""
+"""A run of letters, digits and non-ASCII characters, except the unambiguous symbols that our own output uses."""
 _READABLE = (
     "[0-9A-Za-zÀ-ÖØ-öø-İĴ-ķĹ-ľŁ-ňŊ-žȘ-țẠ-ỹ]+"
     "|(?=.*[δζθλμξπσςφψΓΔΘΛΞΠΣΦΨΩ])[0-9ΆΈ-ΊΌΎ-ΡΣ-ώ]+"
@@ -17,23 +17,23 @@ _READABLE = (
     "|[0-9々ぁ-ゖァ-ヺー㐀-䶿一-鿿가-힣]+"
     "|[\N{EN DASH}\N{MULTIPLICATION SIGN}·]"
 )
-"""Words that are what they look like: of one script, and not of letters alone that Latin has as well.
+"""Words that cannot be homographs: they use a single script, and not only letters that resemble Latin ones.
 
-The scripts are those in which a character is a letter by itself. In others marks pile up on letters, or the direction
-turns. Nothing is normalized, so that two names that differ look different. Last, signs that our own texts have.
+Scripts with combining marks or right-to-left text are excluded. Text is not normalized, so different names stay visibly
+different. The last alternative matches symbols that our own output uses.
 """
 _FORMULA = r"((?:^|;)\s*)(?=[=+\-@])"
-"""Where a spreadsheet would begin a formula; many take a semicolon for the end of a cell."""
+"""Positions at which a spreadsheet would start a formula. Many treat a semicolon as a cell separator."""
 _SPECIAL_IN_MERMAID = r"[^ ,.:()\[\]/_+\-0-9A-Za-z]"
 
 
 def escaped(text: str) -> str:
-    """The text in one line, in which nothing acts on a terminal or poses as something else: that is escaped."""
+    """Return the text on one line, with control characters and homographs escaped."""
     return text if text.isascii() and text.isprintable() else re.sub(_WORD, _word, text)
 
 
 def visible(text: str) -> str:
-    """Text for people, on terminals, in pages and in the files that other programs show: escaped, and not too long."""
+    """Return the text escaped and truncated, for display in terminals, HTML pages and exported files."""
     text = escaped(text)
     if len(text) > _LONGEST_WORD:
         text = re.sub(_FLOOD, r"\1...", text)
@@ -41,7 +41,7 @@ def visible(text: str) -> str:
 
 
 def mermaid_text(text: str) -> str:
-    """Text inside a Mermaid diagram, where what has a meaning of its own is written as an entity code.
+    """Return the text for a Mermaid diagram, with special characters written as entity codes.
 
     Source: Mermaid's documentation of sequence diagrams, "Entity codes to escape characters".
     """
@@ -49,9 +49,9 @@ def mermaid_text(text: str) -> str:
 
 
 def cell(value: object) -> object:
-    """A value for a cell of CSV: numbers stay numbers, and text is one line that no spreadsheet takes for a formula.
+    """Return a value for a CSV cell. Numbers are unchanged; text becomes one line that is safe in spreadsheets.
 
-    What begins as a formula does gets an apostrophe before it, as OWASP's page on CSV injection says.
+    Text that would start a formula is prefixed with an apostrophe, as OWASP recommends against CSV injection.
     """
     if value is None:
         return ""

@@ -1,4 +1,4 @@
-"""What depends on how the program was installed: with pip, pipx or uv, or as a zipapp."""
+"""Helpers that depend on how the program was installed: with pip, pipx or uv, or as a zipapp."""
 
 from __future__ import annotations
 
@@ -7,11 +7,11 @@ import sys
 
 
 def package_file(path: str) -> bytes:
-    """The content of a data file, such as `wireshark/lua/head.lua`; in a zipapp, `open` cannot read it.
+    """Read a data file of the package, such as `wireshark/lua/head.lua`. Unlike `open`, this works in a zipapp.
 
     Raises OSError.
     """
-    from pkgutil import get_data  # start-up counts, and most runs read none
+    from pkgutil import get_data  # imported lazily: most runs read no data file
 
     data = get_data("raft_dissect", path)
     if data is None:
@@ -24,14 +24,14 @@ def install_command(*requirements: str) -> str:
 
     It names the packages and not an extra, because `raft_dissect` on a package index is not this project.
     """
-    import shlex  # start-up counts, and most runs lack nothing
+    import shlex  # imported lazily: most runs do not need it
 
     python, packages = shlex.quote(sys.executable or "python3"), shlex.join(requirements)
     if os.path.exists(os.path.join(sys.prefix, "pipx_metadata.json")):
         return f"pipx inject {shlex.quote(os.path.basename(sys.prefix))} {packages}"
     if _is_made_by_uv():  # such an environment has no pip
         return f"uv pip install --python {python} {packages}"
-    if is_zipapp() and sys.prefix == sys.base_prefix:  # distributions keep pip out of their own Python
+    if is_zipapp() and sys.prefix == sys.base_prefix:  # distributions forbid pip in the system Python
         sudo = "sudo " if "SUDO_UID" in os.environ else ""
         again = f"{sudo}raft-venv/bin/python {shlex.join(sys.orig_argv[1:])}"
         return f"{python} -m venv raft-venv && raft-venv/bin/pip install {packages} && {again}"
@@ -47,5 +47,5 @@ def _is_made_by_uv() -> bool:
 
 
 def is_zipapp() -> bool:
-    """Whether this is raft-dissect.pyz, whose `__main__` brings its own module loader."""
+    """Whether the program runs as raft-dissect.pyz, whose `__main__` installs its own module loader."""
     return type(__spec__.loader).__module__ == "__main__"

@@ -1,5 +1,5 @@
-# The compiled form of util/octets.py, to be inlined where it is used. One check of the bounds stands for those of all bytes,
-# so that a compiler can make a single load of them.
+# Inline C versions of the functions in util/octets.py. A single bounds check covers all bytes of an integer, so that
+# the compiler can read them with one load.
 
 from cpython.bytes cimport PyBytes_AS_STRING, PyBytes_FromStringAndSize, PyBytes_GET_SIZE
 

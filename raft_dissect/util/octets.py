@@ -1,7 +1,6 @@
-"""Integers in bytes, for the loops that are compiled; the compiled form of each is in `util/octets.pxd`.
+"""Read integers from bytes, in loops that Cython compiles. `util/octets.pxd` has the inline C versions.
 
-Reading beyond the end of the bytes raises IndexError. Uncompiled code reads whole headers with `struct`, which is
-faster there.
+Reading past the end raises IndexError. Uncompiled code reads whole headers with `struct` instead, which is faster.
 """
 
 from __future__ import annotations
@@ -23,7 +22,7 @@ def u64le(data: bytes, at: int) -> int:
 
 
 def part(data: bytes, at: int, size: int) -> bytes:
-    """Copy some bytes. Compiled, this is several times faster than a slice."""
+    """Copy `size` bytes from offset `at`. When compiled, this is several times faster than a slice."""
     if not 0 <= at <= at + size <= len(data):
         raise IndexError("beyond the end of the bytes")
     return data[at : at + size]

@@ -1,4 +1,4 @@
-# The types of what util/percentiles.py defines, for its compiled form.
+# C types for the compiled build of percentiles.py.
 
 import cython
 

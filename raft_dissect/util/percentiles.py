@@ -1,4 +1,4 @@
-"""How a quantity is spread, in little memory however many values there are: percentiles within 2 %."""
+"""Logarithmic histograms, which give percentiles within 2 % in bounded memory."""
 
 from __future__ import annotations
 
@@ -10,19 +10,21 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _FINE = 5
-"""Each power of two is divided into 2**_FINE equal buckets, so a bucket's middle is at most 1.6 % from its values."""
+"""Each power of two has 2**_FINE equal buckets, so a bucket's midpoint is within 1.6 % of its values."""
 _EXACT = 2 << _FINE
-"""Smaller values have a bucket of their own."""
+"""Values below this have one bucket each."""
 _MORE = (1 << 63) - 1
-"""More than any value."""
+"""Greater than any value."""
 _FEW = 1024
-"""Values that are counted in a dictionary: room for all buckets between them would take most of the memory of a pair
-of servers where there are many."""
+"""Up to this many samples are counted in a dictionary.
+
+In a large cluster, dense bucket arrays would take most of the memory of each server pair.
+"""
 COMPILED = not __file__.endswith(".py")
 
 
 class Spread(NamedTuple):
-    """How a quantity is spread; percentiles are within 2 % of the exact ones (nearest rank), the others are exact."""
+    """Summary of a distribution. Percentiles (nearest rank) are accurate to 2 %; `min` and `max` are exact."""
 
     samples: int
     min: float
@@ -32,34 +34,34 @@ class Spread(NamedTuple):
     max: float
 
     def less(self, amount: float) -> Spread:
-        """The spread of what is left when every value is less by an amount, but not less than nothing."""
+        """Return the distribution with `amount` subtracted from every value, clamped at 0."""
         return Spread(self.samples, *(max(value - amount, 0.0) for value in self[1:]))
 
 
 class Cumulated(NamedTuple):
-    """How many values are not above each of some bounds; it only grows while values are counted."""
+    """Cumulative counts for a list of upper bounds, as in a Prometheus histogram. They never decrease."""
 
     counts: tuple[int, ...]
-    """A value within 2 % of a bound may be counted on its other side."""
+    """Number of values at or below each bound. A value within 2 % of a bound may be counted on the wrong side."""
     samples: int
-    """All values, also those above the last bound."""
+    """Number of all values, including those above the last bound."""
     total: float
-    """The sum of all values within 2 %."""
+    """The sum of all values, accurate to 2 %."""
 
     def plus(self, other: Cumulated) -> Cumulated:
-        """The values of both, for the same bounds."""
+        """Return the sum of two histograms with the same bounds."""
         counts = tuple(map(sum, zip(self.counts, other.counts, strict=True)))
         return Cumulated(counts, self.samples + other.samples, self.total + other.total)
 
 
 class _Counts:
-    """How many values there are in each bucket, from the first to the last that is needed."""
+    """Dense counts for a contiguous range of buckets, which grows as needed."""
 
     __slots__ = ("_first", "_room", "_times")
 
     def __init__(self, bucket: int) -> None:
         self._first = bucket >> _FINE << _FINE
-        """The bucket of the first count: there are only counts around the values that came."""
+        """The lowest bucket that has a counter."""
         self._room = 1 << _FINE
         self._times = _no_counts(self._room)
 
@@ -71,7 +73,7 @@ class _Counts:
         self._times[place] += times
 
     def _make_room(self, bucket: int) -> None:
-        """Have counts for the power of two of a bucket, and for all between it and those that there are."""
+        """Extend the range to cover the power of two that contains `bucket`."""
         before, first, room = self._times, self._first, self._room
         begin = min(bucket >> _FINE << _FINE, first)
         end = max((bucket >> _FINE) + 1 << _FINE, first + room)
@@ -81,19 +83,19 @@ class _Counts:
         self._times, self._first, self._room = counts, begin, end - begin
 
     def found(self) -> list[tuple[int, int]]:
-        """The buckets that have values, in their order, with how many."""
+        """Return (bucket, count) for each non-empty bucket, in ascending order."""
         times = self._times
         return [(self._first + place, times[place]) for place in range(self._room) if times[place]]
 
 
 class Histogram:
-    """Counts integers from 0 to 2**62 in buckets that are as fine everywhere; smaller ones count as 0."""
+    """Counts integers from 0 to 2**62 in buckets of constant relative width. Negative values count as 0."""
 
     __slots__ = ("_few", "_highest", "_lowest", "_many", "samples")
 
     def __init__(self) -> None:
         self._few: dict[int, int] | None = None
-        """How many values there are in each bucket, while they are few; None while all are in one."""
+        """Sparse counts by bucket, used while there are few samples; None while all fall into one bucket."""
         self._many: _Counts | None = None
         self._lowest = _MORE
         self._highest = 0
@@ -119,7 +121,7 @@ class Histogram:
         self._highest = max(self._highest, other._highest)
 
     def _count(self, bucket: int, times: int) -> None:
-        """Count values before they are among the samples."""
+        """Add to a bucket. Must be called before `samples` is increased."""
         if self._many is None and self._few is None and self.samples:
             only = _bucket(self._lowest)
             if only != bucket:
@@ -135,7 +137,7 @@ class Histogram:
             self._few[bucket] = self._few.get(bucket, 0) + times
 
     def _buckets(self) -> list[tuple[int, int]]:
-        """The buckets that have values, in their order, with how many."""
+        """Return (bucket, count) for each non-empty bucket, in ascending order."""
         if self._many is not None:
             return self._many.found()
         if self._few is not None:
@@ -143,7 +145,7 @@ class Histogram:
         return [(_bucket(self._lowest), self.samples)] if self.samples else []
 
     def spread(self, unit: float = 1.0) -> Spread | None:
-        """The spread in units of so many, such as 1e9 for seconds from nanoseconds; None when there was no value."""
+        """Return the summary with values divided by `unit` (1e9 turns nanoseconds into seconds); None if empty."""
         if not self.samples:
             return None
         lowest = self._lowest / unit
@@ -154,7 +156,7 @@ class Histogram:
         return Spread(self.samples, lowest, low, middle, high, self._highest / unit)
 
     def cumulated(self, bounds: Sequence[float]) -> Cumulated:
-        """How many values are not above each of these bounds, which ascend."""
+        """Return the cumulative counts for ascending upper `bounds`."""
         between = [0] * (len(bounds) + 1)
         total = 0.0
         place = 0
@@ -188,7 +190,7 @@ def _bucket(value: int) -> int:
 
 
 def _shift(value: int) -> int:
-    """By how many bits a value is shifted to be below `_EXACT`, in steps that need no object of Python."""
+    """Return the right shift that brings `value` below `_EXACT`, without creating Python objects."""
     shift = 0
     while shift < 48 and value >> shift + 8 >= _EXACT:
         shift += 8
@@ -205,6 +207,6 @@ def _middle(bucket: int) -> float:
 
 
 def median(values: Sequence[float]) -> float:
-    """The middle of some values, or the mean of the two in the middle; `statistics` takes long to import."""
+    """Return the median. `statistics.median` is avoided because its module is slow to import."""
     ordered, half = sorted(values), len(values) // 2
     return ordered[half] if len(ordered) % 2 else (ordered[half - 1] + ordered[half]) / 2

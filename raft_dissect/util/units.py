@@ -1,4 +1,4 @@
-"""Units of time, and numbers as a person reads them: sizes, durations, counts with their nouns."""
+"""Time units, and human-readable sizes, durations and counts."""
 
 from __future__ import annotations
 

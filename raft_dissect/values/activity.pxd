@@ -1,4 +1,4 @@
-# The types of what activity.py defines, for its compiled form.
+# C types for the compiled build of activity.py.
 
 cdef long long _PAUSE_NS
 

@@ -1,4 +1,4 @@
-"""When something was observed, as intervals: the size grows with the number of pauses, not of packets."""
+"""Activity over time, stored as intervals, so that memory grows with the number of pauses and not of packets."""
 
 from __future__ import annotations
 
@@ -7,14 +7,14 @@ from bisect import bisect_left, bisect_right
 from raft_dissect.values.messages import Place
 
 PAUSE_NS = 1_250_000_000
-"""The shortest pause that is recorded. A dqlite leader is silent for up to two heartbeat intervals, which is 1 s."""
+"""The shortest pause that is recorded. A healthy dqlite leader can be silent for two heartbeat intervals (1 s)."""
 _PAUSE_NS = PAUSE_NS  # a C constant in the compiled build
 MAX_INTERVALS = 8192
-"""Intervals of one timeline. Beyond that the oldest are merged, so their pauses are no longer evidence."""
+"""Maximum intervals in one timeline. Beyond it the oldest are merged, and their pauses are lost as evidence."""
 
 
 class Timeline:
-    """Disjoint intervals in the order of time."""
+    """Disjoint intervals in chronological order."""
 
     __slots__ = ("edges",)
 
@@ -40,36 +40,42 @@ class Timeline:
             self.add(first, last, join_ns)
 
     def intervals(self, since_ns: int = 0) -> list[tuple[Place, Place]]:
-        """Return the intervals that end at or after a time."""
+        """Return the intervals that end at or after `since_ns`."""
         start = bisect_left(self.edges, (since_ns,)) // 2 * 2
         return list(zip(self.edges[start::2], self.edges[start + 1 :: 2], strict=True))
 
     def last_until(self, time_ns: int) -> Place | None:
-        """Return the last moment of activity at or before a time. Inside an interval that is the time, with frame 0."""
+        """Return the last activity at or before `time_ns`.
+
+        Inside an interval, that is `time_ns` itself with frame 0.
+        """
         number = bisect_left(self.edges, (time_ns + 1,))
         if number % 2 and self.edges[number - 1][0] < time_ns:
             return Place(time_ns, 0)
         return self.edges[number - 1] if number else None
 
     def first_from(self, time_ns: int) -> Place | None:
-        """Return the first moment of activity at or after a time. Inside an interval that is the time, with frame 0."""
+        """Return the first activity at or after `time_ns`.
+
+        Inside an interval, that is `time_ns` itself with frame 0.
+        """
         number = bisect_left(self.edges, (time_ns,))
         if number % 2 and self.edges[number][0] > time_ns:
             return Place(time_ns, 0)
         return self.edges[number] if number < len(self.edges) else None
 
     def end_of(self, time_ns: int) -> int:
-        """Return when the interval that holds a time ends; the time itself if none holds it."""
+        """Return the end of the interval that contains `time_ns`, or `time_ns` itself if there is none."""
         number = bisect_left(self.edges, (time_ns + 1,))
         return self.edges[number][0] if number % 2 else time_ns
 
     def forget(self, before_ns: int) -> None:
-        """Drop the intervals that ended before a time, except the last of them: it starts the following pause."""
+        """Drop the intervals that ended before `before_ns`, except the last one, which marks the start of a pause."""
         del self.edges[: max(bisect_left(self.edges, (before_ns,)) // 2 * 2 - 2, 0)]
 
 
 class Activity:
-    """Records packets one by one, cheaply enough for the fast path."""
+    """Builds a timeline packet by packet, cheaply enough for the fast path."""
 
     __slots__ = ("_first", "_last_file", "_last_frame", "_timeline", "last_ns")
 
@@ -91,12 +97,12 @@ class Activity:
         self._last_file = file
 
     def bridge(self, time_ns: int) -> None:
-        """Count the time up to the next packet as active: the capture lacks packets that were sent in it."""
+        """Treat the time until `time_ns` as active, because the capture missed packets that were sent in it."""
         if self._first is not None:
             self.last_ns = max(self.last_ns, time_ns - 1)
 
     def timeline(self) -> Timeline:
-        """Return all packets so far."""
+        """Return the timeline of all packets so far."""
         if self._timeline is None:
             self._timeline = Timeline()
         if self._first is not None:

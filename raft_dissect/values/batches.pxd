@@ -1,4 +1,4 @@
-# The types of what values/batches.py defines, for its compiled form: a column is an array of 64-bit integers.
+# C types for the compiled build of batches.py. A column is an array of 64-bit integers.
 
 import cython
 

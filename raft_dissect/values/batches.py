@@ -1,6 +1,6 @@
-"""Packets and messages as columns, which is how stages pass many at a time; objects are made of them on demand.
+"""Packets and messages in columnar form, so that stages can pass many at once. Objects are created on demand.
 
-A column is a list of integers, or where this module is compiled an array of 64-bit integers.
+A column is a list of integers, or an array of 64-bit integers if this module is compiled.
 """
 
 from __future__ import annotations
@@ -20,23 +20,23 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 COMPILED = not __file__.endswith(".py")
-_ROOM = 4096
+_CAPACITY = 4096
 WORDS = 5
-"""Words of a header that have columns; no fixed form of any message has more."""
+"""Number of 64-bit header words that have a column. No fixed-size header is longer."""
 _WORD = 8
 _LARGEST = 2**63 - 1
 _LONGEST = 2**31 - 1
 _SIZE = 32
-"""The bit of a column of shapes at which the header's length begins."""
-_MOST_PREAMBLES = 4096
-_MOST_SHARED = 8192
+"""Bit offset of the header length within a value of the `shapes` column."""
+_MAX_PREAMBLES = 4096
+_MAX_SHARED = 8192
 _APPEND_ENTRIES = table.APPEND_ENTRIES
 _new_tuple = tuple.__new__
-"""Makes a named tuple without the call of Python code that its class would make."""
+"""Creates a named tuple without the overhead of its Python-level constructor."""
 
 
 def column(room: int, code: str = "q") -> list[int]:
-    """A column of zeros; `Q` is the code of one without a sign."""
+    """Return a column of `room` zeros. Pass `code="Q"` for unsigned values."""
     return cast("list[int]", array(code, bytes(room * 8))) if COMPILED else [0] * room
 
 
@@ -48,20 +48,20 @@ def _grown(column: list[int], code: str = "q") -> list[int]:
 
 
 class PacketColumns:
-    """Where a reader keeps the records of the bytes that it was fed last; it is written anew each time."""
+    """A reader's index of the packets in its current buffer. It is overwritten each time the reader is fed."""
 
     __slots__ = ("captured", "originals", "room", "starts", "times")
 
     def __init__(self) -> None:
-        self.room = _ROOM
-        self.starts = column(_ROOM)
-        """Where in the buffer each packet begins."""
-        self.captured = column(_ROOM)
-        self.originals = column(_ROOM)
-        self.times = column(_ROOM)
+        self.room = _CAPACITY
+        self.starts = column(_CAPACITY)
+        """Offset of each packet in the buffer."""
+        self.captured = column(_CAPACITY)
+        self.originals = column(_CAPACITY)
+        self.times = column(_CAPACITY)
 
     def longest(self, begin: int, end: int) -> int:
-        """Captured bytes of the longest packet of some rows; 0 if there is none."""
+        """Return the largest captured length in rows `begin` to `end`, or 0 if the range is empty."""
         if not COMPILED:
             return max(self.captured[begin:end], default=0)
         longest = 0
@@ -70,7 +70,7 @@ class PacketColumns:
         return longest
 
     def size(self, begin: int, end: int) -> int:
-        """Captured bytes of the packets of some rows."""
+        """Return the total captured length of rows `begin` to `end`."""
         if not COMPILED:
             return sum(self.captured[begin:end])
         size = 0
@@ -79,7 +79,7 @@ class PacketColumns:
         return size
 
     def newest(self, begin: int, end: int) -> int:
-        """The latest time of some rows; -1 if there is none."""
+        """Return the latest timestamp in rows `begin` to `end`, or -1 if the range is empty."""
         if not COMPILED:
             return max(self.times[begin:end], default=-1)
         newest = -1
@@ -88,7 +88,7 @@ class PacketColumns:
         return newest
 
     def set_back(self, begin: int, end: int, newest: int, by: int) -> int:
-        """The first row older than `newest`, or than a row before it, by more than `by`; `end` if there is none."""
+        """Return the first row that is more than `by` ns older than `newest` or an earlier row; `end` if none is."""
         if not COMPILED:
             newest_of_all = max(newest, self.newest(begin, end))
             if newest_of_all - min(self.times[begin:end], default=newest_of_all) <= by:
@@ -110,7 +110,7 @@ class PacketColumns:
 
 
 class PacketBlock:
-    """Packets that follow one another in one file, valid until the file's reader is fed again."""
+    """Consecutive packets of one file. The block is valid until the file's reader is fed again."""
 
     __slots__ = ("begin", "buffer", "columns", "end", "file", "frame", "is_told", "link_type", "losing")
 
@@ -120,16 +120,16 @@ class PacketBlock:
         self.columns = columns
         self.begin = begin
         self.end = end
-        """The packets are those of the columns from `begin` on, before `end`."""
+        """The block covers the rows from `begin` up to, but not including, `end`."""
         self.buffer = buffer
         self.link_type = link_type
         self.frame = frame
-        """Number of the first packet."""
+        """Frame number of the first packet."""
         self.file = file
         self.losing = False
-        """Whether packets were dropped shortly before these, or among them."""
+        """Whether packets were dropped within this block or shortly before it."""
         self.is_told = False
-        """Whether processes have told what is in them, and so have numbered the bytes of their connections."""
+        """Whether the packets were synthesized from a process's system calls, with synthetic sequence numbers."""
 
     def __len__(self) -> int:
         return self.end - self.begin
@@ -151,7 +151,7 @@ class PacketBlock:
         return part
 
     def replacing(self, found: Iterable[tuple[int, Iterable[T]]]) -> Iterator[PacketBlock | T]:
-        """All packets in parts of the block, but at some indexes, which ascend, what is given for them."""
+        """Yield the block in parts, replacing the packet at each index in `found` (ascending) with the given items."""
         begin = self.begin
         for index, others in found:
             if index > begin:
@@ -163,9 +163,9 @@ class PacketBlock:
 
 
 class MessageBatch:
-    """The messages that became complete with one block of packets, and what else became certain meanwhile.
+    """The messages that one block of packets completed, and the other events that it produced.
 
-    It is valid until the engine is fed again; what is made of it (messages, lists) stays valid.
+    The batch is valid until the engine is fed again. Messages and lists created from it stay valid.
     """
 
     __slots__ = (
@@ -196,12 +196,12 @@ class MessageBatch:
     )
 
     def __init__(
-        self, layout: str | None, room: int = _ROOM, digest_entries: bool = False, keep_payload: bool = False
+        self, layout: str | None, room: int = _CAPACITY, digest_entries: bool = False, keep_payload: bool = False
     ) -> None:
         self._layout = layout
         self._keep_payload = keep_payload
         self.digest_entries = digest_entries
-        """Whether entries have digests, for which the data of those with a place in the buffer is all there."""
+        """Whether entries get digests. If so, every row that points into the buffer has all its entry data there."""
         self._kept: dict[int, Message] = {}
         self._shared: dict[int, Message] = {}
         self._others: list[tuple[int, Event]] = []
@@ -209,17 +209,17 @@ class MessageBatch:
         self.file = 0
         self.rows = 0
         self.partial = 0
-        """Those of them that a gap or a short snaplen cut."""
+        """Number of messages truncated by a gap or a short snaplen."""
         self.ordinary = 0
-        """Those before anything but whole messages that came one after the other; -1 if there was nothing else."""
+        """Number of leading rows that are complete, consecutive messages; -1 if the batch contains nothing else."""
         self.room = room
         self.streams: list[Stream | None] = [None] * room
         self.shapes = column(room)
-        """The first word of the preamble, and from bit 32 on the length of the header."""
+        """The first word of the preamble, with the header length in bits 32 and above."""
         self.headers = column(room)
-        """Where in the buffer each header begins."""
+        """Offset of each header in the buffer."""
         self.offsets = column(room)
-        """Of each message in its stream; -1 when the start of the stream was not seen."""
+        """Offset of each message in its stream; -1 if the start of the stream was not captured."""
         self.frames = column(room)
         self.times = column(room)
         self.payloads = column(room)
@@ -232,14 +232,14 @@ class MessageBatch:
 
     @staticmethod
     def of(events: Sequence[Event]) -> MessageBatch:
-        """A batch of what exists as objects."""
+        """Build a batch from event objects."""
         batch = MessageBatch(None, max(len(events), 1))
         for event in events:
             batch.add(event)
         return batch
 
     def begin(self, buffer: bytes, file: int) -> None:
-        """Forget everything, for the messages of another block."""
+        """Clear the batch, to reuse it for another block."""
         self._kept.clear()
         self._shared.clear()
         self._others.clear()
@@ -264,7 +264,7 @@ class MessageBatch:
         self.word4 = _grown(self.word4, "Q")
 
     def add(self, event: Event) -> None:
-        """Take what exists as an object already."""
+        """Append an event object."""
         if not isinstance(event, Message):
             self._others.append((self.rows, event))
             return
@@ -287,7 +287,7 @@ class MessageBatch:
         self.word0[row], self.word1[row], self.word2[row], self.word3[row], self.word4[row] = words
 
     def take_payloads(self) -> list[tuple[Message, bytes]]:
-        """Messages with entries and their payloads, which they then do not have any more, so that nobody keeps them."""
+        """Detach and return the payloads of AppendEntries messages, so that the messages do not keep them in memory."""
         taken = []
         for message in self._kept.values():
             if message.payload and message.preamble.type == _APPEND_ENTRIES:
@@ -297,7 +297,7 @@ class MessageBatch:
 
     @property
     def others(self) -> list[tuple[int, Event]]:
-        """What is no message, each with the number of messages that come before it."""
+        """The events other than messages, each with the number of messages that precede it."""
         return self._others
 
     def __len__(self) -> int:
@@ -307,7 +307,7 @@ class MessageBatch:
         return self.events(0)
 
     def events(self, row: int) -> Iterator[Event]:
-        """Every event in the order in which it became certain, but of the messages only those from a row on."""
+        """Yield all events in order, skipping the messages before `row`."""
         for before, event in self._others:
             while row < before:
                 yield self.message(row)
@@ -324,7 +324,7 @@ class MessageBatch:
         shape = self.shapes[row]
         preamble = _PREAMBLES.get(shape)
         if preamble is None:
-            if len(_PREAMBLES) == _MOST_PREAMBLES:
+            if len(_PREAMBLES) == _MAX_PREAMBLES:
                 _PREAMBLES.clear()
             preamble = _PREAMBLES[shape] = wire.Preamble(shape & 0xFF, shape >> 16 & 0xFF, shape >> _SIZE, True)
         return preamble
@@ -333,7 +333,7 @@ class MessageBatch:
         return self.headers[row] >= 0 or not self._kept[row].partial
 
     def size(self, row: int) -> int:
-        """Bytes of a header, as its preamble says."""
+        """Return the header length in bytes, as given by the preamble."""
         return self.shapes[row] >> _SIZE
 
     def place(self, row: int) -> Place:
@@ -356,22 +356,22 @@ class MessageBatch:
         message.header = self.buffer[at:end]
         message.payload_length = self.payloads[row]
         if self._keep_payload:
-            message.payload = b""  # the framer makes the messages that have one
+            message.payload = b""  # messages with a payload are created by the framer
         if self.digest_entries and message.payload_length and preamble.type == _APPEND_ENTRIES:
             self._digest(message, end)
         return message
 
     def shared(self, row: int) -> Message:
-        """The same for those who ask for a message that others ask for as well: it is made and decoded once."""
+        """Like `message`, but cached, so that several consumers create and decode the message only once."""
         message = self._shared.get(row)
         if message is None:
-            if len(self._shared) == _MOST_SHARED:
+            if len(self._shared) == _MAX_SHARED:
                 self._shared.clear()
             message = self._shared[row] = self.message(row)
         return message
 
     def _digest(self, message: Message, at: int) -> None:
-        """Note the digests of the entries, whose data begins at a place of the buffer and is all there."""
+        """Compute the digests of the message's entries, whose complete data starts at buffer offset `at`."""
         digests = []
         for entry in message.entries:
             digests.append(crc32(self.buffer[at : at + entry.size]))
@@ -380,9 +380,9 @@ class MessageBatch:
 
 
 def shape_column(preamble: wire.Preamble) -> int:
-    """What stands in the column of shapes for messages with this preamble; lengths beyond 2 GiB look alike."""
+    """Return the value of the `shapes` column for a preamble. Header lengths are capped at 2 GiB."""
     return preamble.type | preamble.version << 16 | min(preamble.header_length, _LONGEST) << _SIZE
 
 
 _PREAMBLES: dict[int, wire.Preamble] = {}
-"""By shape: messages of one shape share their preamble."""
+"""Preambles cached by shape, so that messages of the same shape share one object."""

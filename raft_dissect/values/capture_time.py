@@ -1,4 +1,4 @@
-"""Capture time: it runs on when the clock of a capture is set back, and goes in beats, where blocks of packets end."""
+"""Running time, which continues when the capture clock is set back, and its division into regular ticks."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
 
 Item = PacketBlock | Packet | CaptureProblem | TimePassed | TlsSecrets | Undecrypted | ProcessEvent
 SET_BACK_NS = 10_000_000_000
-"""Nanoseconds by which a packet is older than one before it when the clock was set back: none comes so late."""
-_MOST_CHANGES = 1000
-_MOST_BEATS = 600
-"""Beats between two packets; what waits for time to pass does not wait for longer, so the others are left out."""
+"""A backward jump of more than this means that the clock was set back: no packet is reordered that far."""
+_MAX_CHANGES = 1000
+_MAX_TICKS = 600
+"""Maximum ticks emitted between two packets. No timeout is longer, so further ticks are skipped."""
 
 
 class RunningTime:
-    """Gives packets running times, which are those of the clock until that is set back, and knows both."""
+    """Converts clock time to running time and back. The two are equal until the clock is set back."""
 
     def __init__(self) -> None:
         self._now = -1
@@ -32,15 +32,15 @@ class RunningTime:
         self._last = 0, 0  # frame and file of the last packet
 
     def clock_ns(self, running_ns: int) -> int:
-        """What the clock of the capture said at a running time."""
+        """Convert a running time to the time shown by the capture clock."""
         return running_ns - self._aheads[bisect_right(self._since, running_ns) - 1]
 
     def present_ns(self) -> int:
-        """The running time that it is now by this machine's clock, which the packets have their times from."""
+        """Return the current running time, assuming that the packets are timestamped by this host's clock."""
         return time_ns() + self._ahead
 
     def run(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield the same items with running times, and a problem where the clock was set back or forward again."""
+        """Yield the items with running times, and a `CaptureProblem` wherever the clock jumped."""
         for item in items:
             if isinstance(item, PacketBlock):
                 yield from self._block(item)
@@ -55,7 +55,7 @@ class RunningTime:
                     yield self._problem(changed)
                 yield item.shifted(self._ahead)
             elif isinstance(item, CaptureProblem) and item.time_ns is not None:
-                # Packets from before it may still come, so it does not say what the clock does.
+                # Older packets can still follow a problem, so its time is no evidence of a clock change.
                 yield item._replace(time_ns=max(item.time_ns + self._ahead, self._now))
             else:
                 yield item
@@ -79,10 +79,10 @@ class RunningTime:
         return block if end - begin == len(block) else block.part(begin, end)
 
     def _pass_to(self, clock_ns: int) -> int:
-        """Go on to a time of the clock; give by how much that was set back before, less than 0 for forward."""
+        """Advance to `clock_ns`. Return by how much the clock was just set back (negative if forward), or 0."""
         former, ahead = self._ahead, self._now + 1 - clock_ns
         if clock_ns == 0:
-            return 0  # the capture does not say
+            return 0  # the packet has no timestamp
         if ahead - former > SET_BACK_NS:
             self._change(ahead)
         elif former != self._before and former - ahead > SET_BACK_NS > abs(ahead - self._before):
@@ -94,7 +94,7 @@ class RunningTime:
         self._before, self._ahead = self._ahead, ahead
         self._since.append(self._now + 1)
         self._aheads.append(ahead)
-        if len(self._since) > _MOST_CHANGES:
+        if len(self._since) > _MAX_CHANGES:
             del self._since[1], self._aheads[1]
 
     def _problem(self, changed: int) -> CaptureProblem:
@@ -105,24 +105,22 @@ class RunningTime:
 
 
 class Beats:
-    """Knows the next beat: a multiple of so many nanoseconds of capture time."""
+    """Tracks the next tick ("beat"). Ticks fall on multiples of `every_ns` in capture time."""
 
     def __init__(self, every_ns: int) -> None:
         self._every = every_ns
         self.next_ns = -1
-        """Before the first packet there is none."""
+        """Time of the next tick; -1 before the first packet."""
 
     def pass_over(self, time_ns: int) -> None:
-        """Leave out the beats up to a time, that one included."""
+        """Skip the ticks up to and including `time_ns`."""
         self.next_ns = max(self.next_ns, time_ns // self._every * self._every + self._every)
 
     def pass_to(self, time_ns: int) -> list[TimePassed]:
-        """The beats up to a time, that one included, which were not given before."""
+        """Return the ticks up to and including `time_ns` that have not been returned yet."""
         last = time_ns // self._every * self._every
         first, self.next_ns = self.next_ns, max(self.next_ns, last + self._every)
         if first < 0 or first > last:
             return []
         times = range(first, last + self._every, self._every)
-        return [
-            TimePassed(time) for time in (times if len(times) <= _MOST_BEATS else (*times[: _MOST_BEATS - 1], last))
-        ]
+        return [TimePassed(time) for time in (times if len(times) <= _MAX_TICKS else (*times[: _MAX_TICKS - 1], last))]

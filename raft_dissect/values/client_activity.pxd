@@ -1,4 +1,4 @@
-# The types of what client_activity.py defines, for its compiled form.
+# C types for the compiled build of client_activity.py.
 
 import cython
 

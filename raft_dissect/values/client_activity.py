@@ -20,23 +20,23 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 MAX_SERVERS = 256
-"""Listening addresses whose clients are observed; the oldest is dropped."""
+"""Maximum listening addresses whose clients are tracked. The oldest is dropped."""
 MAX_RUNS = 100
-"""Runs of failures, and long waits, that are kept for one server; the oldest are dropped."""
+"""Maximum failure runs, and maximum long waits, kept per server. The oldest are dropped."""
 MAX_TEXT = 2048
-"""Bytes that are kept of a request."""
+"""Maximum bytes kept per request."""
 QUIET_NS = 30_000_000_000
 """Failures that are further apart belong to different runs. An idle LXD writes every 10 s."""
 LONG_NS = 1_000_000_000
-"""Shorter waits, and shorter lock contention, are not kept."""
+"""Waits and lock contention shorter than this are not kept."""
 _SAMPLES = 1000
 _QUICK = 64  # a power of two
 _MEMBER_ROWS = 32
 _QUEUE = 8
 _HEAD_RECORDS = (24, 25, 32)
-"""Bytes of a TLS record with only the 8-byte head of a request, which Go's client writes separately."""
+"""Sizes of a TLS record that holds only the 8-byte request header, which the Go client writes separately."""
 _ENTRY_RECORD = 1000
-"""Bytes from which a TLS record can hold a database page."""
+"""Minimum size in bytes of a TLS record that can hold a database page."""
 _HANDSHAKE_NS = 1_000_000_000
 _MAX_CONNECTIONS = 10_000
 
@@ -45,7 +45,7 @@ PREPARED = REQUEST_TYPES["EXEC"], REQUEST_TYPES["QUERY"]
 EXECUTING = (*PREPARED, REQUEST_TYPES["EXEC_SQL"], REQUEST_TYPES["QUERY_SQL"])
 
 Fault = Literal["locked", "storage", "leadership"]
-"""Why a statement failed, where that is not the application's own error."""
+"""Causes of a failed statement, other than errors in the application itself."""
 
 
 class Request(NamedTuple):
@@ -55,7 +55,7 @@ class Request(NamedTuple):
     """From the client to the server."""
     place: Place
     body: bytes
-    """The start of the request that had its text: 8 bytes, then the SQL. Without SQL if that is not in the capture."""
+    """The start of the request that carried the SQL: 8 bytes, then the text, unless the capture lacks it."""
 
 
 class Refusal(NamedTuple):
@@ -67,18 +67,18 @@ class Refusal(NamedTuple):
     code: int
     message: str
     holder: Request | None = None
-    """The statement with which another client had taken the write lock, if the capture shows one."""
+    """The statement by which another client took the write lock, if the capture shows one."""
     is_same_database: bool = False
-    """Whether both are known to use the same database."""
+    """Whether the request and the lock holder are known to use the same database."""
 
     @property
     def held_ns(self) -> int:
-        """How long the holder had had the lock; 0 if it is unknown."""
+        """How long the holder had held the lock; 0 if unknown."""
         return 0 if self.holder is None else self.place.time_ns - self.holder.place.time_ns
 
 
 class FailureRun(NamedTuple):
-    """Failures of one kind at one server. A run of `locked` ends when the lock changes hands."""
+    """Consecutive failures of one kind at one server. A `locked` run ends when the lock changes hands."""
 
     fault: Fault
     first: Place
@@ -86,22 +86,22 @@ class FailureRun(NamedTuple):
     times: int
     latest: Refusal
     database: bytes | None
-    """That of the first failure; None if it was opened before the capture."""
+    """The database of the first failure; None if it was opened before the capture."""
     writes: int
     """`ServerActivity.writes` at the first failure."""
     succeeded: int = 0
     """Writes that succeeded at this server between the first and the latest failure."""
     released: Place | None = None
-    """The response that showed the lock to be free again."""
+    """The response that showed that the lock was free again."""
 
     @property
     def span_ns(self) -> int:
-        """From the first request to the latest failure."""
+        """Time from the first request to the latest failure."""
         return self.latest.place.time_ns - self.first.time_ns
 
     @property
     def held_ns(self) -> int:
-        """How long the lock had been held at the latest failure, at least."""
+        """Lower bound on how long the lock had been held at the latest failure."""
         return max(self.span_ns, self.latest.held_ns)
 
 
@@ -119,7 +119,7 @@ class Wait(NamedTuple):
 
 
 class Session:
-    """One connection of a client."""
+    """One client connection."""
 
     __slots__ = (
         "asked_file",
@@ -184,30 +184,30 @@ class ServerActivity:
         self.sessions: list[Session] = []
         self._limit = 16
         self.holders: dict[Session, tuple[int, int, int, bytes]] = {}
-        """The open write transactions, oldest first, each with the place and the body of its first write."""
+        """The open write transactions, oldest first, each with the time, frame, file and body of its first write."""
         self.quick = [b""] * _QUICK
-        """A ring with the bodies of the latest statements that were executed without delay."""
+        """Ring buffer of the bodies of the latest statements that were executed without delay."""
         self._quick_at = 0
         self.reset()
 
     def reset(self) -> None:
-        """Forget what has happened, and keep what is still open."""
+        """Clear the history, but keep the open sessions and transactions."""
         self.writes = 0
-        """Successful commits and single statements that changed rows."""
+        """Number of successful commits and autocommit statements that changed rows."""
         self.written = Activity()
         self.latencies: deque[int] = deque(maxlen=_SAMPLES)
-        """Nanoseconds that the latest of those took."""
+        """Latencies of the most recent writes, in nanoseconds."""
         self.failing: dict[Fault, FailureRun] = {}
         """The runs that the next failure may continue."""
         self.runs: deque[FailureRun] = deque(maxlen=MAX_RUNS)
-        """The earlier ones, without brief lock contention."""
+        """Finished runs, excluding brief lock contention."""
         self.locked = Contention(0, None, None)
         self.waits: deque[Wait] = deque(maxlen=MAX_RUNS)
         self.member_rows: deque[tuple[Place, bytes]] = deque(maxlen=_MEMBER_ROWS)
-        """The latest responses with rows of the table `nodes` of LXD or Incus."""
+        """The latest responses that contain rows of the `nodes` table of LXD or Incus."""
 
     def add(self, session: Session) -> None:
-        """Add a connection, and now and then drop those that have ended."""
+        """Add a session, and periodically drop those that have ended."""
         if len(self.sessions) >= self._limit:
             for old in self.sessions:
                 if old.observed.is_over:
@@ -217,7 +217,7 @@ class ServerActivity:
         self.sessions.append(session)
 
     def note_quick(self, body: bytes) -> None:
-        """Take a statement that was executed without delay."""
+        """Record a statement that was executed without delay."""
         self._quick_at = at = (self._quick_at + 1) & (_QUICK - 1)
         self.quick[at] = body
 
@@ -235,7 +235,7 @@ class ServerActivity:
             self.waited(session.wait(None))
 
     def waited(self, wait: Wait) -> None:
-        """Keep a wait, unless it is far back in a queue: that must not displace the statement at the front."""
+        """Record a wait, unless it is far back in a queue, where it could displace the statement at the front."""
         front = self.waits[-_QUEUE] if len(self.waits) >= _QUEUE else None
         until = None if front is None else front.answered or front.closed
         if front is None or until is None or not front.request.place <= wait.request.place <= until:
@@ -249,7 +249,7 @@ class ServerActivity:
             run = None
         if run is None:
             first = refusal.request.place
-            if first.time_ns < self.written.last_ns:  # it was queued, or its timestamp is out of order
+            if first.time_ns < self.written.last_ns:  # the request was queued, or its timestamp is out of order
                 first = first._replace(time_ns=self.written.last_ns)
             run = FailureRun(fault, first, 1, refusal, session.database, self.writes)
         else:
@@ -262,7 +262,7 @@ class ServerActivity:
         return run
 
     def unlocked(self, session: Session, place: Place) -> bool:
-        """A client took or released the write lock. Return whether that ends more than brief contention."""
+        """Record that a client took or released the write lock. Return whether that ends a long lock contention."""
         run = self.failing.get("locked")
         if run is None or not may_be_equal(run.database, session.database):
             return False
@@ -273,7 +273,7 @@ class ServerActivity:
         return is_long
 
     def all_waits(self) -> list[Wait]:
-        """Return the long waits and the requests that have no response yet, in the order of the requests."""
+        """Return the long waits and the unanswered requests, in request order."""
         pending = [session.wait(None) for session in self.sessions if session.is_waiting]
         return sorted([*self.waits, *pending], key=lambda wait: wait.request.place)
 
@@ -282,7 +282,7 @@ class ServerActivity:
         return [*self.runs, *self.failing.values()]
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time."""
+        """Drop everything that ended before `before_ns`."""
         self.written.timeline().forget(before_ns)
         while self.runs and self.runs[0].latest.place.time_ns < before_ns:
             self.runs.popleft()
@@ -297,7 +297,7 @@ class Contention(NamedTuple):
 
     times: int
     longest: Refusal | None
-    """The one whose lock had been held longest."""
+    """The failure at which the lock had been held longest."""
     last: Place | None
 
 
@@ -308,11 +308,11 @@ class ClientActivity:
         self.servers: dict[str, ServerActivity] = {}
         """By listening address."""
         self.changed_ns = 0
-        """When something was last observed that may begin or end a finding."""
+        """Time of the last observation that could start or end a finding."""
         self.encrypted: dict[ObservedConnection, Place] = {}
         """TLS connections that seem to carry statements, each with its latest request."""
         self.preexisting: deque[ObservedConnection] = deque(maxlen=_MAX_CONNECTIONS)
-        """The connections that were opened before the capture, whatever they carry."""
+        """All connections that were opened before the capture, regardless of protocol."""
         self.large_ns: dict[str, int] = {}
         """When each host last sent a TLS record that may hold a log entry."""
         self._head: TlsRecord | None = None
@@ -326,7 +326,7 @@ class ClientActivity:
         return self.servers[address]
 
     def take_records(self, records: Iterable[TlsRecord]) -> None:
-        """Find statements inside TLS: a head, then a longer body. Leader probes have a body as short as their head."""
+        """Detect statements inside TLS: a request header followed by a longer body. Leader probes have a short body."""
         for record in records:
             if not record.by_client:
                 continue
@@ -346,7 +346,7 @@ class ClientActivity:
             del self.encrypted[next(iter(self.encrypted))]
 
     def is_failing(self, now_ns: int) -> bool:
-        """Whether the latest write at some server failed, so that a few more seconds may show a fault."""
+        """Whether the latest write at any server failed, in which case a few more seconds may reveal a fault."""
         return any(
             server.written.last_ns < run.latest.place.time_ns > now_ns - QUIET_NS
             for server in self.servers.values()
@@ -354,12 +354,12 @@ class ClientActivity:
         )
 
     def reset(self) -> None:
-        """Forget what has happened, and keep what is still open."""
+        """Clear the history, but keep the open sessions and transactions."""
         for server in self.servers.values():
             server.reset()
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time, in nanoseconds since the epoch."""
+        """Drop everything that ended before `before_ns` (nanoseconds since the epoch)."""
         for server in self.servers.values():
             server.forget(before_ns)
         for connection, place in list(self.encrypted.items()):
@@ -368,7 +368,7 @@ class ClientActivity:
 
 
 def may_be_equal(database: bytes | None, other: bytes | None) -> bool:
-    """Whether two connections may use the same database; None is one that was opened before the capture."""
+    """Whether two connections could be using the same database. None means opened before the capture."""
     return database is None or other is None or database == other
 
 
@@ -377,6 +377,6 @@ def _is_body(more: int) -> bool:
 
 
 def _is_established(record: TlsRecord) -> bool:
-    """Whether a record is too late to be a client's certificate."""
+    """Whether a record comes too late in its connection to be a client certificate."""
     accepted = record.connection.accepted
     return accepted is None or record.place.time_ns - accepted.time_ns > _HANDSHAKE_NS

@@ -1,4 +1,4 @@
-# The types of what values/clients.py defines, for its compiled form.
+# C types for the compiled build of clients.py.
 
 from raft_dissect.values.messages cimport Stream
 

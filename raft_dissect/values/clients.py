@@ -1,4 +1,4 @@
-"""The values of dqlite's client protocol between the stages: what a client asked, and what it was answered."""
+"""Requests, responses and connection events of dqlite's client protocol, as passed between stages."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _NAMES: dict[bool, dict[int, str]] = {
 
 
 class ClientMessage:
-    """One request of a client, or one response to it; `fields` are decoded when somebody asks for them."""
+    """One client request or one response. `fields` are decoded on first access."""
 
     __slots__ = (
         "_fields",
@@ -38,23 +38,23 @@ class ClientMessage:
     def __init__(self, stream: Stream, begun: int, first: Place, type_: int, schema: int, body: bytes = b"") -> None:
         self.stream = stream
         self.begun = self.ended = begun
-        """Numbers of its first and its last packet in the order in which the engine took them."""
+        """Ordinals of the first and the last packet, in the order in which the engine processed them."""
         self.first = first
-        """Where its first byte was seen."""
+        """The packet with the first byte."""
         self.place = first
-        """Where it was complete: the last packet that was needed."""
+        """The packet that completed the message."""
         self.position = -1
-        """Of its first byte in the stream, as TCP counts; -1 while that is not known."""
+        """TCP stream position of the first byte; -1 while unknown."""
         self.is_request = True
         self.type = type_
-        """Its number in the head; requests and responses have numbers of their own."""
+        """The type number from the header. Requests and responses are numbered separately."""
         self.schema = schema
         self.body = body
-        """What there is of the body, up to the first missing byte."""
+        """The body, up to the first missing byte."""
         self.missing = 0
-        """Bytes of the body that the capture does not have, and those behind them that are of no use."""
+        """Number of body bytes that were not captured, plus the unusable bytes after them."""
         self.tail = b""
-        """If bytes are `missing`: the last 8 bytes of the body, as far as the capture has them."""
+        """If bytes are `missing`: the last 8 bytes of the body, as far as they were captured."""
         self._fields: dict[str, Any] | None = None
 
     @property
@@ -64,9 +64,9 @@ class ClientMessage:
 
     @property
     def fields(self) -> dict[str, Any]:
-        """The fields by the names in the table; of a message that is cut, those that are there.
+        """The fields, by their names in the wire table. A truncated message has only those that were captured.
 
-        Raises MalformedError when a whole body is not what the table says.
+        Raises MalformedError if a complete body does not match the table.
         """
         if self._fields is None:
             if self.missing:
@@ -82,22 +82,22 @@ class ClientMessage:
 
 
 class ClientExchange(NamedTuple):
-    """A request with a response to it."""
+    """A request and one response to it."""
 
     request: ClientMessage
     response: ClientMessage | None
-    """None when the capture has none: it lacks those bytes, or the connection or the capture ended before."""
+    """None if the response was not captured, or the connection or the capture ended first."""
     is_last: bool
-    """Whether nothing more answers the request; only rows come in several responses."""
+    """Whether this is the final response to the request. Only rows can span several responses."""
 
     @property
     def place(self) -> Place:
-        """Where it was complete."""
+        """The packet that completed the exchange."""
         return self.request.place if self.response is None else self.response.place
 
 
 class ClientClosed(NamedTuple):
-    """The connection of a client ended."""
+    """A client connection ended."""
 
     stream: Stream
     """From the client to the server."""
@@ -106,15 +106,15 @@ class ClientClosed(NamedTuple):
 
 
 class ClientGap(NamedTuple):
-    """Bytes of a client's connection that the capture does not have: statements may be missing there."""
+    """A gap in a client connection: bytes were not captured, so statements may be missing."""
 
     stream: Stream
-    """The direction that they are missing from."""
+    """The direction that has the gap."""
     place: Place
-    """The first packet behind them."""
+    """The first packet after the gap."""
     size: int | None
-    """Bytes; None when nobody knows."""
+    """Size of the gap in bytes; None if unknown."""
 
 
 ClientEvent = ClientExchange | ClientClosed | ClientGap
-"""What the stream engine gives of client connections when it is asked for them."""
+"""The events that the stream engine emits for client connections, if they are enabled."""

@@ -12,12 +12,12 @@ _MAX_CLAIMS = 64
 
 
 class Claim(NamedTuple):
-    """A packet that ties an IP address to another MAC address than the one before."""
+    """A packet that maps an IP address to a new MAC address."""
 
     place: Place
     mac: str
     is_unsolicited: bool
-    """Whether it was a request or an announcement. One host may answer a request from each of its interfaces."""
+    """Whether it was a request or an announcement. Replies prove less: a host may reply from each of its interfaces."""
 
 
 class HardwareAddresses:

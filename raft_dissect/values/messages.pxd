@@ -1,4 +1,4 @@
-# The types of what messages.py defines, for its compiled form.
+# C types for the compiled build of messages.py.
 
 from raft_dissect.util.percentiles cimport Histogram
 

@@ -13,13 +13,13 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import ObservedConnection
 
 _SHORT = 64
-"""Bytes of the longest header that is compared with those before it."""
+"""Maximum length in bytes of a header whose decoding is cached."""
 _decode_once = lru_cache(maxsize=16)(wire.decode_header)
-"""Servers say the same to several others: votes and most AppendEntries have the header of one just before."""
+"""Servers broadcast identical headers, so most votes and AppendEntries repeat a recent one."""
 
 
 class Packet(NamedTuple):
-    """One captured packet, as a capture file, a pipe or an interface gives it.
+    """One captured packet, from a file, a pipe or an interface.
 
     `link_type` is a LINKTYPE_ number of the pcap link-layer header registry (1 is Ethernet).
     """
@@ -27,27 +27,28 @@ class Packet(NamedTuple):
     data: bytes
     """The captured bytes, from the link-layer header on."""
     time_ns: int
-    """Capture time in integer nanoseconds since the Unix epoch, UTC; 0 when the capture does not say.
+    """Capture time in nanoseconds since the Unix epoch, UTC; 0 if the capture has no timestamp.
 
-    Times are within 2**62 of the epoch, which is 146 years.
+    Times are within 2**62 ns (146 years) of the epoch.
     """
     link_type: int
     original_length: int
-    """Length on the wire in bytes; more than `len(data)` when the snaplen cut the packet."""
+    """Length on the wire in bytes. It exceeds `len(data)` if the snaplen truncated the packet."""
     frame: int
-    """Number of the packet within its file, 1-based, as Wireshark counts."""
+    """Frame number within its file, 1-based as in Wireshark."""
     file: int = 0
     """Index of the file within the capture's list of files."""
 
 
 class CaptureProblem(NamedTuple):
-    """What is wrong with a capture at one place: a file that is damaged or ends early, or an interface.
+    """A problem with the capture itself. Everything before it was read.
 
-    Everything before the place was read. Behind damage reading goes on where records are found again; `detail` says
-    where. `dropped` are packets of an interface for which the kernel had no room; `interface_down` and `interface_gone`
-    say that nothing comes from an interface for now, and no more. `not_written` says that packets of a live capture are
-    missing from the file that is written of it; `clock_set`, that the clock that gives the packets their times was set
-    back, or forward again; `clocks_differ`, that the times of a file were corrected.
+    - `file_damaged`, `file_truncated`: after damage, reading resumes at the next valid record, named in `detail`.
+    - `dropped`: the kernel dropped packets because its buffer was full.
+    - `interface_down`, `interface_gone`: an interface stopped delivering packets, temporarily or permanently.
+    - `not_written`: packets of a live capture are missing from its output file.
+    - `clock_set`: the capture clock was set back, or forward again.
+    - `clocks_differ`: the timestamps of a file were corrected for clock skew.
     """
 
     kind: Literal[
@@ -61,49 +62,51 @@ class CaptureProblem(NamedTuple):
         "clocks_differ",
     ]
     file: int
-    """Index of the file, or of what is captured on, within the capture's list of files."""
+    """Index of the file or interface within the capture's list of files."""
     frame: int
-    """Number of the last packet that was read whole; 0 when there was none."""
+    """Frame number of the last complete packet; 0 if there was none."""
     offset: int
-    """Byte offset of the damage within the (decompressed) file; 0 of an interface."""
+    """Byte offset of the damage within the (decompressed) file; 0 for an interface."""
     detail: str
-    """What is wrong there, in one line."""
+    """A one-line description of the problem."""
     size: int | None = None
-    """Packets that were dropped; None of anything else."""
+    """Number of dropped packets; None for other kinds."""
     time_ns: int | None = None
-    """When it was noticed, in nanoseconds since the epoch: of `dropped` packets the end of the time in which that
-    happened. None is the time of the last packet."""
+    """When the problem was noticed, in nanoseconds since the epoch; None means the time of the last packet.
+
+    For `dropped`, this is the end of the interval in which the drops occurred.
+    """
 
 
 class ClockDifference(NamedTuple):
-    """Capture files whose clock differs from that of the others; their times are corrected when they are read."""
+    """Capture files whose clock is skewed against the other files. Their timestamps are corrected on reading."""
 
     files: tuple[int, ...]
     """Indexes within the capture's list of files."""
     ahead_ns: int
-    """Nanoseconds; less than 0 when it is behind."""
+    """The skew in nanoseconds; negative if the clock is behind."""
     host: str | None
-    """Where they were captured; None when packets do not tell."""
+    """The host on which the files were captured; None if the packets do not show it."""
     place: Place
-    """A packet in one of them that another file has too."""
+    """A packet in one of these files that also appears in another file."""
 
 
 class TimePassed(NamedTuple):
-    """Nothing was captured for a while, and no packet from before this time is still to come."""
+    """A watermark for idle periods: no packet older than this time will follow."""
 
     time_ns: int
     """Nanoseconds since the Unix epoch, UTC."""
 
 
 class TlsSecrets(NamedTuple):
-    """Secrets of TLS connections that a capture file holds, for packets that come after them."""
+    """TLS secrets embedded in a capture file, for the packets that follow them."""
 
     lines: bytes
-    """Lines of a key log, as NSS writes it."""
+    """Lines in the NSS key log format."""
 
 
 class Place(NamedTuple):
-    """Where in the capture something was seen: the evidence that a person can open in Wireshark."""
+    """The time, frame number and file index of a packet, with which it can be found in Wireshark."""
 
     time_ns: int
     """Nanoseconds since the Unix epoch, UTC."""
@@ -112,7 +115,7 @@ class Place(NamedTuple):
 
 
 class ClientWait(NamedTuple):
-    """A client of dqlite waited for an answer."""
+    """A dqlite client waited for a response."""
 
     stream: Stream
     """From the server to the client."""
@@ -125,16 +128,16 @@ class ClientWait(NamedTuple):
 
 
 class Undecrypted(NamedTuple):
-    """From some place on nothing more of one direction of a TLS connection is decrypted."""
+    """The point from which one direction of a TLS connection can no longer be decrypted."""
 
     key: bytes
-    """Addresses and ports of the direction, as a segment has them."""
+    """Addresses and ports of the direction, packed as in a segment's key."""
     before: Place
-    """The last packet before what is missing."""
+    """The last packet before the missing part."""
     place: Place
-    """The first packet behind it."""
+    """The first packet after the missing part."""
     reason: str
-    """Why, in a few words."""
+    """A short description of the cause."""
 
 
 class Endpoint(NamedTuple):
@@ -149,16 +152,16 @@ class Endpoint(NamedTuple):
 
 
 class ConnectionOpening(NamedTuple):
-    """How a TCP connection was opened."""
+    """The three-way handshake of a TCP connection."""
 
     asked: Place
     """The first SYN."""
     answered: Place
-    """The first packet that shows that it was answered: the SYN with ACK, if that was captured."""
+    """The SYN-ACK or, if that was not captured, the first packet that implies it."""
     attempts: int
-    """SYNs that were sent for it, copies of the capture not counted."""
+    """Number of SYNs sent, excluding duplicates made by the capture."""
     is_seen: bool = True
-    """Whether the answer itself was captured."""
+    """Whether the SYN-ACK itself was captured."""
 
 
 class Stream:
@@ -178,37 +181,37 @@ class Stream:
 
     def __init__(self, number: int, source: Endpoint, destination: Endpoint) -> None:
         self.number = number
-        """Counts the directions of all TCP connections from 0; `number // 2` is Wireshark's tcp.stream."""
+        """Index of this direction among all TCP connections, from 0. `number // 2` is Wireshark's tcp.stream."""
         self.source = source
         self.destination = destination
         self.handshake: wire.Handshake | None = None
-        """Once its handshake has been seen: what the sender says of itself."""
+        """The Raft handshake, with the sender's id and address; None until it has been seen."""
         self.opening: ConnectionOpening | None = None
-        """Of the side that opened the connection; None when that was not seen."""
+        """The TCP handshake, on the stream of the connecting side; None if it was not captured."""
         self.segments = 0
-        """Segments with data so far, copies of the capture not counted."""
+        """Number of data segments so far, excluding duplicates made by the capture."""
         self.round_trips: Histogram | None = None
-        """From a segment with data to its acknowledgement, in nanoseconds; None as long as there was none.
+        """Round-trip times from a data segment to its ACK, in nanoseconds; None until there is a sample.
 
-        Segments whose bytes were sent again are left out (RFC 6298, section 3: Karn's algorithm). One segment is timed
-        at a time, and none within 20 ms of the beginning of the one before.
+        Retransmitted segments are excluded (Karn's algorithm, RFC 6298, section 3). One segment is timed at a time, and
+        samples start at least 20 ms apart.
         """
         self.observed: ObservedConnection | None = None
-        """Its connection in the `Observations` of the capture; None before its first packet."""
+        """The stream's connection in the capture's `Observations`; None before the first packet."""
         self.synthesized = False
-        """True while its packets are made from a process's system calls alone, as by `live --process`.
+        """True while the packets are synthesized from a process's system calls alone, as with `live --process`.
 
-        Such a stream has no real ACKs, retransmissions, windows or round-trip times. It becomes false once packets of
-        an interface are joined to its connection.
+        Such a stream has no real ACKs, retransmissions, windows or round-trip times. The flag is cleared once packets
+        from an interface are matched to the connection.
         """
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickle it without `observed` and `round_trips`: they are working state, which refers to the whole capture."""
+        """Pickle without `observed` and `round_trips`, which are working state and refer to the whole capture."""
         state = {name: getattr(self, name) for name in ("handshake", "opening", "segments", "synthesized")}
         return Stream, (self.number, self.source, self.destination), (None, state)
 
     def count_round_trip(self, elapsed_ns: int) -> None:
-        """Take note of a segment that was acknowledged after so long."""
+        """Record one round-trip time sample."""
         if self.round_trips is None:
             self.round_trips = Histogram()
             if self.observed is not None and self.observed.client == self.source:
@@ -217,7 +220,7 @@ class Stream:
 
 
 class StreamOpened(NamedTuple):
-    """A stream showed the handshake of a Raft server."""
+    """A stream carried the handshake of a Raft server."""
 
     stream: Stream
     place: Place
@@ -234,7 +237,7 @@ STREAM_KINDS: dict[str, str] = {
     "unknown": "something that is not Raft",
     "empty": "no data",
 }
-"""What a connection can carry, with the words for it."""
+"""The protocols that a connection can carry, each with its description for output."""
 
 StreamEnd = Literal["fin", "rst", "reused", "capture_end", "limit"]
 
@@ -242,7 +245,8 @@ StreamEnd = Literal["fin", "rst", "reused", "capture_end", "limit"]
 class StreamClosed(NamedTuple):
     """A Raft stream ended.
 
-    `reused` means that a new connection took the same addresses and ports, `limit` that too many others were open.
+    The reason `reused` means that a new connection took over its addresses and ports. `limit` means that it was evicted
+    because too many connections were open.
     """
 
     stream: Stream
@@ -267,64 +271,71 @@ TransportEventKind = Literal[
 
 
 class TransportEvent(NamedTuple):
-    """Something that TCP did on a connection, beside carrying bytes.
+    """A TCP-level event on a connection.
 
-    `refused` and `unanswered` are told of all connections, since those were never used: a SYN that was answered with
-    RST, and one that was not answered before its connection was forgotten or the capture ended, a second later at
-    least. So are `asking` and `unacknowledged`: a SYN was sent again and again, for four seconds at least, and not
-    answered; or another segment, for a second, and not acknowledged. They are told each time that it is sent, until it
-    is `answered` or `acknowledged`. One is `unheard` when it is sent again after a second although it was acknowledged:
-    not even that arrives. It is `untaken` when the receiver says that its window is zero, on a connection that has
-    carried nothing in this capture. The others are told of Raft alone: the first FIN or RST of either side, a segment
-    whose bytes had all been sent before, and a window of zero.
+    These kinds are reported for all connections:
+
+    - `refused`: a SYN was answered with RST.
+    - `unanswered`: a SYN had gone unanswered for at least 1 s when its connection was evicted or the capture ended.
+    - `asking`: a SYN has been retransmitted for at least 4 s. Repeated for each retransmission, until `answered`.
+    - `unacknowledged`: another segment has been retransmitted for at least 1 s. Repeated until `acknowledged`.
+    - `unheard`: an acknowledged segment was retransmitted after 1 s, so the ACK did not reach the sender.
+    - `untaken`: the receiver advertises a zero window on a connection that has carried no data in this capture.
+
+    These kinds are reported for Raft connections only:
+
+    - `closed`, `reset`: the first FIN or RST from either side.
+    - `retransmission`: a segment whose bytes had all been sent before.
+    - `zero_window`: the receiver advertises a zero window.
     """
 
     stream: Stream
-    """The one whose data it is about: of the side that opened the connection, that sent again, that has to wait."""
+    """The affected direction: that of the side that connects, retransmits, or is blocked by the window."""
     kind: TransportEventKind
     place: Place
     last: Place
-    """The last SYN of `unanswered` and `asking`, the answer to it, the RST of `refused`, the last time that a segment
-    was sent that is not acknowledged, or its acknowledgement; otherwise the same as `place`."""
+    """The last related packet: the latest SYN or retransmission, or the reply to it. Otherwise equal to `place`."""
     attempts: int = 1
-    """SYNs of those that are about them, how often a segment was sent, and how often the receiver said that its window
-    is zero since it last took anything; copies of the capture not counted."""
+    """Number of SYNs, of transmissions of the segment, or of zero windows since the receiver last accepted data.
+
+    Duplicates made by the capture are not counted.
+    """
     size: int | None = None
-    """Bytes of data in the segment that is not acknowledged."""
+    """Payload bytes in the unacknowledged segment."""
     heard_ns: int | None = None
-    """When anything last came from the host that does not acknowledge it, on any connection."""
+    """When the unresponsive host was last seen, on any connection."""
     back: Place | None = None
-    """The first packet that came from there again before it was `acknowledged`, which may be long before."""
+    """The first packet from that host after its silence, which may be long before `acknowledged`."""
 
 
 HostNoticeKind = Literal["unresolved", "unreachable", "rejected", "too_big"]
 
 
 class HostNotice(NamedTuple):
-    """What the network says of a host, beside TCP.
+    """An ARP or ICMP sign that a host cannot be reached.
 
-    `unresolved`: another host asks for its hardware address again and again, and nobody answers. The others are ICMP
-    errors about a TCP connection to it: it cannot be reached, a firewall rejects the connection, or a packet is too
-    large for the way.
+    - `unresolved`: repeated requests for the host's hardware address went unanswered.
+    - `unreachable`: an ICMP error reports that a TCP connection cannot reach the host.
+    - `rejected`: an ICMP error reports that a firewall rejected the connection.
+    - `too_big`: an ICMP error reports that a packet exceeds the path MTU.
     """
 
     kind: HostNoticeKind
     host: str
     port: int | None
-    """Of the connection; None of `unresolved`."""
+    """The port of the TCP connection; None for `unresolved`."""
     asker: str
-    """The host that wants to reach it."""
+    """The host that is trying to reach `host`."""
     by: str
-    """The host that says so."""
+    """The host that sent the notice."""
     place: Place
     last: Place
-    """The last request of `unresolved`; otherwise the same as `place`."""
+    """For `unresolved`, the last request. Otherwise equal to `place`."""
     times: int
     mtu: int | None
-    """Bytes of the largest packet that would pass, of `too_big`."""
+    """For `too_big`, the path MTU in bytes."""
     heard_ns: int | None = None
-    """When anything had last come from the host, at the last request but one: later it may have been back. Known of
-    `unresolved` alone."""
+    """For `unresolved`, when the host had last been seen as of the penultimate request. It may have returned since."""
 
 
 ProcessEventKind = Literal["attached", "started", "exited", "connect_failed"]
@@ -332,10 +343,12 @@ ConnectError = Literal["refused", "timeout", "unreachable", "prohibited"]
 
 
 class ProcessEvent(NamedTuple):
-    """Something that only a followed process knows, as recorded by `live --process`.
+    """A lifecycle event or failed connection attempt of a traced process, as recorded by `live --process`.
 
-    `attached`: recording began on a running process. `started`: a followed program was started during the recording.
-    `exited`: the process ended, in whatever way. `connect_failed`: one of its TCP connection attempts failed.
+    - `attached`: recording began on a running process.
+    - `started`: a traced program was started during the recording.
+    - `exited`: the process ended, for any reason.
+    - `connect_failed`: one of its TCP connection attempts failed.
     """
 
     kind: ProcessEventKind
@@ -348,7 +361,7 @@ class ProcessEvent(NamedTuple):
     peer: Endpoint | None = None
     """The destination of `connect_failed`."""
     error: ConnectError | None = None
-    """Why `connect_failed`; `timeout` also covers an attempt that the process abandoned at its own deadline."""
+    """The cause of `connect_failed`. `timeout` includes attempts that the process abandoned at its own deadline."""
 
     @property
     def time_ns(self) -> int:
@@ -356,14 +369,14 @@ class ProcessEvent(NamedTuple):
         return self.place.time_ns
 
     def shifted(self, by_ns: int) -> ProcessEvent:
-        """The same event, so many nanoseconds later."""
+        """Return a copy of the event that is `by_ns` nanoseconds later."""
         return self._replace(place=self.place._replace(time_ns=self.place.time_ns + by_ns))
 
 
 class Message:
-    """One RPC message, found in a stream.
+    """One Raft RPC message, found in a stream.
 
-    The header is decoded when somebody asks for `fields`, `entries` or `configuration`.
+    The header is decoded on first access to `fields`, `entries` or `configuration`.
     """
 
     __slots__ = (
@@ -396,31 +409,31 @@ class Message:
         self.offset = offset
         """Byte offset in the stream, handshake included; None when the start of the stream was not seen."""
         self.first = first
-        """Where the message's first byte was seen."""
+        """The packet with the first byte of the message."""
         self.place = first
-        """Where the message was complete: the last packet that was needed."""
+        """The packet that completed the message."""
         self.preamble = preamble
         self.layout = layout
         self.header = b""
-        """What was captured of the header."""
+        """The header, as far as it was captured."""
         self.payload_length: int | None = None
-        """Bytes; None when the part of the header that says so was not captured."""
+        """Payload length in bytes; None if the header fields that give it were not captured."""
         self.missing: int | None = 0
-        """Bytes of the message that the capture does not have; None when their number is unknown."""
+        """Number of bytes of the message that were not captured; None if unknown."""
         self.payload: bytes | None = None
-        """The payload when it was asked for and is whole."""
+        """The payload, if payloads were requested and this one is complete."""
         self.payload_sha256: str | None = None
-        """Hexadecimal, when it was asked for and the payload is whole."""
+        """Hexadecimal SHA-256 of the payload, if hashes were requested and the payload is complete."""
         self.changes: dict[int, bytes] = {}
-        """The data of the entries that are changes, by their position in `entries`, as far as they are whole."""
+        """The data of each completely captured configuration entry, by its position in `entries`."""
         self.digests: tuple[int | None, ...] | None = None
-        """The CRC-32 of each entry's data, or of the snapshot's, when it was asked for; None of what is not whole."""
+        """If digests were requested, the CRC-32 of each entry's data or of the snapshot; None for incomplete data."""
         self._decoded: wire.Header | None = None
         self._fields: dict[str, int] | None = None
 
     @property
     def type(self) -> int:
-        """The message's number in the preamble."""
+        """The message type number from the preamble."""
         return self.preamble[0]
 
     @property
@@ -430,12 +443,12 @@ class Message:
 
     @property
     def partial(self) -> bool:
-        """Whether a gap or a short snaplen cut the message."""
+        """Whether a gap or a short snaplen truncated the message."""
         return self.missing != 0
 
     @property
     def decoded(self) -> wire.Header:
-        """The header as the wire table reads it; messages with the same one may share it."""
+        """The decoded header. Messages with identical headers may share this object."""
         if self._decoded is None:
             (type_, version, length, _), header = self.preamble, self.header
             decode = _decode_once if len(header) <= _SHORT else wire.decode_header
@@ -444,7 +457,7 @@ class Message:
 
     @property
     def fields(self) -> dict[str, int]:
-        """The message's own fields by their documented names; a field that was not captured is absent."""
+        """The header fields by their documented names. Fields that were not captured are absent."""
         if self._fields is None:
             self._fields = self.decoded.fields.copy()
         return self._fields
@@ -460,11 +473,11 @@ class Message:
         return self.decoded.configuration
 
     def keep_change(self, number: int, data: bytes) -> None:
-        """Remember the data of the entry at position `number`, which is a change."""
+        """Store the data of the configuration entry at position `number`."""
         self.changes[number] = data
 
     def change(self, number: int) -> tuple[wire.ConfigurationServer, ...] | None:
-        """The configuration in the entry at position `number`; None if it is no whole configuration."""
+        """Return the configuration in the entry at position `number`; None if it has no complete, valid one."""
         data = self.changes.get(number)
         if data is None:
             return None
@@ -475,12 +488,12 @@ class Message:
 
 
 class Arrival(NamedTuple):
-    """A message whose payload is still coming."""
+    """A message whose payload is still being received."""
 
     message: Message
-    """Its `place` is that of the last packet that brought some of it."""
+    """The message so far. Its `place` is the latest packet that carried part of it."""
     received: int
-    """Bytes of the payload that have passed, those that the capture lacks included."""
+    """Payload bytes transferred so far, including those that were not captured."""
 
 
 DiagnosticKind = Literal[
@@ -505,36 +518,39 @@ GapCost = Literal["partial", "framing", "unframed", "handshake"]
 
 
 class Gap(NamedTuple):
-    """What is known of bytes that the capture does not have, beside their place and number."""
+    """The context and the consequences of bytes that were not captured."""
 
     before: Place
-    """The last packet of the stream before them; the diagnostic's own place is the first one behind them."""
+    """The stream's last packet before the gap. The diagnostic's own `place` is the first packet after it."""
     cost: GapCost
-    """`partial`: they lie inside one message, and nothing else is lost. `handshake`: the same of the handshake.
-    `framing`: where the next message begins had to be found again, and messages may be lost up to there. `unframed`: it
-    was not found again."""
+    """What was lost.
+
+    - `partial`, `handshake`: only part of one message, or of the handshake.
+    - `framing`: the message boundary, and possibly whole messages, until the stream was resynchronized.
+    - `unframed`: the message boundary, and the stream was not resynchronized.
+    """
     message: str | None
-    """The name of the message that they cut, if it is one that is given in part."""
+    """The name of the message that the gap truncated, if that is emitted as a partial message."""
     message_offset: int | None
-    """Its offset in the stream."""
+    """That message's offset in the stream."""
     passed_over: int | None
-    """Bytes behind them, up to the next message, that are of no use; None if there is nothing to find again."""
+    """Bytes skipped between the gap and the next message; None if no resynchronization was needed."""
 
 
 MalformedPart = Literal["protocol", "address", "preamble", "header", "configuration"]
 
 
 class Malformed(NamedTuple):
-    """What no release writes like this."""
+    """Details of bytes that no release would send."""
 
     part: MalformedPart
-    """`protocol` and `address` of the handshake, the preamble of a message, its header, or the configuration in it."""
+    """The malformed part: the handshake's `protocol` or `address`, or a message's preamble, header or configuration."""
     preamble: wire.Preamble | None
-    """What stands where a message must begin; None where the handshake does."""
+    """The preamble found where a message must start; None for a handshake."""
 
 
 class Diagnostic(NamedTuple):
-    """Something about the capture that a reader must know to trust the rest."""
+    """A defect or limitation of the capture that affects how far the results can be trusted."""
 
     kind: DiagnosticKind
     place: Place
@@ -542,15 +558,15 @@ class Diagnostic(NamedTuple):
     offset: int | None
     """Byte offset in the stream, or in the file for `file_damaged` and `file_truncated`."""
     size: int | None
-    """Bytes concerned, packets of `dropped`; None when unknown."""
+    """Number of bytes affected, or of packets for `dropped`; None if unknown."""
     detail: str
     message: Message | None = None
-    """Of `unfinished`: what was there of the message."""
+    """For `unfinished`: the captured part of the message."""
     gap: Gap | None = None
-    """Of `gap`: which packets stand around it, and what it cost."""
+    """For `gap`: the surrounding packets, and what was lost."""
     malformed: Malformed | None = None
-    """Of `malformed`: what is."""
+    """For `malformed`: the part that is malformed."""
 
 
 Event = Message | Diagnostic | StreamOpened | StreamClosed | TransportEvent | HostNotice | ProcessEvent | MemberList
-"""What the stream engine gives, in the order in which it becomes certain."""
+"""The events that the stream engine emits, in the order in which they are detected."""

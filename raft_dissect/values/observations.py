@@ -1,7 +1,7 @@
-"""What the capture shows of hosts and connections, whatever they carry: the evidence below Raft.
+"""Transport-level evidence about hosts and connections, regardless of the protocol that they carry.
 
-The stream engine writes it, and the analysis reads it. It holds positive evidence, such as "this port responded";
-failed attempts are `TransportEvent`s and `HostNotice`s.
+The stream engine writes it, and the analysis reads it. It holds positive evidence, such as "this port responded".
+Failed attempts are reported as `TransportEvent` and `HostNotice`.
 """
 
 from __future__ import annotations
@@ -27,12 +27,12 @@ if TYPE_CHECKING:
     from raft_dissect.wire.tls_handshake import Validity
 
 MAX_ROUTES = 20_000
-"""Pairs of a client host and a listening address that are observed at a time; the least recently used are dropped."""
+"""Maximum tracked pairs of client host and listening address. The least recently used are dropped."""
 MAX_MARKS = 10_000
-"""Connection ends, lost segments and aborted handshakes that are kept for one pair; the oldest are dropped."""
+"""Maximum connection ends, lost segments and aborted handshakes kept per pair. The oldest are dropped."""
 _MAX_REPORTS = 1000
-_PATIENCE_NS = 900_000_000
-"""A handshake that is given up sooner says nothing about the server."""
+_HANDSHAKE_TIMEOUT_NS = 900_000_000
+"""A handshake that the client abandons sooner than this is no evidence about the server."""
 _ALERT_NS = 50_000_000
 """`close_notify`, the response to it and the first FIN follow each other within this time."""
 _BRIEF_NS = 200_000_000
@@ -41,18 +41,18 @@ _BRIEF_NS = 200_000_000
 Sign = Literal[
     "sent", "served", "accepted", "lived", "held", "brief", "greeted", "stalled", "secured", "refused", "selective"
 ]
-"""What the connections to a port can show.
+"""The kinds of evidence that the connections to a port can provide.
 
 - `sent`, `served`: payload from the client, or from the server.
 - `accepted`: the TCP handshake completed. `refused`: a SYN was answered with RST.
-- `lived`, `held`: the server's process had the connection, or the client's.
-- `brief`: the connection ended at once.
-- `greeted`, `stalled`: a client's handshake got a response, or none.
+- `lived`, `held`: the server process, or the client process, had the connection open.
+- `brief`: the connection ended immediately.
+- `greeted`, `stalled`: a client's handshake got a response, or got none.
 - `secured`: a TLS handshake succeeded.
-- `selective`: small segments arrived where a large one did not.
+- `selective`: small segments arrived, but a large one did not.
 """
-_OF_PAYLOAD: tuple[Sign, ...] = ("sent", "served")
-_OF_CONNECTIONS: tuple[Sign, ...] = (*_OF_PAYLOAD, "accepted", "lived", "held", "brief", "greeted", "stalled")
+_PAYLOAD_SIGNS: tuple[Sign, ...] = ("sent", "served")
+_CONNECTION_SIGNS: tuple[Sign, ...] = (*_PAYLOAD_SIGNS, "accepted", "lived", "held", "brief", "greeted", "stalled")
 _is_over = attrgetter("is_over")
 
 
@@ -81,9 +81,9 @@ class Abort(NamedTuple):
     alert: str | None
     """Its description; None if it is encrypted, as in TLS 1.3."""
     validity: Validity | None
-    """Of the certificate that the other side had presented; None if that is encrypted."""
+    """Validity period of the peer's certificate; None if the certificate is encrypted."""
     has_certificate: bool
-    """Whether the other side had presented one."""
+    """Whether the peer had presented a certificate."""
 
 
 class TlsRecord(NamedTuple):
@@ -140,38 +140,44 @@ class ObservedConnection:
         """Whether its SYN or SYN-ACK was retransmitted after it had been accepted."""
         self.handshake: Handshake | None = None
         self.saturation: Saturation | None = None
-        """Of what the client sends inside TLS, from its first large segment on."""
+        """Backlog tracking for the client's TLS data, from its first large segment on."""
         self.hello: Place | None = None
         """The TLS ClientHello, or the handshake of a dqlite client: the server must respond to what follows it."""
         self.alert: End | None = None
-        """The latest TLS record of the size of `close_notify`: its peer may send the first FIN."""
+        """The latest TLS record with the size of `close_notify`.
+
+        Its sender ends the connection, whoever sends FIN first.
+        """
         self.end: End | None = None
         self.round_trips: Histogram | None = None
-        """Of the client's segments, in nanoseconds."""
+        """Round-trip times of the client's segments, in nanoseconds."""
         self.is_synthesized = False
-        """Whether it is known from system calls alone, so that what it sent may never have arrived."""
+        """Whether the connection is known from system calls alone, so that its data may never have arrived."""
         self.is_over = False
-        """Whether it has ended or was forgotten, so that it no longer changes."""
+        """Whether the connection has ended or was evicted, and so no longer changes."""
 
     def note_ack(self, by_client: bool, time_ns: int) -> None:
-        """Take a packet with the ACK flag."""
+        """Record a packet with the ACK flag."""
         last = self._unanswered
         is_response = last is not None and last[0] != by_client and time_ns - last[1] <= _BRIEF_NS
         self._unanswered = None if is_response else (by_client, time_ns)
         self.is_acknowledged = is_response and not by_client
 
     def note_alert(self, alert: End) -> None:
-        """Take a TLS record that may be `close_notify`, unless it is the response to one."""
+        """Record a TLS record that may be `close_notify`, unless it is the response to one."""
         if self.alert is None or alert.place.time_ns - self.alert.place.time_ns > _ALERT_NS:
             self.alert = alert
 
     def close(self, end: End) -> None:
-        """Take the first FIN or RST."""
+        """Record the first FIN or RST."""
         is_notified = self.alert is not None and end.place.time_ns - self.alert.place.time_ns <= _ALERT_NS
         self.end = End(end.place, self.alert.by_client) if self.alert is not None and is_notified else end
 
     def reverse(self) -> None:
-        """Swap client and server. Without a SYN the lower port was assumed to listen, which Raft can disprove."""
+        """Swap client and server.
+
+        Without a SYN the lower port is assumed to listen, which Raft traffic can disprove.
+        """
         self.client, self.server, self.sent, self.served = self.server, self.client, self.served, self.sent
         self.alert = None
         if self.end is not None:
@@ -179,21 +185,21 @@ class ObservedConnection:
 
     @property
     def is_established(self) -> bool:
-        """Whether both sides hold it, as far as the capture shows."""
+        """Whether the connection is open on both sides, as far as the capture shows."""
         is_begun = self.found is not None or (self.accepted is not None and not self.is_half_open)
         return is_begun and self.end is None and not self.is_over
 
     @property
     def is_brief(self) -> bool:
-        """Whether it ended right after it was accepted, other than by a client that had got a response."""
+        """Whether the connection ended right after it was accepted, unless the client closed it after a response."""
         if self.accepted is None or self.end is None:
             return False
         is_served = self.end.by_client and self.served.last_ns
         return not is_served and self.end.place.time_ns - self.accepted.time_ns <= _BRIEF_NS
 
     def timeline(self, sign: Sign) -> Timeline | None:
-        """Return when the connection showed a sign; None if it never did."""
-        if sign in _OF_PAYLOAD:
+        """Return when the connection provided one kind of evidence; None if it never did."""
+        if sign in _PAYLOAD_SIGNS:
             activity = self.sent if sign == "sent" else self.served
             return activity.timeline() if activity.last_ns else None
         places = self._places(sign)
@@ -214,14 +220,14 @@ class ObservedConnection:
         return [self.accepted] if applies and self.accepted is not None else []
 
     def _outcome_of_hello(self) -> Sign | None:
-        """None if the connection ended before the server had time to respond."""
+        """Return `greeted` or `stalled`; None if the connection ended before the server had time to respond."""
         if self.served.last_ns:
             return "greeted"
         assert self.hello is not None
-        return None if self.end and self.end.place.time_ns - self.hello.time_ns < _PATIENCE_NS else "stalled"
+        return None if self.end and self.end.place.time_ns - self.hello.time_ns < _HANDSHAKE_TIMEOUT_NS else "stalled"
 
     def _lifetime(self, payload: Activity, of_client: bool) -> list[Place]:
-        """The places at which the process on one side provably had the connection."""
+        """Return the packets that prove that the process on one side had the connection open."""
         places = [] if self.accepted is None else [self.accepted]
         if payload.last_ns:
             edges = payload.timeline().edges
@@ -232,7 +238,7 @@ class ObservedConnection:
 
 
 class Connections:
-    """Connections that belong together. Finished ones are reduced to timelines, so memory does not grow with them."""
+    """A group of related connections. Finished ones are reduced to timelines, to bound memory."""
 
     __slots__ = ("_finished", "_limit", "_round_trips", "aborts", "ends", "losses", "open")
 
@@ -242,7 +248,7 @@ class Connections:
         self._limit = 4
         self._round_trips: Histogram | None = None
         self.ends: list[End] = []
-        """Of the finished connections that were not brief, in the order of time."""
+        """The ends of the finished connections, except brief ones, in chronological order."""
         self.losses: list[Loss] = []
         self.aborts: list[Abort] = []
 
@@ -252,7 +258,7 @@ class Connections:
         return any(connection.sent.last_ns and not connection.is_over for connection in self.open)
 
     def is_over(self, before_ns: int) -> bool:
-        """Whether no connection is open, and none showed any sign since a time."""
+        """Whether no connection is open, and none has provided evidence since `before_ns`."""
         self._reduce()
         return not self.open and not any(timeline.first_from(before_ns) for timeline in self._finished.values())
 
@@ -264,7 +270,7 @@ class Connections:
         self.open.append(connection)
 
     def mark(self, sign: Sign, place: Place) -> None:
-        """Record a sign that belongs to no established connection."""
+        """Record evidence that belongs to no established connection."""
         self._timeline(sign).add(place, place, PAUSE_NS)
 
     def lost(self, loss: Loss) -> None:
@@ -280,7 +286,7 @@ class Connections:
             del self.aborts[: MAX_MARKS // 2]
 
     def timelines(self, sign: Sign) -> list[Timeline]:
-        """Return when any of the connections showed a sign."""
+        """Return the timelines of one kind of evidence, for all connections."""
         self._reduce()
         found = [timeline for connection in self.open if (timeline := connection.timeline(sign)) is not None]
         return [self._finished[sign], *found] if sign in self._finished else found
@@ -292,15 +298,15 @@ class Connections:
         return [histogram for histogram in found if histogram is not None]
 
     def ended(self, since_ns: int) -> list[End]:
-        """Return the ends since a time, and the last one before it; brief connections are left out."""
+        """Return the connection ends since `since_ns`, and the last one before it. Brief connections are excluded."""
         self._reduce()
         ending = [connection.end for connection in self.open if connection.end and not connection.is_brief]
         return sorted(self.ends[max(bisect_left(self.ends, ((since_ns,),)) - 1, 0) :] + ending)
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time."""
+        """Drop everything that ended before `before_ns`."""
         self._reduce()
-        for sign in (*_OF_PAYLOAD, *self._finished):
+        for sign in (*_PAYLOAD_SIGNS, *self._finished):
             for timeline in self.timelines(sign):
                 timeline.forget(before_ns)
         del self.ends[: max(bisect_left(self.ends, ((before_ns,),)) - 1, 0)]
@@ -316,10 +322,10 @@ class Connections:
         finished = [connection for connection in self.open if connection.is_over]
         self.open = [connection for connection in self.open if not connection.is_over]
         for connection in finished:
-            for sign in _OF_CONNECTIONS:
+            for sign in _CONNECTION_SIGNS:
                 timeline = connection.timeline(sign)
                 if timeline is not None:
-                    self._timeline(sign).update(timeline, PAUSE_NS if sign in _OF_PAYLOAD else 0)
+                    self._timeline(sign).update(timeline, PAUSE_NS if sign in _PAYLOAD_SIGNS else 0)
             if connection.round_trips is not None:
                 self._round_trips = self._round_trips or Histogram()
                 self._round_trips.merge(connection.round_trips)
@@ -329,7 +335,7 @@ class Connections:
 
 
 class Observations:
-    """All hosts and connections of one capture, and what the capture's source can see."""
+    """All hosts and connections of one capture, and the kinds of evidence that its source can provide."""
 
     def __init__(self) -> None:
         self.hosts: dict[str, Activity] = {}
@@ -339,7 +345,7 @@ class Observations:
         """By listening address, then by client host."""
         self._used: dict[tuple[str, str], None] = {}
         self.sees_tcp = False
-        """Whether there are real packets. Those made from system calls show neither ACKs nor retransmissions."""
+        """Whether there are real packets. Packets synthesized from system calls show no ACKs or retransmissions."""
         self.sees_hellos = False
         """Whether any connection began with a TLS or dqlite handshake."""
         self.sees_aborts = False
@@ -349,15 +355,15 @@ class Observations:
         self.since_ns = 0
         """The start of the period that the user asked for; nothing is concluded from earlier observations."""
         self.changes = 0
-        """Counts the observations that may indicate a fault, so that readers know when to look again."""
+        """Number of observations that may indicate a fault. Readers re-evaluate when it changes."""
         self.lifecycle: deque[ProcessEvent] = deque(maxlen=_MAX_REPORTS)
-        """When followed processes were attached to, started and exited."""
+        """The attach, start and exit events of traced processes."""
         self.member_lists: deque[MemberList] = deque(maxlen=_MAX_REPORTS)
-        """The responses that servers sent, oldest first."""
+        """The member lists that servers sent, oldest first."""
         self.supplied_members: MemberList | None = None
         self.clients = ClientActivity()
         self.records: list[TlsRecord] | None = None
-        """The TLS records that nobody has taken yet; None if they are not wanted."""
+        """TLS records that have not been consumed yet; None if records are not collected."""
 
     def route(self, client: str, server: Endpoint) -> Connections:
         """Return the connections from a host to a listening address."""
@@ -370,7 +376,7 @@ class Observations:
         return clients.get(client) or clients.setdefault(client, Connections())
 
     def process(self, event: ProcessEvent) -> None:
-        """Record what a followed process did. Its failed connection attempts are counted with those of TCP."""
+        """Record an event of a traced process. Its refused connections are counted with those seen in TCP."""
         self.changes += 1
         if event.kind != "connect_failed":
             self.lifecycle.append(event)
@@ -395,13 +401,13 @@ class Observations:
             del self.routes[address]
 
     def all_routes(self) -> Iterator[tuple[str, str, Connections]]:
-        """Yield each client host with a listening address and their connections."""
+        """Yield (client host, listening address, connections) for each route."""
         for address, clients in self.routes.items():
             for client, connections in clients.items():
                 yield client, address, connections
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time, in nanoseconds since the epoch."""
+        """Drop everything that ended before `before_ns` (nanoseconds since the epoch)."""
         self.clients.forget(before_ns)
         for activity in self.hosts.values():
             activity.timeline().forget(before_ns)

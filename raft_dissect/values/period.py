@@ -1,4 +1,4 @@
-"""A part of the time of a capture: what was before it tells only who is who, what comes after it is not read."""
+"""Restrict a capture to a time range. Earlier packets only identify the servers; later ones are not read."""
 
 from __future__ import annotations
 
@@ -17,22 +17,22 @@ _ALWAYS = 2**62
 
 
 class Period:
-    """The time from one moment to before another."""
+    """A half-open time range within a capture."""
 
     def __init__(self, begin: Moment | None, end: Moment | None, grace_ns: int = 0) -> None:
-        """Without `begin` it begins with the capture, without `end` it ends with it, else so much later."""
+        """`begin` and `end` default to those of the capture. `grace_ns` extends an explicit `end`."""
         self._grace_ns = grace_ns
         self._begin, self._end = begin, end
         self._begin_ns, self._end_ns = 0, _ALWAYS
         self.has_begun = begin is None
-        """Whether the last item that was given is in it."""
+        """Whether the item yielded last is inside the period."""
         self.first_ns: int | None = None
-        """The first time of the capture, in nanoseconds since the epoch; None before the first packet."""
+        """The capture's first timestamp, in nanoseconds since the epoch; None before the first packet."""
         self.newest_ns = 0
-        """The latest time that was read."""
+        """The latest timestamp read so far."""
 
     def cut(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield what comes before its end; no block is partly in it."""
+        """Yield the items before the end of the period. Blocks are split at its boundaries."""
         for item in items:
             if isinstance(item, PacketBlock):
                 self._learn(item.columns.times[item.begin], item.columns.newest(item.begin, item.end))
@@ -50,7 +50,7 @@ class Period:
                 return
 
     def inside(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield only what is in it, of the same capture read another time."""
+        """Yield only the items inside the period, from a second pass over the same capture."""
         again = Period(self._begin, self._end, self._grace_ns)
         return (item for item in again.cut(items) if again.has_begun)
 
@@ -76,6 +76,6 @@ class Period:
 
 
 def _first_from(block: PacketBlock, begin: int, time_ns: int) -> int:
-    """The first row from one on that is not before a time, or the end of the block."""
+    """Return the first row from `begin` on whose time is at least `time_ns`, or the end of the block."""
     times = block.columns.times
     return next((row for row in range(begin, block.end) if times[row] >= time_ns), block.end)

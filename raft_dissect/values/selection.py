@@ -1,4 +1,4 @@
-"""Which messages a user asked for: by server, peer, term, time and type."""
+"""Message filters: by server, peer, term, time and type."""
 
 from __future__ import annotations
 
@@ -20,30 +20,30 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic, Endpoint, Stream
 
 _SINCE_BEGIN = 10**8
-"""Smaller numbers are seconds since the beginning of the capture: nobody has one from before 1973."""
+"""Smaller numbers are seconds since the start of the capture; as Unix times they would be before 1973."""
 _NANOSECONDS = 10**15
-"""Larger ones are nanoseconds since the epoch, as the JSON output has them."""
-# Patterns are compiled when they are needed, because most runs name no time.
+"""Larger numbers are nanoseconds since the epoch, as in the JSON output."""
+# The patterns are compiled on first use, because most runs have no time filter.
 _NUMBER = r"(\d+)(?:\.(\d{1,9}))?"
 _CLOCK = r"(\d{1,2}):(\d{2})(?::(\d{2})(?:\.(\d{1,9}))?)?"
 _ISO = r"(\d{4}-\d\d-\d\d[T ]\d\d:\d\d(?::\d\d)?)(?:\.(\d{1,9}))? ?(Z|[+-]\d\d:?\d\d|[A-Z][A-Za-z0-9:+-]+)?"
 KINDS: dict[str, str] = {name.lower(): name for name in (*table.MESSAGE_NUMBERS, *get_args(DiagnosticKind))}
-"""What can be asked for as a type, in lower case: message names and kinds of diagnostics."""
+"""The valid values of the type filter, by lower-case name: message names and diagnostic kinds."""
 
 
 class Moment:
-    """A time that a user gave; a time of day alone means the first one in the capture."""
+    """A time given by the user. A bare time of day means its first occurrence in the capture."""
 
     def __init__(self, text: str, zone: tzinfo, last_ns: Callable[[], int | None] = lambda: None) -> None:
-        """Understand `text`: ISO 8601, HH:MM[:SS[.fraction]], or seconds since the epoch; raises ValueError.
+        """Parse `text` as ISO 8601, HH:MM[:SS[.fraction]] or a number of seconds. Raises ValueError.
 
-        `last_ns` gives the time of the last packet, if that can be known before all of the capture is read.
+        `last_ns` returns the time of the last packet, if that is known before the whole capture is read.
         """
         self._last_ns = last_ns
         self._time_of_day: int | None = None
         self._since_begin: int | None = None
         self._time_ns = 0
-        self._known: tuple[int, int] | None = None  # when the capture begins, and what it is then
+        self._known: tuple[int, int] | None = None  # cache: (start of the capture, resolved time)
         self._zone = zone
         if found := re.fullmatch(_NUMBER, text):
             self._number(int(found[1]), _nanoseconds(found[2]))
@@ -67,17 +67,20 @@ class Moment:
             self._time_ns = whole if whole >= _NANOSECONDS else whole * SECOND_NS + fraction_ns
 
     def nanoseconds(self, begin_ns: int) -> int:
-        """Nanoseconds since the Unix epoch, for a capture that begins at `begin_ns`."""
+        """Return nanoseconds since the Unix epoch, for a capture that starts at `begin_ns`."""
         if self._since_begin is not None:
             return begin_ns + self._since_begin
         if self._time_of_day is None:
             return self._time_ns
         if self._known is None or self._known[0] != begin_ns:
-            self._known = begin_ns, self._on_the_right_day(begin_ns, self._time_of_day)
+            self._known = begin_ns, self._resolve_day(begin_ns, self._time_of_day)
         return self._known[1]
 
-    def _on_the_right_day(self, begin_ns: int, time_of_day: int) -> int:
-        """A time of day before the beginning is that of the next day where the capture reaches it, or it is nearer."""
+    def _resolve_day(self, begin_ns: int, time_of_day: int) -> int:
+        """Resolve a time of day.
+
+        One that is before the start of the capture means the next day, if the capture reaches that or it is closer.
+        """
         begin = datetime.fromtimestamp(begin_ns // SECOND_NS, self._zone)
         midnight = begin.replace(hour=0, minute=0, second=0, microsecond=0)
         same, next_ = (
@@ -96,46 +99,46 @@ def _nanoseconds(fraction: str | None) -> int:
     return int((fraction or "").ljust(9, "0"))
 
 
-def _in_zone(text: str, said: str | None, zone: tzinfo) -> datetime:
-    """A date and time in the zone that it says itself, as our output may, or else in this one."""
+def _in_zone(text: str, suffix: str | None, zone: tzinfo) -> datetime:
+    """Parse a date and time in the zone named by `suffix`, as in our own output, or else in `zone`."""
     moment = datetime.fromisoformat(text)
-    if said in ("Z", "UTC"):
+    if suffix in ("Z", "UTC"):
         return moment.replace(tzinfo=timezone.utc)
-    if said is not None and said[0] in "+-":
-        return datetime.fromisoformat(f"{text}{said[:3]}:{said[-2:]}")  # Python 3.10 requires the colon
+    if suffix is not None and suffix[0] in "+-":
+        return datetime.fromisoformat(f"{text}{suffix[:3]}:{suffix[-2:]}")  # Python 3.10 requires the colon
     moment = moment.replace(tzinfo=zone)
-    if said is not None and said != moment.tzname():
-        raise ValueError(f"no time: in the zone {moment.tzname()} there is no {said}; --tz chooses another one")
+    if suffix is not None and suffix != moment.tzname():
+        raise ValueError(f"no time: in the zone {moment.tzname()} there is no {suffix}; --tz chooses another one")
     return moment
 
 
 class Selection(NamedTuple):
-    """What a user asked for; what is None or empty selects everything."""
+    """The user's filters. A filter that is None or empty matches everything."""
 
     servers: Collection[str] = ()
-    """Ids, hosts or addresses, at either end."""
+    """Ids, hosts or addresses to match at either end of a stream."""
     peers: Collection[str] = ()
-    """The same at the other end."""
+    """Ids, hosts or addresses to match at the other end."""
     terms: Collection[range] = ()
     begin: Moment | None = None
     """Inclusive."""
     end: Moment | None = None
     """Exclusive."""
     kinds: Collection[str] = ()
-    """Message names and kinds of diagnostics."""
+    """Message names and diagnostic kinds."""
 
     def wants(self, event: Message | Diagnostic, identities: Identities, begin_ns: int) -> bool:
-        """Whether an event is asked for, in a capture that begins at `begin_ns`."""
+        """Whether an event matches the filters, in a capture that starts at `begin_ns`."""
         message = event if isinstance(event, Message) else None
         kind = event.name if isinstance(event, Message) else event.kind
         if self.kinds and kind not in self.kinds:
             return False
-        if self.terms and (message is None or not any(message.fields.get("term") in some for some in self.terms)):
+        if self.terms and (message is None or not any(message.fields.get("term") in span for span in self.terms)):
             return False
         return self.covers(event.place.time_ns, event.stream, identities, begin_ns)
 
     def covers(self, time_ns: int, stream: Stream | None, identities: Identities, begin_ns: int) -> bool:
-        """Whether what happened at this time on this stream is asked for, whatever it is."""
+        """Whether a time and a stream match the time, server and peer filters."""
         return self._in_time(time_ns, begin_ns) and self._between(stream, identities)
 
     def _in_time(self, time_ns: int, begin_ns: int) -> bool:
@@ -156,18 +159,18 @@ class Selection(NamedTuple):
 
 
 def _names(identity: Identity, end: Endpoint) -> set[str]:
-    """All that a server may be called."""
+    """Return every name by which the user can refer to a server."""
     host = None if identity.address is None else split(identity.address)[0]
     return {spelled(str(name)) for name in (identity.id, identity.address, host, end, end.host) if name is not None}
 
 
 @lru_cache(1024)
 def spelled(name: str) -> str:
-    """An id, a host or an address as it is compared: in lower case, and IPv6 in its shortest form."""
+    """Normalize an id, a host or an address for comparison: lower case, and IPv6 in its shortest form."""
     name = name.lower()
     if name.count(":") < 2:
         return name
-    from ipaddress import IPv6Address  # here because few captures have IPv6, and start-up counts
+    from ipaddress import IPv6Address  # imported lazily: few captures have IPv6
 
     host, _, port = name.strip("[").partition("]")
     try:
@@ -178,11 +181,11 @@ def spelled(name: str) -> str:
 
 
 def _any(wanted: Collection[str], names: set[str]) -> bool:
-    return not wanted or any(is_called(one, names) for one in wanted)
+    return not wanted or any(is_called(name, names) for name in wanted)
 
 
 def is_called(name: str, names: set[str]) -> bool:
-    """Whether a server has this name; a long id may be shortened to its end, as in our output."""
+    """Whether `name` matches one of `names`. As in the output, `~` and its last digits abbreviate a long id."""
     if name.startswith("~"):
-        return any(one.isdigit() and one.endswith(name[1:]) for one in names)
+        return any(known.isdigit() and known.endswith(name[1:]) for known in names)
     return spelled(name) in names

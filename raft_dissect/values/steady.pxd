@@ -1,4 +1,4 @@
-# The types of what values/steady.py defines, for its compiled form.
+# C types for the compiled build of steady.py.
 
 import cython
 

@@ -1,7 +1,7 @@
-"""What stays the same in messages that only continue the one before them on their connection.
+"""Recognize steady-state messages: those that merely continue the previous message on their stream.
 
-This is where it is known what is ordinary. Which fields a message has, and where they stand, says the wire table; who
-takes messages says which of them may go on. Whatever else changes makes a message one that continues nothing.
+The wire table gives the fields and their offsets, and the consumer names the fields that may vary. A message that
+differs in any other field is not steady.
 """
 
 from __future__ import annotations
@@ -22,34 +22,34 @@ if TYPE_CHECKING:
 GOING_ON = frozenset(
     ("prev_log_index", "prev_log_term", "leader_commit", "n_entries", "last_log_index", "capacity"),
 )
-"""The fields of AppendEntries and of their results that go on while nothing happens but that a cluster works."""
+"""The fields of AppendEntries and its result that vary during normal operation."""
 _KIND = 0xFFFFFFFF
-"""The bits of a column of shapes that say type and version."""
+"""Mask of the type and version bits in a value of the `shapes` column."""
 _ENTRY = table.ENTRY_LENGTH
 _MOST_ENTRIES = 1 << 20
 _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT = table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT
 _LASTING = 16
-"""Messages of these two types in a row."""
+"""Consecutive AppendEntries and results needed before the fast path is worth entering."""
 _ROOM = 8 * WORDS
 _SHORT = 64
-"""Bytes of the longest header that is compared with those before it."""
+"""Maximum length in bytes of a header whose template is cached."""
 _unpack_words = Struct(f"<{WORDS}Q").unpack
 
 
 class _Pattern(NamedTuple):
-    """What the messages of one form have in common with those that continue them."""
+    """The bit masks that steady-state messages of one form must match."""
 
     length: int
-    """Bytes of the header without entries."""
+    """Header length in bytes, excluding entries."""
     has_entries: bool
     same: tuple[int, ...]
-    """The bits of the header's first words that stay the same."""
-    meant: tuple[int, ...]
-    """Those of them that have a meaning; the others are zero."""
+    """Mask of the bits in the leading header words that must not change."""
+    meaningful: tuple[int, ...]
+    """The subset of those bits that has a meaning. The rest must be zero."""
 
 
 class Template:
-    """What a message and those that continue it have in common."""
+    """The invariant part of a message, against which later messages are matched."""
 
     __slots__ = (
         "has_entries", "kind", "length",
@@ -60,14 +60,14 @@ class Template:
     def __init__(self, kind: int, pattern: _Pattern, header: bytes) -> None:
         self.kind = kind
         self.length = pattern.length
-        """Bytes of the header without entries."""
+        """Header length in bytes, excluding entries."""
         self.has_entries = pattern.has_entries
         words = _unpack_words(header[:_ROOM].ljust(_ROOM, b"\0"))
         self.same0, self.same1, self.same2, self.same3, self.same4 = pattern.same
-        self.word0, self.word1, self.word2, self.word3, self.word4 = map(and_, words, pattern.meant)
+        self.word0, self.word1, self.word2, self.word3, self.word4 = map(and_, words, pattern.meaningful)
 
     def fits(self, batch: MessageBatch, row: int) -> bool:
-        """Whether a row of a batch differs from the message only in fields that may go on."""
+        """Whether a row of a batch differs from the template's message only in fields that may vary."""
         if batch.headers[row] < 0 and not batch.preamble(row).reserved_zero:
             return False
         entries = batch.word4[row] if self.has_entries else 0
@@ -84,7 +84,7 @@ class Template:
         )
 
     def equals(self, other: Template) -> bool:
-        """Whether the same messages fit both."""
+        """Whether both templates match the same messages."""
         return (
             (self.kind == other.kind and self.length == other.length)
             and (self.same0 == other.same0 and self.word0 == other.word0)
@@ -96,9 +96,9 @@ class Template:
 
 
 def lasting(batch: MessageBatch, row: int, end: int) -> int:
-    """The first row, before `end`, from which on it is worth looking whether messages continue; `end` if there is none.
+    """Return the first row of a run that is long enough for the fast path, or `end` if there is none.
 
-    It is not where votes follow soon, as in a storm of elections: to begin takes as long as to tell a few messages.
+    Short runs between votes, as in an election storm, are cheaper to process in full than to set up templates for.
     """
     first = row
     while row < end and row - first < _LASTING:
@@ -110,10 +110,10 @@ def lasting(batch: MessageBatch, row: int, end: int) -> int:
 
 
 def template(message: Message, going_on: frozenset[str]) -> Template | None:
-    """What the messages that continue one have in common with it; the fields `going_on` may differ.
+    """Return the template for messages that differ from `message` only in the fields `going_on`.
 
-    Bytes without a meaning are zero in them, but for those of entries and behind these, which are not looked at. None
-    where something that must stay the same has no column in a batch.
+    Unused bytes must be zero to match, except those in and after the entries, which are not compared. Returns None if a
+    field that must not change has no column in a batch.
     """
     preamble, header = message.preamble, message.header
     make = _template_once if len(header) <= _SHORT else _template
@@ -127,19 +127,21 @@ def _template(preamble: Preamble, header: bytes, going_on: frozenset[str]) -> Te
 
 
 _template_once = lru_cache(maxsize=16)(_template)
-"""A leader says the same to all its followers, and they answer the same."""
+"""A leader sends identical headers to all followers, and they send identical results."""
 
 
 @cache
 def _pattern(form: table.Form, going_on: frozenset[str]) -> _Pattern | None:
     variable = next((at for at, field in enumerate(form.fields) if field.kind == "entries"), None)
     head, tail = form.fields[:variable], () if variable is None else form.fields[variable + 1 :]
-    same, meant = bytearray(), bytearray()
+    same, meaningful = bytearray(), bytearray()
     for field in head:
-        goes_on = field.name in going_on
-        same += (b"\0" if goes_on else b"\xff") * field.size
-        meant += (b"\0" if goes_on or field.kind == "unused" else b"\xff") * field.size
+        may_vary = field.name in going_on
+        same += (b"\0" if may_vary else b"\xff") * field.size
+        meaningful += (b"\0" if may_vary or field.kind == "unused" else b"\xff") * field.size
     if len(same) > _ROOM or any(field.kind != "unused" for field in tail):
         return None
     length = len(same) + sum(field.size for field in tail)
-    return _Pattern(length, variable is not None, *(_unpack_words(bits.ljust(_ROOM, b"\0")) for bits in (same, meant)))
+    return _Pattern(
+        length, variable is not None, *(_unpack_words(bits.ljust(_ROOM, b"\0")) for bits in (same, meaningful))
+    )

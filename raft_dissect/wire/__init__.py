@@ -1,4 +1,4 @@
-"""What the bytes between C-Raft servers mean: one declarative table, and decoding and encoding driven by it."""
+"""The C-Raft wire format: one declarative table, and the decoders and encoders that it drives."""
 
 from raft_dissect.wire.codec import (
     DecodedMessage,

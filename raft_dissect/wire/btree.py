@@ -1,4 +1,4 @@
-"""Pages of SQLite's b-trees, and the records in them (sqlite.org/fileformat2.html, sections 1.6 and 2.1)."""
+"""SQLite b-tree pages and the records in them (sqlite.org/fileformat2.html, sections 1.6 and 2.1)."""
 
 from __future__ import annotations
 
@@ -18,32 +18,32 @@ _KINDS = (*_INTERIOR, LEAF_INDEX, LEAF_TABLE)
 _HEAD = struct.Struct(">B2xHHB")
 _CHILD = struct.Struct(">I")
 _FILE_HEAD = 100
-_MOST_FRAGMENTED = 60
+_MAX_FRAGMENTED = 60
 _INTEGERS = (0, 1, 2, 3, 4, 6, 8)
-"""Bytes of an integer, by its serial type."""
+"""Size in bytes of an integer, by serial type."""
 _FLOAT, _ZERO, _ONE, _BLOB = 7, 8, 9, 12
 
 
 class Cell(NamedTuple):
-    """One entry of a page."""
+    """One cell of a b-tree page."""
 
     key: int | None
-    """The rowid, in a table."""
+    """The rowid; None in an index."""
     record: bytes
-    """As much of it as is on the page."""
+    """The part of the record that is stored on this page."""
     overflow: int
-    """The page with the rest; 0 if there is none."""
+    """The first overflow page; 0 if there is none."""
 
 
 class Span(NamedTuple):
-    """Where one entry of a page stands in it."""
+    """The offsets of one cell within its page."""
 
     key: int | None
-    """The rowid, in a table."""
+    """The rowid; None in an index."""
     begin: int
     record: int
     stop: int
-    """Where the part of the record ends that is on the page; the number of the page with the rest follows."""
+    """End of the on-page part of the record. The overflow page number, if any, follows."""
     end: int
 
 
@@ -53,7 +53,7 @@ class Btree:
     __slots__ = ("_cells", "_content", "_head", "_page", "kind")
 
     def __init__(self, page: bytes, number: int) -> None:
-        """Read the head of a page with its number in the file; raises MalformedError where it is of no b-tree."""
+        """Parse the header of page `number`. Raises MalformedError if it is not a b-tree page."""
         self._page = page
         at = _FILE_HEAD if number == 1 else 0
         if len(page) < at + _HEAD.size:
@@ -62,7 +62,7 @@ class Btree:
         self._content = content or 65536
         self._head = at + (12 if self.is_interior else 8)
         end = self._head + 2 * self._cells
-        if self.kind not in _KINDS or fragmented > _MOST_FRAGMENTED or not end <= self._content <= len(page):
+        if self.kind not in _KINDS or fragmented > _MAX_FRAGMENTED or not end <= self._content <= len(page):
             raise MalformedError("no page of a b-tree", at)
 
     @property
@@ -70,37 +70,37 @@ class Btree:
         return self.kind in _INTERIOR
 
     def __len__(self) -> int:
-        """How many cells it has."""
+        """Return the number of cells."""
         cells: int = self._cells
         return cells
 
     def head(self) -> slice:
-        """Where in the page its own head stands, with the places of all cells."""
+        """Return the range of the page that holds its header and its cell pointer array."""
         return slice(self._head - (12 if self.is_interior else 8), self._head + 2 * self._cells)
 
     def children(self) -> list[int]:
-        """The pages below this one; raises MalformedError as `cells` does."""
+        """Return the numbers of the child pages. Raises MalformedError as `cells` does."""
         if not self.is_interior:
             return []
         page, unpack = self._page, _CHILD.unpack_from
         try:
-            return [unpack(page, at)[0] for at in (*self._places(), self._head - _CHILD.size)]
+            return [unpack(page, at)[0] for at in (*self._cell_offsets(), self._head - _CHILD.size)]
         except struct.error:
             raise MalformedError("a cell begins behind its page") from None
 
     def cells(self) -> Iterator[Cell]:
-        """All cells in the order of their keys; raises MalformedError if one leaves the page, or they overfill it."""
+        """Iterate over the cells in key order. Raises MalformedError if one exceeds the page, or they overlap."""
         return map(self._cell, self.spans())
 
     def last(self) -> Cell:
         """The cell with the highest key."""
-        return self._cell(self._span(self._places()[-1]))
+        return self._cell(self._span(self._cell_offsets()[-1]))
 
     def newest(self) -> Cell:
-        """The cell that most probably was written last: new ones are put before all others."""
+        """Return the cell that was probably written last: SQLite allocates cells from the end of the page downwards."""
         return self._cell(self._span(self._content))
 
-    def _places(self) -> tuple[int, ...]:
+    def _cell_offsets(self) -> tuple[int, ...]:
         return struct.unpack_from(f">{self._cells}H", self._page, self._head)
 
     def _cell(self, span: Span) -> Cell:
@@ -108,11 +108,11 @@ class Btree:
         return Cell(key, self._page[start:stop], int.from_bytes(self._page[stop:end], "big"))
 
     def spans(self) -> Iterator[Span]:
-        """Where all cells stand, in the order of their keys; raises as `cells` does."""
+        """Yield the offsets of each cell, in key order. Raises MalformedError as `cells` does."""
         room = len(self._page)
-        for span in map(self._span, self._places()):
+        for span in map(self._span, self._cell_offsets()):
             room -= span.end - span.begin
-            if room < 0:  # many pointers to one large cell would make a page cost the square of its size
+            if room < 0:  # many pointers to one large cell would take quadratic time
                 raise MalformedError("cells overlap", span.begin)
             yield span
 
@@ -135,7 +135,7 @@ class Btree:
         return Span(key, begin, at, stop, end)
 
     def _local(self, size: int) -> int:
-        """How much of a record of this size is on the page itself."""
+        """Return how many bytes of a record of `size` bytes are stored on the page itself."""
         usable = len(self._page)
         most = usable - 35 if self.kind == LEAF_TABLE else (usable - 12) * 64 // 255 - 23
         if size <= most:
@@ -146,12 +146,12 @@ class Btree:
 
 
 def values(record: bytes, encoding: str = "utf-8") -> Iterator[Value]:
-    """The columns of a record, up to where what is on the page ends; raises MalformedError for what is none."""
+    """Iterate over the column values that are complete in `record`. Raises MalformedError for an invalid record."""
     return (_value(type_, record[start:end], encoding) for type_, start, end in columns(record) if end <= len(record))
 
 
 def columns(record: bytes) -> Iterator[tuple[int, int, int]]:
-    """The serial type of each column, and where its value begins and ends, which may be behind what is there."""
+    """Yield the serial type, start and end of each column. The offsets can exceed a truncated record."""
     try:
         at, types_at = _varint(record, 0)
         end = at
@@ -164,12 +164,12 @@ def columns(record: bytes) -> Iterator[tuple[int, int, int]]:
 
 
 def is_integer(type_: int) -> bool:
-    """Whether a serial type is that of an integer."""
+    """Whether a serial type denotes an integer."""
     return 0 < type_ < _FLOAT or type_ in (_ZERO, _ONE)
 
 
 def is_text(type_: int) -> bool:
-    """Whether a serial type is that of a text."""
+    """Whether a serial type denotes text."""
     return type_ > _BLOB and type_ % 2 == 1
 
 
@@ -192,7 +192,7 @@ def _value(type_: int, data: bytes, encoding: str) -> Value:
 
 
 def _varint(data: bytes, at: int) -> tuple[int, int]:
-    """An integer of 1 to 9 bytes, and the place behind it; raises IndexError where there is none."""
+    """Read a varint of 1 to 9 bytes, and return it with the next offset. Raises IndexError if it is truncated."""
     value = 0
     for _ in range(8):
         byte = data[at]

@@ -29,8 +29,10 @@ if TYPE_CHECKING:
 
 HEAD = struct.Struct("<IBBH")
 MAX_ITEMS = 250_000
-"""Values or list items of one message that are decoded; a message with more is malformed. SQLite accepts at most as
-many parameters, and dqlite sends rows in responses of about 4 KiB."""
+"""Maximum values or list items in one message; a message with more is malformed.
+
+SQLite accepts no more parameters than this, and dqlite sends rows in responses of about 4 KiB.
+"""
 _WORD = 8
 _UINTS = {size: struct.Struct(code) for size, code in ((1, "<B"), (4, "<I"), (8, "<Q"))}
 _U64 = _UINTS[8]
@@ -38,9 +40,9 @@ _VALUES = {1: struct.Struct("<q"), 2: struct.Struct("<d"), 9: struct.Struct("<q"
 _TEXTS, _BLOB, _NULL = (3, 10), 4, 5
 _WITH_TEXT = frozenset(REQUEST_NUMBERS[name] for name in ("PREPARE", "EXEC_SQL", "QUERY_SQL"))
 _SHORTEST = 4
-"""Characters: END is the shortest statement, and too short to be told from a number."""
+"""SQL of up to this many characters, such as END, cannot be distinguished from a number."""
 _ERRORS = "surrogateescape"
-"""Texts are what a client sent, and may be no UTF-8: such bytes come back as they were."""
+"""Clients can send text that is not UTF-8. This error handler preserves such bytes on re-encoding."""
 _FORMS: dict[tuple[bool, int], tuple[ClientForm, ...]] = {
     (is_request, message.number): tuple(form for form in message.forms if not form.legacy)
     for is_request, messages in ((True, REQUESTS), (False, RESPONSES))
@@ -49,7 +51,7 @@ _FORMS: dict[tuple[bool, int], tuple[ClientForm, ...]] = {
 
 
 class Value(NamedTuple):
-    """A parameter, or what a row has in a column."""
+    """A parameter or a column value, with its type."""
 
     type: int
     """One of `VALUE_TYPES`."""
@@ -57,17 +59,17 @@ class Value(NamedTuple):
 
 
 def decode_request(type_: int, schema: int, body: bytes) -> Fields:
-    """The fields of a request, by the names in the table.
+    """Decode the body of a request into its fields, by their names in the table.
 
-    A list is a tuple of dictionaries, or of texts where an item has one field; parameters are values, rows tuples of
-    them. Fields without a meaning are left out. In texts, bytes that are no UTF-8 are lone surrogates.
-    Raises MalformedError when no form takes the body to its last byte.
+    A list becomes a tuple of dictionaries, or of plain values if its items have a single field. Parameters become a
+    tuple of `Value`, and rows a tuple of such tuples. Unused fields are omitted. Invalid UTF-8 in text becomes lone
+    surrogates. Raises MalformedError if no form consumes the whole body.
     """
     return _decode(is_request=True, type_=type_, schema=schema, body=body)
 
 
 def decode_response(type_: int, schema: int, body: bytes) -> Fields:
-    """The same of a response, but for those on connections that begin with the word of dqlite before 1.6."""
+    """Like `decode_request`, for a response. The legacy forms of dqlite before 1.6 are not supported."""
     return _decode(is_request=False, type_=type_, schema=schema, body=body)
 
 
@@ -87,7 +89,7 @@ def _decode(*, is_request: bool, type_: int, schema: int, body: bytes) -> Fields
 
 
 def decode_cut(is_request: bool, type_: int, schema: int, body: bytes) -> Fields:
-    """What a message says of which the end is missing: its fields up to there, and what there is of a text."""
+    """Decode a truncated message: its complete fields, and the captured part of a text field."""
     form = next((form for form in _FORMS.get((is_request, type_), ()) if form.schema == schema), None)
     fields: Fields = {}
     at = 0
@@ -100,12 +102,12 @@ def decode_cut(is_request: bool, type_: int, schema: int, body: bytes) -> Fields
             break
     else:
         if not is_request and type_ == FAILURE and at <= len(body):
-            return {}  # more follows the text, so it was no message, but the name of a column
+            return {}  # more data follows the text, so it was a column name and not the error message
     return fields
 
 
 def decode_start(type_: int, schema: int, body: bytes, n_fields: int) -> Fields:
-    """The first fields of a request alone; raises MalformedError when they are not there."""
+    """Decode only the first `n_fields` fields of a request. Raises MalformedError if they are missing."""
     fields: Fields = {}
     try:
         _read(next(form for form in _FORMS[True, type_] if form.schema == schema).fields[:n_fields], body, 0, fields)
@@ -115,9 +117,9 @@ def decode_start(type_: int, schema: int, body: bytes, n_fields: int) -> Fields:
 
 
 def is_statement(data: bytes) -> bool:
-    """Whether these bytes from the middle of a stream are a whole request with the text of a statement.
+    """Whether bytes from the middle of a stream are exactly one request that contains SQL text.
 
-    Nothing else is like that: a client has nothing to say behind it before it was answered.
+    The length must match exactly, because a client sends nothing more until it has a response.
     """
     if len(data) < HEAD.size:
         return False
@@ -132,7 +134,7 @@ def is_statement(data: bytes) -> bool:
 
 
 def _read(fields: Iterable[Field], body: bytes, at: int, found: Fields) -> int:
-    """Read fields that begin at `at` into `found`; give the place after the last one."""
+    """Read `fields` from offset `at` into `found`, and return the offset after the last one."""
     for field in fields:
         if field.size:
             value = _UINTS[field.size].unpack_from(body, at)[0]
@@ -201,7 +203,7 @@ def _check_count(count: int) -> None:
 
 
 def _error_offset(body: bytes) -> int:
-    """Where the code of a FAILURE begins: only the last word of its message has a NUL, and the code has several."""
+    """Return the offset of a FAILURE's code. The code contains NULs, and of the message only the last word does."""
     return body.rindex(0, 0, len(body) - _WORD) // _WORD * _WORD
 
 
@@ -233,72 +235,72 @@ _READERS: dict[str, Reader] = {
 
 
 def encode_request(name_or_type: str | int, fields: Mapping[str, Any], *, schema: int = 0) -> bytes:
-    """A whole request, head included; `fields` are as `decode_request` gives them.
+    """Encode a request, including its header. `fields` are as `decode_request` returns them.
 
-    Raises KeyError when the request does not exist or has no form of this schema with these fields, and struct.error
-    when a value does not fit.
+    Raises KeyError if the request does not exist or has no form with this schema and these fields, and struct.error if
+    a value is out of range.
     """
     return _encode(REQUESTS, name_or_type, fields, schema)
 
 
 def encode_response(name_or_type: str | int, fields: Mapping[str, Any], *, schema: int = 0) -> bytes:
-    """The same of a response."""
+    """Like `encode_request`, for a response."""
     return _encode(RESPONSES, name_or_type, fields, schema)
 
 
 def _encode(
     messages: Sequence[ClientMessageType], name_or_type: str | int, fields: Mapping[str, Any], schema: int
 ) -> bytes:
-    message = next((one for one in messages if name_or_type in (one.name, one.number)), None)
+    message = next((known for known in messages if name_or_type in (known.name, known.number)), None)
     for form in message.forms if message is not None else ():
         if form.schema == schema and _fits(form.fields, fields):
-            body = b"".join(_written(field, fields) for field in form.fields)
+            body = b"".join(_encode_field(field, fields) for field in form.fields)
             assert message is not None
             return HEAD.pack(len(body) // _WORD, message.number, schema, 0) + body
     raise KeyError(f"no message {name_or_type} of schema {schema} has the fields {', '.join(fields)}")
 
 
 def _fits(form: Sequence[Field], fields: Mapping[str, Any]) -> bool:
-    """Whether these are the fields of a form, in its lists as well."""
+    """Whether `fields` are exactly the fields of a form, including those of list items."""
     if {field.name for field in form if field.kind != "unused"} != fields.keys():
         return False
     lists = (field for field in form if field.kind == "list" and len(field.items) > 1)
     return all(_fits(field.items, item) for field in lists for item in fields[field.name])
 
 
-def _written(field: Field, fields: Mapping[str, Any]) -> bytes:
+def _encode_field(field: Field, fields: Mapping[str, Any]) -> bytes:
     if field.size:
         return _UINTS[field.size].pack(fields.get(field.name, 0))
     value = fields[field.name]
     if field.kind == "text":
-        return _written_text(value)
+        return _encode_text(value)
     if field.kind == "blob":
-        return _written_blob(value)
+        return _encode_blob(value)
     if field.kind in ("parameters", "parameters32"):
-        head = _UINTS[1 if field.kind == "parameters" else 4].pack(len(value)) + bytes(one.type for one in value)
-        return pad(head) + b"".join(map(_written_value, value))
+        head = _UINTS[1 if field.kind == "parameters" else 4].pack(len(value)) + bytes(item.type for item in value)
+        return pad(head) + b"".join(map(_encode_value, value))
     if field.kind in ("rows", "rows_before_error"):
-        return b"".join(_written_types(row) + b"".join(map(_written_value, row)) for row in value)
+        return b"".join(_encode_types(row) + b"".join(map(_encode_value, row)) for row in value)
     items = (item if len(field.items) > 1 else {field.items[0].name: item} for item in value)
-    return _U64.pack(len(value)) + b"".join(_written(part, item) for item in items for part in field.items)
+    return _U64.pack(len(value)) + b"".join(_encode_field(part, item) for item in items for part in field.items)
 
 
-def _written_text(text: str) -> bytes:
+def _encode_text(text: str) -> bytes:
     return pad(text.encode("utf-8", _ERRORS) + b"\0")
 
 
-def _written_blob(data: bytes) -> bytes:
+def _encode_blob(data: bytes) -> bytes:
     return _U64.pack(len(data)) + pad(data)
 
 
-def _written_types(row: Sequence[Value]) -> bytes:
+def _encode_types(row: Sequence[Value]) -> bytes:
     types = [value.type for value in row] + [0] * (len(row) % 2)
     return pad(bytes(low | high << 4 for low, high in zip(types[::2], types[1::2], strict=True)))
 
 
-def _written_value(value: Value) -> bytes:
+def _encode_value(value: Value) -> bytes:
     if value.type in _VALUES:
         return _VALUES[value.type].pack(value.value)
     if value.type == _NULL:
         return bytes(_WORD)
-    return _written_blob(value.value) if isinstance(value.value, bytes) else _written_text(str(value.value))
+    return _encode_blob(value.value) if isinstance(value.value, bytes) else _encode_text(str(value.value))

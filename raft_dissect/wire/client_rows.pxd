@@ -1,4 +1,4 @@
-# The types of what client_rows.py defines, for its compiled form.
+# C types for the compiled build of client_rows.py.
 
 import cython
 
@@ -17,7 +17,7 @@ cdef tuple _count(bytes body)
 
 cdef unsigned long long _word(bytes body, Py_ssize_t at) except? 0xFFFFFFFFFFFFFFFF
 
-cdef Py_ssize_t _behind_text(bytes body, Py_ssize_t at) except -1
+cdef Py_ssize_t _skip_text(bytes body, Py_ssize_t at) except -1
 
 @cython.locals(size="unsigned long long")
-cdef Py_ssize_t _behind_blob(bytes body, Py_ssize_t at) except -1
+cdef Py_ssize_t _skip_blob(bytes body, Py_ssize_t at) except -1

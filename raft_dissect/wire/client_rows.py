@@ -1,4 +1,4 @@
-"""The rows of a response of dqlite, counted without decoding their values."""
+"""Count the rows of a dqlite response without decoding their values."""
 
 from __future__ import annotations
 
@@ -12,17 +12,17 @@ from raft_dissect.wire.errors import MalformedError
 COMPILED = not __file__.endswith(".py")
 
 MAX_COLUMNS = 32767
-"""Columns of a row, which is the most that any build of SQLite allows; a response with more is malformed."""
+"""The most columns that any build of SQLite allows. A response with more is malformed."""
 _WORD = 8
 _TEXT, _ISO_8601, _BLOB = 3, 10, 4
-"""The types of values that are of variable size."""
+"""The value types of variable size."""
 _unpack_word = struct.Struct("<Q").unpack_from
 
 
 def rows_in(body: bytes) -> tuple[int, bool]:
-    """How many rows a ROWS response has, and whether another response follows.
+    """Return the number of rows in a ROWS response, and whether another response follows.
 
-    Raises MalformedError when the body contradicts itself.
+    Raises MalformedError if the body is inconsistent.
     """
     rows, end = _count(body)
     if end not in ROWS_ENDS:
@@ -31,19 +31,19 @@ def rows_in(body: bytes) -> tuple[int, bool]:
 
 
 def whole_rows_in(body: bytes) -> int:
-    """How many rows the beginning of a ROWS response has, not counting the one in which it ends."""
+    """Return the number of complete rows in a truncated ROWS response."""
     return _count(body)[0]
 
 
 def _count(body: bytes) -> tuple[int, int]:
-    """The number of whole rows, and the last word that was read after one: their end mark if the body is whole."""
+    """Return the number of complete rows and the word after them, which is the end mark if the body is complete."""
     rows = 0
     end = 0
     try:
         n_columns = _word(body, 0)
         at = _WORD
         for _ in range(n_columns):
-            at = _behind_text(body, at)
+            at = _skip_text(body, at)
         head = (n_columns + 2 * _WORD - 1) // (2 * _WORD) * _WORD
         end = _word(body, at)
         while end not in ROWS_ENDS:
@@ -51,9 +51,9 @@ def _count(body: bytes) -> tuple[int, int]:
             at += head
             for type_ in types:
                 if type_ in (_TEXT, _ISO_8601):
-                    at = _behind_text(body, at)
+                    at = _skip_text(body, at)
                 elif type_ == _BLOB:
-                    at = _behind_blob(body, at)
+                    at = _skip_blob(body, at)
                 else:
                     at += _WORD
             end = _word(body, at)
@@ -65,7 +65,7 @@ def _count(body: bytes) -> tuple[int, int]:
 
 @lru_cache(maxsize=256)
 def column_types(head: bytes, n_columns: int) -> tuple[int, ...]:
-    """The type of each column of a row, from the words before its values; raises ValueError when these are none."""
+    """Decode the column types from a row header. Raises ValueError if they are invalid."""
     if n_columns > MAX_COLUMNS:
         raise ValueError("too many columns")
     types = tuple(head[column // 2] >> 4 * (column % 2) & 15 for column in range(n_columns))
@@ -82,8 +82,8 @@ def _word(body: bytes, at: int) -> int:
     return word
 
 
-def _behind_text(body: bytes, at: int) -> int:
-    """Where the word after a text begins, which ends with a NUL."""
+def _skip_text(body: bytes, at: int) -> int:
+    """Return the offset of the word after a NUL-terminated text."""
     if COMPILED:
         while body[at]:
             at += 1
@@ -92,8 +92,8 @@ def _behind_text(body: bytes, at: int) -> int:
     return (at | _WORD - 1) + 1
 
 
-def _behind_blob(body: bytes, at: int) -> int:
-    """Where the word after a blob begins, which has its size before it."""
+def _skip_blob(body: bytes, at: int) -> int:
+    """Return the offset of the word after a size-prefixed blob."""
     size = _word(body, at)
     if size > len(body):
         raise ValueError("a blob ends behind its message")

@@ -1,19 +1,17 @@
 """The table of dqlite's client protocol: every request and every response, field by field.
 
-Decoding and encoding (`client_codec`), the Scapy layers, the Wireshark dissector and the field reference of the
-documentation derive from it. A client writes a protocol word, and then requests and responses alternate. Each is a head
-and a body. All integers are little-endian, and everything of variable size is padded with zeros to a multiple of 8
-bytes:
+The codec (`client_codec`), the Scapy layers, the Wireshark dissector and the field reference are derived from it. A
+client sends a protocol version word; then requests and responses alternate, each with a header and a body. Integers are
+little-endian, and variable-size fields are zero-padded to a multiple of 8 bytes:
 
-- `text`: bytes and a NUL;
-- `blob`: its size in 8 bytes, then its bytes;
-- `list`: the number of items in 8 bytes, then the fields of each item;
-- `parameters`: their number in 1 byte, a byte with the type of each, then the values; `parameters32` has 4 bytes for
-  their number;
-- `rows`: for each row 4 bits with the type of each column, the first one in the lower half of a byte, then the values;
-  there are as many columns as the list before it has names. They end where the next word is one of `ROWS_ENDS`;
-- `rows_before_error`: the same without an end mark. They end at the error code, which is the last word with a NUL
-  before the last word of the body.
+- `text`: NUL-terminated bytes.
+- `blob`: an 8-byte size, then the bytes.
+- `list`: an 8-byte count, then the fields of each item.
+- `parameters`: a 1-byte count, one type byte per parameter, then the values. `parameters32` has a 4-byte count.
+- `rows`: for each row, a 4-bit type per column (low nibble first), then the values. The preceding list of names gives
+  the number of columns. A word from `ROWS_ENDS` ends the rows.
+- `rows_before_error`: rows without an end mark. They end at the error code, which is the last word that contains a NUL,
+  not counting the final word of the body.
 """
 
 from __future__ import annotations
@@ -24,19 +22,19 @@ from raft_dissect.wire.table import DQLITE_REQUESTS, Field
 
 
 class ClientForm(NamedTuple):
-    """One shape of a body."""
+    """One possible layout of a message body."""
 
     fields: tuple[Field, ...]
     schema: int = 0
-    """The byte in the head."""
+    """The schema byte of the header."""
     legacy: bool = False
-    """Whether it belongs to connections that begin with the word of dqlite before 1.6."""
+    """Whether the form is used only with the legacy protocol version of dqlite before 1.6."""
 
 
 class ClientMessageType(NamedTuple):
-    """One request or response: its number in the head, and the shapes of its body.
+    """One request or response type, with the possible forms of its body.
 
-    Of several with the same schema, the first one that takes the body to its last byte is meant.
+    If several forms have the same schema, the first one that consumes the whole body applies.
     """
 
     number: int
@@ -44,7 +42,7 @@ class ClientMessageType(NamedTuple):
     meaning: str
     forms: tuple[ClientForm, ...]
     answer: str = ""
-    """Of a request: the response to it, unless that is FAILURE."""
+    """For a request: the name of its response on success."""
 
 
 CLIENT_HEAD: tuple[Field, ...] = (
@@ -67,13 +65,13 @@ VALUE_TYPES: dict[int, str] = {
 """Types of parameters and of columns. `text`, `blob` and `ISO 8601` are of variable size, all others have 8 bytes."""
 
 MAX_BODY = 16 << 20
-"""Bytes of a request or response that are read; a diagnostic reports a longer one. The protocol has no such limit."""
+"""Maximum body size in bytes that is read; a longer one gets a diagnostic. The protocol itself has no limit."""
 
 ROWS_DONE, ROWS_GO_ON = 0xFFFFFFFFFFFFFFFF, 0xEEEEEEEEEEEEEEEE
 ROWS_ENDS: dict[int, str] = {ROWS_DONE: "done", ROWS_GO_ON: "more rows follow in another response"}
 
 ROLES: dict[int, Literal["voter", "standby", "spare"]] = {0: "voter", 1: "standby", 2: "spare"}
-"""Roles of servers, which have other numbers in Raft."""
+"""Server roles. Their numbers differ from those in Raft configurations."""
 
 FAILURES: dict[int, str] = {
     1: "error",
@@ -86,10 +84,10 @@ FAILURES: dict[int, str] = {
     10250: "not leader",
     10506: "leadership lost",
 }
-"""What codes of FAILURE mean: those of SQLite, and dqlite's own from 1001 on."""
+"""Descriptions of FAILURE codes: SQLite's result codes, and dqlite's own from 1001 on."""
 BUSY, NOT_LEADER, LEADERSHIP_LOST = 5, 10250, 10506
 CONSTRAINT_TRIGGER = 1811
-"""The code of RAISE() in a trigger, whose message is any text."""
+"""The code of RAISE() in a trigger, whose message is arbitrary text."""
 _OWN_CODES = range(1001, 1024)
 
 
@@ -184,7 +182,7 @@ RESPONSES: tuple[ClientMessageType, ...] = (
         (
             ClientForm((_CODE, _MESSAGE)),
             ClientForm((Field("stray", 8, "left from an answer that was begun (dqlite 1.11.1)"), _CODE, _MESSAGE)),
-            # A query that fails while it runs: dqlite appends the error to the response that it had begun.
+            # If a query fails midway, dqlite appends the error to the response that it has already started.
             ClientForm((_COLUMNS, Field("rows", 0, "those before the error", "rows_before_error"), _CODE, _MESSAGE)),
         ),
     ),

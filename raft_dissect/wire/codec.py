@@ -23,24 +23,24 @@ _FORMATS = {1: "B", 2: "H", 4: "I", 8: "Q"}
 
 
 class Preamble(NamedTuple):
-    """The 16 bytes before every message's header (protocol document, section 2)."""
+    """The 16 bytes before every message's header."""
 
     type: int
     version: int
     header_length: int
-    """Bytes."""
+    """Size of the header in bytes."""
     reserved_zero: bool
     """Whether the reserved bytes are zero, as every release writes them."""
 
 
 class EntryHeader(NamedTuple):
-    """One entry header of an AppendEntries message (protocol document, section 4.1)."""
+    """One entry header of an AppendEntries message."""
 
     term: int
     type: int
     """1 command, 2 barrier, 3 change."""
     size: int
-    """Bytes of data in the payload."""
+    """Size of the entry's data in bytes."""
 
     @property
     def type_name(self) -> str | int:
@@ -52,15 +52,15 @@ class Header(NamedTuple):
     """A decoded message header."""
 
     fields: dict[str, int]
-    """The message's own fields by their documented names; booleans are bool. Bytes that were not there are absent."""
+    """The fields by their documented names; flags are bool. Fields that were not captured are absent."""
     entries: tuple[EntryHeader, ...] = ()
-    """Of AppendEntries."""
+    """The entry headers of AppendEntries."""
     configuration: tuple[ConfigurationServer, ...] | None = None
-    """Of InstallSnapshot; None when it does not decode or is not all there."""
+    """The configuration of InstallSnapshot; None if it is malformed or incomplete."""
     payload_length: int | None = 0
-    """Bytes that follow the header; None when the part of the header that says so was not there."""
+    """Payload size in bytes; None if the header fields that give it were not captured."""
     dialect: Dialect | None = None
-    """None where both dialects write the same bytes."""
+    """None if both dialects would write the same bytes."""
 
 
 class DecodedMessage(NamedTuple):
@@ -70,7 +70,7 @@ class DecodedMessage(NamedTuple):
     header: Header
     payload: bytes
     length: int
-    """Bytes of preamble, header and payload together."""
+    """Total size in bytes of the preamble, the header and the payload."""
 
 
 class _Plan:
@@ -108,13 +108,13 @@ class _Plan:
 
 
 def _meanings(field: Field) -> list[dict[str, bool]]:
-    """The flags in a word, by the value of those of its bits that have names."""
+    """Return a lookup table from the value of a field's named bits to its flags."""
     words = range(1 << len(field.bits))
     return [{name: bool(word >> bit & 1) for bit, name in enumerate(field.bits)} for word in words]
 
 
 def _compile(fields: Iterable[Field]) -> struct.Struct:
-    """A struct that reads the fields with a meaning and skips unused bytes."""
+    """Return a struct that reads the fields and skips the unused bytes."""
     return struct.Struct("<" + "".join(f"{f.size}x" if f.kind == "unused" else _FORMATS[f.size] for f in fields))
 
 
@@ -122,7 +122,7 @@ _PLANS: dict[int, tuple[_Plan, ...]] = {
     message.number: tuple(_Plan(form) for form in message.forms) for message in table.MESSAGES
 }
 APPEND_ENTRIES_HEAD = _PLANS[APPEND_ENTRIES][0].head
-"""Of AppendEntries in every form: term, prev_log_index, prev_log_term, leader_commit, n_entries; the entries follow."""
+"""The fixed start of every AppendEntries header: term, prev_log_index, prev_log_term, leader_commit, n_entries."""
 _ENTRIES_START = APPEND_ENTRIES_HEAD.size
 _VERSIONS = {number: {plan.form.version for plan in plans} for number, plans in _PLANS.items()}
 
@@ -131,7 +131,7 @@ _STALE_TRAILERS = frozenset(layout.label for layout in table.LAYOUTS if layout.z
 
 
 def _index_by_length() -> dict[tuple[int, int, int], _Plan]:
-    """The newest form of each (type, version, header length); forms of variable size are not in it."""
+    """Map (type, version, header length) to the newest matching form. Variable-size forms are excluded."""
     index: dict[tuple[int, int, int], _Plan] = {}
     for number, plans in _PLANS.items():
         for plan in plans:
@@ -144,7 +144,7 @@ _BY_LENGTH = _index_by_length()
 
 
 def decode_preamble(data: bytes | bytearray, offset: int = 0) -> Preamble | None:
-    """Decode the 16 bytes at `offset`; None when there are fewer."""
+    """Decode the 16-byte preamble at `offset`; None if fewer bytes are available."""
     if len(data) - offset < table.PREAMBLE_LENGTH:
         return None
     type_, reserved1, version, reserved2, header_length = PREAMBLE_STRUCT.unpack_from(data, offset)
@@ -157,9 +157,9 @@ def encode_preamble(type_: int, version: int, header_length: int) -> bytes:
 
 
 def payload_length(type_: int, header: bytes) -> int:
-    """Bytes that follow a complete header.
+    """Return the payload size in bytes that a complete header announces.
 
-    Raises MalformedError when the header contradicts itself, which includes being too short for its type.
+    Raises MalformedError if the header is inconsistent or too short for its type.
     """
     if type_ == APPEND_ENTRIES:
         n_entries = _count_entries(header)
@@ -198,12 +198,11 @@ def _data_length(header: bytes) -> int:
 def decode_header(
     type_: int, version: int, header: bytes, header_length: int | None = None, layout: str | None = None
 ) -> Header:
-    """Decode a header, of which the end may be missing.
+    """Decode a header, which may be truncated.
 
-    `header_length` is what the preamble says (bytes), by default the length of `header`. `layout` asks for one of
-    the table's layouts; it is followed where the bytes fit it, otherwise the newest layout that fits is taken. A
-    header that is longer than any known form is read like the longest one, as real receivers do.
-    Raises MalformedError when a complete header contradicts itself or is too short for its type.
+    `header_length` is the size in bytes from the preamble (default: the length of `header`). `layout` is used if the
+    bytes match it; otherwise the newest matching layout is. Like real receivers, the decoder reads an oversized header
+    as the longest known form. Raises MalformedError if a complete header is inconsistent or too short for its type.
     """
     if header_length is None:
         header_length = len(header)
@@ -216,7 +215,7 @@ def decode_header(
         return Header(_decode_head(plan, header), (), None, 0, plan.dialect)
     if plan.variable == "entries":
         entries = _decode_entries(header, _count_entries(header))
-        return Header(_decode_head(plan, header), entries, None, _data_of(entries), plan.dialect)
+        return Header(_decode_head(plan, header), entries, None, _data_size(entries), plan.dialect)
     size = payload_length(type_, header)
     fields = _decode_head(plan, header)
     start = plan.head.size
@@ -227,7 +226,7 @@ def decode_header(
 def form_of(
     type_: int, version: int, header: bytes, header_length: int | None = None, layout: str | None = None
 ) -> Form | None:
-    """The form of the wire table by which `decode_header` reads a header; None of a message whose layout is unknown."""
+    """Return the form that `decode_header` would use; None for a message type whose layout is unknown."""
     plan = _select(type_, version, len(header) if header_length is None else header_length, header, layout)
     return None if plan is None else plan.form
 
@@ -246,17 +245,17 @@ def _select(type_: int, version: int, header_length: int, header: bytes, layout:
 
 
 def _longest(plans: tuple[_Plan, ...], type_: int, version: int, header_length: int) -> _Plan:
-    """For a length that no release writes: the longest form that is there, of this version if there is one."""
-    there = [plan for plan in plans if plan.fixed <= header_length]
-    if not there:
+    """For a length that no release writes, return the longest form that fits, preferring the same version."""
+    fitting = [plan for plan in plans if plan.fixed <= header_length]
+    if not fitting:
         raise MalformedError(f"a header of {header_length} bytes is too short for {table.MESSAGE_NAMES[type_]}")
-    of_version = [plan for plan in there if plan.form.version == version]
-    longest = max(plan.fixed for plan in of_version or there)
-    return [plan for plan in of_version or there if plan.fixed == longest][-1]
+    of_version = [plan for plan in fitting if plan.form.version == version]
+    longest = max(plan.fixed for plan in of_version or fitting)
+    return [plan for plan in of_version or fitting if plan.fixed == longest][-1]
 
 
 def _select_variable(plans: tuple[_Plan, ...], header: bytes) -> _Plan:
-    """The form whose tail has the size that is left after the variable part, else the newest."""
+    """Return the form whose tail fills the bytes after the variable part, or else the newest."""
     head = plans[0].head.size
     if len(plans) > 1 and len(header) >= head:
         left = len(header) - head - int.from_bytes(header[head - 8 : head], "little")
@@ -267,7 +266,7 @@ def _select_variable(plans: tuple[_Plan, ...], header: bytes) -> _Plan:
 
 
 def _decode_head(plan: _Plan, header: bytes) -> dict[str, int]:
-    # Names and values come from the same fields, and `strict` would cost each message a keyword call.
+    # Names and values come from the same fields, and `strict=True` would slow down every message.
     fields: dict[str, int] = dict(zip(plan.head_names, plan.head.unpack_from(header)))  # noqa: B905  # see above
     for name in plan.booleans:
         fields[name] = fields[name] != 0
@@ -278,7 +277,7 @@ def _decode_head(plan: _Plan, header: bytes) -> dict[str, int]:
 
 @cache
 def _part(plan: _Plan, captured: int) -> _Plan:
-    """The fields of a form's head that are whole within the bytes that were captured of it."""
+    """Return a plan for the leading fields that fit completely into `captured` bytes."""
     known: list[Field] = []
     size = 0
     for field in plan.head_fields:
@@ -290,7 +289,7 @@ def _part(plan: _Plan, captured: int) -> _Plan:
 
 
 def _decode_part(plan: _Plan, header: bytes, header_length: int) -> Header:
-    """What a header whose end is missing still says."""
+    """Decode the captured part of a truncated header."""
     fields = _decode_head(_part(plan, min(len(header), plan.head.size)), header)
     fields.pop("conf_length", None)
     if plan.variable == "configuration":
@@ -299,7 +298,7 @@ def _decode_part(plan: _Plan, header: bytes, header_length: int) -> Header:
         n_entries = fields.get("n_entries", 0 if header_length < plan.fixed + ENTRY_STRUCT.size else -1)
         captured = min((len(header) - plan.head.size) // ENTRY_STRUCT.size, n_entries)
         entries = _decode_entries(header, max(captured, 0))
-        return Header(fields, entries, None, _data_of(entries) if n_entries == len(entries) else None, plan.dialect)
+        return Header(fields, entries, None, _data_size(entries) if n_entries == len(entries) else None, plan.dialect)
     return Header(fields, dialect=plan.dialect)
 
 
@@ -307,16 +306,16 @@ def _decode_entries(header: bytes, n_entries: int) -> tuple[EntryHeader, ...]:
     return tuple(starmap(EntryHeader, entry_words(header, n_entries))) if n_entries else ()
 
 
-def _data_of(entries: Iterable[EntryHeader]) -> int:
-    """Bytes of their data."""
+def _data_size(entries: Iterable[EntryHeader]) -> int:
+    """Return the total size of the entries' data in bytes."""
     return sum(map(_size_of, entries))
 
 
 def plain_head(type_: int, version: int, header_length: int) -> struct.Struct | None:
-    """What reads the words of a header as `Header.fields` has them, where all layouts have them in the same way.
+    """Return a struct that unpacks a header straight into the values of `Header.fields`.
 
-    None where fields are not plain integers, or the length is one that no release writes. Of AppendEntries it reads
-    what stands before the entries.
+    Returns None if the header has flags or booleans, or a length that no release writes. For AppendEntries, the struct
+    covers the fields before the entries.
     """
     if type_ == APPEND_ENTRIES:
         return APPEND_ENTRIES_HEAD
@@ -325,7 +324,7 @@ def plain_head(type_: int, version: int, header_length: int) -> struct.Struct | 
 
 
 def entry_words(header: bytes, n_entries: int) -> Iterable[tuple[int, int, int]]:
-    """(term, type, size) of each entry of an AppendEntries header that holds so many of them."""
+    """Return (term, type, size) for each of the `n_entries` entries of an AppendEntries header."""
     if n_entries == 1:
         return (ENTRY_STRUCT.unpack_from(header, _ENTRIES_START),)
     return ENTRY_STRUCT.iter_unpack(header[_ENTRIES_START : _ENTRIES_START + n_entries * ENTRY_STRUCT.size])
@@ -339,9 +338,9 @@ def _servers_or_none(data: bytes) -> tuple[ConfigurationServer, ...] | None:
 
 
 def decode_message(data: bytes, offset: int = 0, layout: str | None = None) -> DecodedMessage | None:
-    """Decode the whole message at `offset`; None when its end is not there yet.
+    """Decode the message at `offset`; None if it is not complete yet.
 
-    Raises MalformedError as `decode_header` does, and for a message type that no release knows.
+    Raises MalformedError as `decode_header` does, and for an unknown message type.
     """
     preamble = decode_preamble(data, offset)
     if preamble is None:
@@ -360,11 +359,11 @@ def decode_message(data: bytes, offset: int = 0, layout: str | None = None) -> D
 
 
 def is_consistent(preamble: Preamble, header: bytes) -> bool:
-    """Whether preamble and header are exactly what some release writes, in every byte with a meaning.
+    """Whether some release could have written this preamble and header, ignoring unused bytes.
 
-    This is what finds framing again in the middle of a stream, so it is stricter than decoding: it wants zero reserved
-    bytes, a version byte and a length that go together, only known flags, terms that are not 0, and for entries and
-    configurations that they are what servers send. `header` may end early; what is there is judged.
+    This check finds message boundaries in the middle of a stream, so it is stricter than decoding. It requires zero
+    reserved bytes, a matching version and length, known flags, non-zero terms, and valid entries and configurations. A
+    truncated `header` is checked as far as it goes.
     """
     type_, version, header_length, reserved_zero = preamble
     if not (reserved_zero and is_plausible(type_, version, header_length)):
@@ -416,9 +415,9 @@ def _flags_known(plan: _Plan, header: bytes) -> bool:
 
 
 def writers(preamble: Preamble, header: bytes) -> frozenset[str]:
-    """The layouts that can have written a message, by the shape of its header and by its unused bytes.
+    """Return the layouts that could have written a message, judging by its header's form and unused bytes.
 
-    Nothing is excluded by bytes that are zero, because stale memory may be zero too.
+    Zero bytes exclude no layout, because uninitialized memory can also be zero.
     """
     type_, version, header_length, _ = preamble
     plans = _PLANS.get(type_, ())
@@ -445,11 +444,11 @@ def encode_message(
     configuration: Iterable[ConfigurationServer] = (),
     data: bytes = b"",
 ) -> bytes:
-    """Encode a whole message as the releases of `layout` do, with every unused byte zero.
+    """Encode a message as the releases of `layout` do, with all unused bytes zero.
 
-    `fields` are those of `Header.fields`; what is absent is 0. `entries` are (term, type, data) of AppendEntries,
-    `configuration` and `data` the servers and bytes of InstallSnapshot. Lengths and counts follow from them.
-    Raises KeyError when the layout does not have this message, struct.error when a value does not fit its field.
+    `fields` are as in `Header.fields`; missing ones are 0. `entries` are the (term, type, data) of AppendEntries.
+    `configuration` and `data` are the servers and the snapshot of InstallSnapshot. Lengths and counts are computed.
+    Raises KeyError if the layout lacks this message, and struct.error if a value is out of range.
     """
     plan = _plan_of(type_, layout)
     values = dict(fields)

@@ -1,4 +1,4 @@
-"""Decode and encode a configuration: the servers of a cluster with their roles, in snapshots and change entries."""
+"""Decode and encode a Raft configuration (the servers and their roles), as found in snapshots and change entries."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class ConfigurationServer(NamedTuple):
 
     id: int
     address: str
-    """As advertised, usually host:port. Bytes that are no UTF-8 stand as backslash escapes."""
+    """The advertised address, usually host:port. Invalid UTF-8 is shown as backslash escapes."""
     role: int
     """0 standby, 1 voter, 2 spare; releases before v0.9.13 wrote a boolean here, which reads the same."""
 
@@ -32,7 +32,7 @@ class ConfigurationServer(NamedTuple):
 
 
 def text_of(raw: bytes) -> str:
-    """Text as it was on the wire, which may hold anything; bytes that are no UTF-8 become backslash escapes."""
+    """Decode arbitrary bytes from the wire as text. Invalid UTF-8 becomes backslash escapes."""
     return raw.decode("utf-8", "backslashreplace")
 
 
@@ -42,17 +42,17 @@ def printable(raw: bytes) -> str:
 
 
 def decode_configuration(data: bytes) -> tuple[ConfigurationServer, ...]:
-    """Decode a configuration, format 1 (protocol document, section 4.4).
+    """Decode a configuration in format 1.
 
-    Bytes after the last server are padding of any content. Roles without a name, duplicate servers and an id of 0
-    are given as they are: real servers refuse them, a dissector shows them.
-    Raises MalformedError when the bytes end before the last server does, or for another format.
+    Bytes after the last server are padding, and are ignored. Unknown roles, duplicate servers and an id of 0 are
+    returned unchanged: real servers reject them, but a dissector must show them. Raises MalformedError if the data is
+    truncated or in another format.
     """
     return _decode(data)[0]
 
 
 def configuration_length(data: bytes) -> int:
-    """Bytes of a configuration without the padding behind its last server; raises as `decode_configuration` does."""
+    """Return the size of a configuration in bytes, without its padding. Raises as `decode_configuration` does."""
     return _decode(data)[1]
 
 

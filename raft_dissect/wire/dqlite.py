@@ -1,4 +1,4 @@
-"""Decode and encode what dqlite and cowsql put into entries and snapshots (protocol document, sections 5 and 6)."""
+"""Decode and encode the entry and snapshot payloads of dqlite and cowsql."""
 
 from __future__ import annotations
 
@@ -13,19 +13,19 @@ if TYPE_CHECKING:
 
 FORMAT = 1
 HEAD = struct.Struct("<BB6x")
-"""Of a command: format and type."""
+"""The command header: format and type."""
 FRAMES = struct.Struct("<QIBxHIHxx")
 """After the file name of FRAMES: transaction, truncate, is_commit, unused, page count, page size."""
 _COUNT = struct.Struct("<Q")
 SIZES = struct.Struct("<QQ")
-"""After the file name of a database in a snapshot: bytes of its main file and of its WAL."""
+"""After each file name in a snapshot: the sizes in bytes of the main file and of the WAL."""
 SNAPSHOT = struct.Struct("<QQ")
-"""Of a snapshot: format and number of databases."""
+"""The snapshot header: format and number of databases."""
 COMMANDS: dict[int, str] = {1: "OPEN", 2: "FRAMES", 3: "UNDO", 4: "CHECKPOINT"}
 
 
 class Command(NamedTuple):
-    """One command entry of dqlite; what a type does not carry has its default."""
+    """One dqlite command. Fields that its type does not have keep their defaults."""
 
     type: int
     """1 OPEN, 2 FRAMES, 3 UNDO, 4 CHECKPOINT."""
@@ -34,7 +34,7 @@ class Command(NamedTuple):
     truncate: int = 0
     is_commit: int = 0
     page_size: int = 0
-    """Bytes."""
+    """Size of each page in bytes."""
     page_numbers: tuple[int, ...] = ()
     pages: tuple[bytes, ...] = ()
 
@@ -61,7 +61,7 @@ def _encode_text(text: str) -> bytes:
 
 
 def decode_command(data: bytes) -> Command:
-    """Decode the data of a command entry; raises MalformedError when it is not one of dqlite's."""
+    """Decode the data of a command entry. Raises MalformedError if it is not a dqlite command."""
     if len(data) < HEAD.size:
         raise MalformedError(f"{len(data)} bytes are too short for a dqlite command")
     format_, type_ = HEAD.unpack_from(data)
@@ -102,7 +102,7 @@ def encode_command(command: Command) -> bytes:
 
 
 def decode_snapshot(data: bytes) -> tuple[Database, ...]:
-    """Decode the payload of a dqlite snapshot; raises MalformedError when it is none or is cut."""
+    """Decode the payload of a dqlite snapshot. Raises MalformedError if it is invalid or truncated."""
     _need(data, SNAPSHOT.size)
     format_, n_databases = SNAPSHOT.unpack_from(data)
     if format_ != FORMAT:

@@ -1,13 +1,13 @@
-"""The one error that decoding bytes can raise."""
+"""The exception that the decoders raise."""
 
 from __future__ import annotations
 
 
 class MalformedError(ValueError):
-    """Bytes that are complete but cannot mean what they claim to be.
+    """The bytes are complete, but invalid.
 
-    `offset` is the place, in bytes from the start of the structure that was being decoded. Bytes that are merely
-    missing are never malformed: the decoders say so by returning None or a shorter result.
+    `offset` is the position in bytes from the start of the structure being decoded. Missing bytes do not make a message
+    malformed: for those the decoders return None or a partial result.
     """
 
     def __init__(self, detail: str, offset: int = 0) -> None:

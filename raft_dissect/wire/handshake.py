@@ -1,4 +1,4 @@
-"""Decode and encode how a connection begins: the raft handshake, dqlite's, its client protocol, HTTP upgrade, TLS."""
+"""Identify a connection by its first bytes: a Raft or dqlite handshake, a dqlite client, HTTP or TLS."""
 
 from __future__ import annotations
 
@@ -13,45 +13,45 @@ _RAFT = struct.Struct("<QQQ")
 _DQLITE = struct.Struct("<QIBBHQ")
 _CLIENT = struct.Struct("<QIBBH")
 _MAX_PROTOCOL = 256
-"""A larger number is no version of the protocol that somebody may have made up."""
+"""Larger values are not plausible as a protocol version, even an unknown one."""
 _MAX_ADDRESS = 4096
-"""Bytes. No release limits an address; the longest that resolves is NI_MAXHOST + NI_MAXSERV = 1057 bytes."""
+"""Maximum address size in bytes. No release has a limit, but none above NI_MAXHOST + NI_MAXSERV = 1057 resolves."""
 MAX_HTTP_HEAD = 64 * 1024
-"""Bytes of an HTTP request's head that are looked through for its end."""
+"""Maximum bytes searched for the end of an HTTP header."""
 
 
 class Handshake(NamedTuple):
-    """What a connecting server says of itself, once, before its first message (protocol document, section 1)."""
+    """The id and address that a connecting server sends before its first message."""
 
     kind: HandshakeKind
     protocol: int
     id: int
     address: str
-    """The server's own advertised address, as text; not where the connection comes from."""
+    """The server's advertised address, which can differ from the connection's source address."""
     length: int
-    """Bytes on the wire."""
+    """Size on the wire in bytes."""
     stale: bytes = b""
-    """What stands behind the address's NUL, if it is not all zero: memory of the sender, of no meaning."""
+    """The padding after the address's NUL, unless it is all zero. It is uninitialized memory of the sender."""
 
 
 class Opening(NamedTuple):
-    """What the first bytes of a stream say about the whole stream."""
+    """The protocol of a stream, as identified from its first bytes."""
 
     kind: Literal["handshake", "dqlite_client", "http", "upgrade", "tls", "unknown", "more"]
-    """`more` when more bytes are needed; `http` is a request, `upgrade` go-dqlite's answer to it."""
+    """`more` means that more bytes are needed. `http` is a request, and `upgrade` is go-dqlite's response to it."""
     handshake: Handshake | None = None
     length: int = 0
-    """Bytes to skip before what follows: of the handshake, or of the HTTP head."""
+    """Size in bytes of the handshake or the HTTP header, which the reader must skip."""
 
 
 class BrokenHandshake(NamedTuple):
-    """What has the shape of a handshake, and is one that every receiver refuses or cannot read."""
+    """A handshake that every receiver would reject or fail to parse."""
 
     part: Literal["protocol", "address"]
     detail: str
-    """What is wrong with it."""
+    """A description of the defect."""
     length: int
-    """Bytes on the wire: a message may follow them."""
+    """Size on the wire in bytes. A message may follow."""
 
 
 _MORE = Opening("more")
@@ -67,13 +67,13 @@ _RECORD_KINDS = range(20, 25)
 
 
 def recognise(data: bytes, missing: int = 0) -> Opening:
-    """Say what a stream is from its first bytes; never wrong by guessing: `unknown` is an answer.
+    """Identify a stream's protocol from its first bytes. Returns `unknown` rather than guessing.
 
-    `missing` bytes after `data` are known to exist but were not captured; a handshake whose address ends in them has an
-    empty address here.
+    `missing` bytes are known to follow `data`, but were not captured. If a handshake's address extends into them, the
+    address is returned empty.
 
-    A dqlite client whose first request is CLIENT looks like a raft handshake in its first 24 bytes, so an address must
-    be a NUL-terminated text of the length that is announced, in UTF-8 and without control characters.
+    The first 24 bytes of a dqlite CLIENT request look like a Raft handshake. An address is therefore accepted only if
+    it has the announced length, ends with a NUL, and is valid UTF-8 without control characters.
     """
     if len(data) < 8:
         return _recognise_short(data)
@@ -104,7 +104,7 @@ def _recognise_other(data: bytes) -> Opening:
 
 
 def is_sealed(data: bytes) -> bool:
-    """Whether these bytes from the middle of a stream are records of TLS: one whole, or one with the next behind it.
+    """Whether bytes from the middle of a stream are TLS: exactly one record, or one followed by a record header.
 
     Source: RFC 8446, section 5.1.
     """
@@ -115,7 +115,7 @@ def is_sealed(data: bytes) -> bool:
 
 
 def may_be_statement(data: bytes | bytearray) -> bool:
-    """Whether these bytes can begin a request with the text of a statement, see `client_codec.is_statement`."""
+    """Whether these bytes could start a request that contains SQL text. See `client_codec.is_statement`."""
     return len(data) >= _REQUEST_HEAD and data[4] in _STATEMENTS and data[5] <= 1 and not (data[6] or data[7])
 
 
@@ -182,9 +182,9 @@ def _with_address(data: bytes, cut: Handshake, start: int, missing: int) -> Open
 
 
 def broken_handshake(data: bytes) -> BrokenHandshake | Literal["more"] | None:
-    """Say what is wrong with a handshake that `recognise` does not know; `more` when more bytes are needed.
+    """Describe the defect of a handshake that `recognise` rejects; `more` if more bytes are needed.
 
-    Many numbers have its shape, so it is one only if a message stands behind it.
+    Much other data has the same shape, so the caller must check that a valid message follows.
     """
     (protocol,) = struct.unpack_from("<Q", data.ljust(8, b"\0"))
     if protocol >= _MAX_PROTOCOL and protocol not in _PROTOCOLS:
@@ -207,7 +207,7 @@ def broken_handshake(data: bytes) -> BrokenHandshake | Literal["more"] | None:
 
 
 def _wrong_address(data: bytes) -> str:
-    """What is wrong with the bytes of an address that `recognise` does not take for one."""
+    """Describe why `recognise` rejects these bytes as an address."""
     address, nul, _ = data.partition(b"\0")
     if not nul:
         return f"an address of {len(data)} bytes without a NUL at its end"
@@ -219,7 +219,7 @@ def _wrong_address(data: bytes) -> str:
 
 
 def encode_handshake(kind: HandshakeKind, id_: int, address: str, protocol: int = 1) -> bytes:
-    """Encode a handshake with zero padding; raises struct.error when the id is no unsigned 64-bit integer."""
+    """Encode a handshake with zero padding. Raises struct.error if the id is not an unsigned 64-bit integer."""
     padded = pad(address.encode() + b"\0")
     if kind == "raft":
         return _RAFT.pack(protocol, id_, len(padded)) + padded

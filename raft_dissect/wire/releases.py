@@ -1,4 +1,4 @@
-"""What releases do: ranges of versions, and the layouts of the wire table that they write."""
+"""Version ranges, and the wire layouts that their releases write."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ CANONICAL, COWSQL, DQLITE = "canonical/raft", "cowsql/raft", "dqlite"
 
 
 class Versions(NamedTuple):
-    """The releases of a lineage from one on, before another one; all of them where neither is named."""
+    """A half-open range of releases of one lineage. An empty bound is unlimited."""
 
     lineage: str
     first: str = ""
@@ -32,15 +32,15 @@ class Versions(NamedTuple):
         bounds = f" from {self.first}" if self.first else f" before {self.before}" if self.before else ""
         return self.lineage + bounds
 
-    def _holds(self, releases: Releases) -> bool:
-        """Whether all of these releases are among them."""
+    def _contains(self, releases: Releases) -> bool:
+        """Whether the range contains all of `releases`."""
         return self._overlaps(releases) and (
             _number(self.first) <= _number(releases.first)
             and (not self.before or _number(releases.last) < _number(self.before))
         )
 
     def _overlaps(self, releases: Releases) -> bool:
-        """Whether any of these releases is among them."""
+        """Whether the range contains any of `releases`."""
         return (
             self.lineage == releases.lineage
             and _number(self.first) <= _number(releases.last)
@@ -50,33 +50,33 @@ class Versions(NamedTuple):
 
 @cache
 def layouts_of(*versions: Versions) -> frozenset[str]:
-    """The labels of the layouts that no other releases write than these."""
+    """Return the labels of the layouts that only these releases write."""
     return frozenset(
         layout.label
         for layout in LAYOUTS
-        if all(any(one._holds(releases) for one in versions) for releases in layout.releases)
+        if all(any(span._contains(releases) for span in versions) for releases in layout.releases)
     )
 
 
 @cache
 def layouts_of_some(*versions: Versions) -> frozenset[str]:
-    """The labels of the layouts that some of these releases write, and others too."""
+    """Return the labels of the layouts that these releases share with others."""
     written = frozenset(
         layout.label
         for layout in LAYOUTS
-        if any(one._overlaps(releases) for one in versions for releases in layout.releases)
+        if any(span._overlaps(releases) for span in versions for releases in layout.releases)
     )
     return written - layouts_of(*versions)
 
 
 def listed(words: Sequence[str]) -> str:
-    """Several things in a sentence."""
+    """Join words as in a sentence: "a, b, and c"."""
     *others, last = words or ("",)
     return f"{', '.join(others)}{',' if len(others) > 1 else ''} and {last}" if others else last
 
 
 def _number(version: str) -> tuple[float, ...]:
-    """What orders versions; nothing comes first, and what is not released yet last."""
+    """Return a sort key for a version. The empty string sorts first, and unreleased versions last."""
     if not version:
         return ()
     return tuple(map(int, version[1:].split("."))) if version.startswith("v") else (inf,)

@@ -5,9 +5,9 @@ from __future__ import annotations
 import struct
 
 PAGE_SIZES = frozenset(1 << bits for bits in range(9, 17))
-"""Bytes that a page can have: a power of two from 512 to 65536."""
+"""Valid page sizes in bytes: the powers of two from 512 to 65536."""
 HEADER_SIZE = 100
-"""Bytes of the database header, at the beginning of page 1."""
+"""Size in bytes of the database header at the start of page 1."""
 WAL_HEADER = struct.Struct(">8xI4x8s8x")
 """Page size and salts."""
 FRAME_HEADER = struct.Struct(">II8s8x")
@@ -26,7 +26,7 @@ _POINTER_SIZE = 5
 
 
 def begins_database(page: bytes) -> bool:
-    """Whether it is the first page of a database."""
+    """Whether `page` is the first page of a database."""
     return is_header(page) and len(page) == page_size(page)
 
 
@@ -36,27 +36,27 @@ def is_header(data: bytes) -> bool:
 
 
 def page_size(first: bytes) -> int:
-    """Bytes of each page, as the first one says."""
+    """Return the page size in bytes, read from the first page."""
     return int.from_bytes(first[_SIZE], "big") if first[_SIZE] != b"\0\1" else _LARGEST
 
 
 def page_count(first: bytes) -> int:
-    """How many pages the database has, as the first one says."""
+    """Return the number of pages in the database, read from the first page."""
     return int.from_bytes(first[_COUNT], "big")
 
 
 def lock_page(size: int) -> int:
-    """The number of the page that SQLite never writes, in databases that are so large."""
+    """Return the number of the lock-byte page, which SQLite never writes. Only databases over 1 GiB have one."""
     return _LOCK_BYTE // size + 1
 
 
 def text_encoding(first: bytes) -> str:
-    """Python's name for the encoding of all texts in the database."""
+    """Return the Python codec name of the database's text encoding."""
     return _UTF_16.get(int.from_bytes(first[_ENCODING], "big"), "utf-8")
 
 
 def is_deleted(first: bytes) -> bool:
-    """Whether it is the page that dqlite's `PRAGMA delete_database` writes: a page count of 0 and an empty schema."""
+    """Whether this is the first page that dqlite's `PRAGMA delete_database` writes: no pages and an empty schema."""
     return page_count(first) == 0 and first.startswith(_EMPTY_LEAF, HEADER_SIZE)
 
 

@@ -1,8 +1,8 @@
-"""The wire table: every structure of the C-Raft protocol, field by field, and which releases write it how.
+"""The wire table: every structure of the C-Raft protocol, field by field, in each release's layout.
 
-This is the only place where a field's name, size and meaning are written down. The decoder and encoder
-(`codec`, `handshake`, `configuration`), the Scapy layers and the field reference of the documentation derive from it.
-All integers are little-endian and unsigned.
+This is the single source for the name, size and meaning of each field. The codecs (`codec`, `handshake`,
+`configuration`), the Scapy layers, the Wireshark dissector and the field reference are derived from it. All integers
+are little-endian and unsigned.
 """
 
 from __future__ import annotations
@@ -27,13 +27,14 @@ Kind = Literal[
     "rows_before_error",
     "list",
 ]
-"""What the bytes of a field are.
+"""How the bytes of a field are interpreted.
 
-`uint` an integer; `boolean` an integer of which any non-zero value is true; `bits` one boolean per named bit;
-`count` the number of entries or servers that follow; `length` the size in bytes of what another part holds;
-`unused` bytes without a meaning, which may carry stale memory of the sender; `entries` 16 bytes per entry;
-`configuration` and `address` structures of their own, of variable size. The last six are those of dqlite's client
-protocol, see `client_table`.
+- `uint`: an integer. `boolean`: an integer, true if not zero. `bits`: one boolean per named bit.
+- `count`: the number of entries or servers that follow. `length`: the size of another part.
+- `unused`: bytes without a meaning, which may contain uninitialized memory of the sender.
+- `entries`: 16 bytes per entry. `configuration`, `address`: variable-size structures.
+
+The remaining kinds belong to dqlite's client protocol; see `client_table`.
 """
 
 Dialect = Literal["canonical", "cowsql"]
@@ -51,16 +52,16 @@ class Releases(NamedTuple):
 
 
 class Layout(NamedTuple):
-    """One of the encodings that releases of the three lineages put on the wire."""
+    """One version of the wire format, and the releases that write it."""
 
     label: str
     dialect: Dialect
     """Which of the two preambles it uses; cowsql/raft before v0.20.0 writes the canonical one."""
     releases: tuple[Releases, ...]
     change: str
-    """What differs from the layout before it."""
+    """The difference from the previous layout."""
     zeroed: Literal["nothing", "trailers", "all"] = "nothing"
-    """Which unused bytes it writes as zero; the others carry stale memory."""
+    """Which unused bytes are written as zero. The others contain uninitialized memory."""
 
 
 class Field(NamedTuple):
@@ -68,7 +69,7 @@ class Field(NamedTuple):
 
     name: str
     size: int
-    """Bytes; 0 for parts of variable size, which say in `meaning` what their size is."""
+    """Size in bytes; 0 for a variable-size field, whose `meaning` explains its size."""
     meaning: str
     kind: Kind = "uint"
     bits: tuple[str, ...] = ()
@@ -93,12 +94,12 @@ class MessageType(NamedTuple):
     meaning: str
     forms: tuple[Form, ...]
     payload: str = ""
-    """What follows the header, or nothing."""
+    """A description of the payload; empty if there is none."""
 
 
 _C, _W, _D = "canonical/raft", "cowsql/raft", "dqlite"
 NOT_RELEASED = "after v1.18.6"
-"""What dqlite's next release will be called nobody knows yet; it hardens the decoding of messages."""
+"""Placeholder for dqlite's next release, which hardens message decoding and has no version number yet."""
 LAYOUTS: tuple[Layout, ...] = (
     Layout("c-0.9.0", "canonical", (Releases(_C, "v0.9.0", "v0.9.14"),), "the first; no TimeoutNow"),
     Layout(
@@ -238,7 +239,7 @@ DQLITE_REQUESTS: dict[int, str] = {
 """Request types of dqlite's client protocol, which shares the port; only CONNECT starts Raft traffic."""
 
 HTTP_UPGRADE_RESPONSE = b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: dqlite\r\n\r\n"
-"""What go-dqlite writes before the dqlite protocol when the embedding daemon took the connection over from HTTP."""
+"""go-dqlite's response when the embedding daemon upgrades an HTTP connection to the dqlite protocol."""
 
 ENTRY_TYPES: dict[int, str] = {1: "command", 2: "barrier", 3: "change"}
 ROLES: dict[int, str] = {0: "standby", 1: "voter", 2: "spare"}
@@ -427,6 +428,6 @@ TIMEOUT_NOW = 6
 PREAMBLE_LENGTH = sum(field.size for field in PREAMBLE)
 ENTRY_LENGTH = sum(field.size for field in ENTRY)
 MAX_HEADER_LENGTH = 16 * 1024 * 1024
-"""No decoder before dqlite main limits a header; ours does, at four times dqlite main's 4 MiB."""
+"""Our limit on header size in bytes: four times the 4 MiB of dqlite main. Earlier decoders have no limit."""
 MOST_HEADER, MOST_PAYLOAD = 4 * 1024 * 1024, 500 * 1024 * 1024
-"""Bytes that a receiver takes in what follows dqlite v1.17.3 and v1.18.6; for more it closes the connection."""
+"""Receiver limits in bytes, in dqlite after v1.17.3 and v1.18.6. Exceeding one closes the connection."""

@@ -60,7 +60,7 @@ def _validity(certificate: bytes) -> Validity:
 
 
 def _element(der: bytes) -> tuple[bytes, bytes]:
-    """The content of the first DER element, and what follows it."""
+    """Return the content of the first DER element, and the bytes after it."""
     length, start = der[1], 2
     if length & 0x80:
         start += length & 0x7F

@@ -1,4 +1,4 @@
-"""The bytes of a message that have no meaning, in which some releases send what was in their memory before."""
+"""Locate the unused bytes of a message, in which some releases leak uninitialized memory."""
 
 from __future__ import annotations
 
@@ -21,8 +21,11 @@ class Unused(NamedTuple):
     """Unused bytes of one kind in one message."""
 
     kind: UnusedKind
-    """`trailer` the last word of a header, `entry` those of all entry headers, `configuration` behind its last server,
-    `reserved` in the results of cowsql/raft."""
+    """Where the bytes are.
+
+    `trailer` is the last word of a header, `entry` the padding of all entry headers, `configuration` the padding after
+    the last server, and `reserved` the reserved fields in cowsql/raft's results.
+    """
     data: bytes
 
 
@@ -41,10 +44,10 @@ def _unused_span(fields: tuple[table.Field, ...]) -> tuple[tuple[int, int], ...]
 
 
 _ENTRIES = _size(table.MESSAGES[table.APPEND_ENTRIES - 1].forms[0].fields) - 8
-"""Where the entries of AppendEntries begin: all other fields but the trailer stand before them."""
+"""Offset of the entries in AppendEntries. Every other field except the trailer precedes them."""
 _COUNT = slice(_ENTRIES - 8, _ENTRIES)
 _CONFIGURATION = _size(table.MESSAGES[table.INSTALL_SNAPSHOT - 1].forms[0].fields) - 8
-"""The same of the configuration of InstallSnapshot, behind which only the length of the snapshot stands."""
+"""Offset of the configuration in InstallSnapshot. Only the snapshot length follows it."""
 _LENGTH = slice(_CONFIGURATION - 8, _CONFIGURATION)
 ((_FIRST, _LAST),) = _unused_span(table.ENTRY)
 _RESERVED = {
@@ -56,18 +59,18 @@ _RESERVED = {
 
 _WORD = 8
 _TEXT = 6
-"""Printable characters in a row that are taken for text."""
+"""This many consecutive printable characters count as text."""
 _POINTERS = range(0x5500_0000_0000, 0x8000_0000_0000)
 """Where Linux puts the heap, libraries and stacks of 64-bit programs."""
 _FEW = 16
-"""Entries of a header whose unused bytes are looked at together."""
+"""Maximum number of entries for which `unused_mask` computes a mask."""
 
 
 @lru_cache(maxsize=256)
 def unused_mask(type_: int, version: int, header_length: int, n_entries: int = 0) -> int:
-    """The unused bits of a complete header that is read as one integer, its first byte the lowest.
+    """Return the mask of unused bits for a complete header that is read as one little-endian integer.
 
-    All bits, which is -1, where it takes more than that to know which are unused.
+    Returns -1 (all bits) if the arguments do not determine the mask, or if there are many entries.
     """
     if type_ == table.INSTALL_SNAPSHOT or n_entries > _FEW:
         return -1
@@ -81,7 +84,7 @@ def unused_mask(type_: int, version: int, header_length: int, n_entries: int = 0
 
 
 def unused_bytes(preamble: Preamble, header: bytes) -> Iterator[Unused]:
-    """The unused bytes of a complete header that does not contradict itself."""
+    """Yield the unused bytes of a complete, consistent header."""
     if preamble.type == table.APPEND_ENTRIES:
         end = _ENTRIES + int.from_bytes(header[_COUNT], "little") * table.ENTRY_LENGTH
         if end > _ENTRIES:
@@ -100,7 +103,7 @@ def unused_bytes(preamble: Preamble, header: bytes) -> Iterator[Unused]:
 
 
 def configuration_padding(data: bytes) -> bytes:
-    """What stands behind the last server of a configuration; nothing where it does not decode."""
+    """Return the bytes after the last server of a configuration; empty if it is malformed."""
     try:
         return data[configuration_length(data) :]
     except MalformedError:

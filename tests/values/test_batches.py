@@ -12,7 +12,7 @@ from tests.support.paths import PCAPS
 
 
 def words(message: Message) -> list[int]:
-    """The first five 64-bit words of a header as it was captured (protocol document, section 3)."""
+    """The first five 64-bit words of a header as it was captured."""
     header = message.header[:40].ljust(40, b"\0")
     return [int.from_bytes(header[at : at + 8], "little") for at in range(0, 40, 8)]
 
