@@ -82,7 +82,7 @@ class Openings:
                 elif opening.kind == "tls" and self.has_start:
                     self.is_tls = records.is_record(first)
                 return
-            self._found.append((self._start, _http(first[: opening.length - len(_HTTP_END)])))
+            self._found.append((self._start, http_head(first[: opening.length - len(_HTTP_END)])))
             self._start += opening.length
             self._first = self._first[opening.length :] if opening.kind == "http" else None  # dqlite may follow
 
@@ -113,7 +113,7 @@ def _plain_start(kind: int, length: int, content: bytes) -> bytes:
     return content if is_hello and int.from_bytes(content[1:], "big") == length - _HELLO_HEAD else b""
 
 
-def _http(head: bytes) -> bytes:
+def http_head(head: bytes) -> bytes:
     """Keep the method or the status code, and the length."""
     start = _HTTP_START.match(head)
     assert start is not None  # `wire.recognise` accepts no other HTTP headers

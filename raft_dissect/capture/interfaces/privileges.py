@@ -42,7 +42,7 @@ def drop_privileges(user: str | None = None, *, is_loaded: bool = False) -> Proc
     """
     if user == "root":
         return None
-    identity = _wanted(user) if os.geteuid() == 0 else None
+    identity = wanted_identity(user) if os.geteuid() == 0 else None
     if identity is not None:
         _become(identity)
     _lose_capabilities()
@@ -53,7 +53,8 @@ def drop_privileges(user: str | None = None, *, is_loaded: bool = False) -> Proc
     return identity
 
 
-def _wanted(user: str | None) -> ProcessIdentity:
+def wanted_identity(user: str | None) -> ProcessIdentity:
+    """The user that root becomes in `drop_privileges`. Raises UnavailableError if there is no such user."""
     try:
         if user is not None:
             entry = pwd.getpwnam(user)
