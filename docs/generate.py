@@ -17,7 +17,7 @@ from collections import Counter
 from contextlib import redirect_stdout
 from functools import cache
 from io import BytesIO, TextIOWrapper
-from itertools import islice
+from itertools import groupby, islice
 from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple, get_args
 
@@ -29,7 +29,7 @@ from docs.man_page import PAGE, man_page  # noqa: E402 (as below)
 from raft_dissect.api import audit  # noqa: E402 (as below)
 from raft_dissect.audit import REASONS, RULES, Tally, Verdict  # noqa: E402 (as below)
 from raft_dissect.audit import SEVERITIES as RULE_SEVERITIES  # noqa: E402 (as below)
-from raft_dissect.audit.defects import DEFECTS, known_defects  # noqa: E402 (as below)
+from raft_dissect.audit.defects import DEFECTS  # noqa: E402 (as below)
 from raft_dissect.cli import main as run_command  # noqa: E402 (as below)
 from raft_dissect.cluster import facts  # noqa: E402 (the checkout must be found first)
 from raft_dissect.diagnosis.findings import SEVERITIES  # noqa: E402 (as above)
@@ -37,7 +37,7 @@ from raft_dissect.diagnosis.kinds import KINDS as FINDINGS  # noqa: E402 (as abo
 from raft_dissect.diagnosis.topics import TOPICS  # noqa: E402 (as above)
 from raft_dissect.events.kinds import KINDS, LIVE_KINDS  # noqa: E402 (as above)
 from raft_dissect.live.metrics.table import METRICS  # noqa: E402 (as above)
-from raft_dissect.report.audit.words import GROUPS, group  # noqa: E402 (as above)
+from raft_dissect.report.audit.words import GROUPS, evaluations  # noqa: E402 (as above)
 from raft_dissect.report.clients import keys as client_keys  # noqa: E402 (as above)
 from raft_dissect.report.tables import FACTS, TABLES  # noqa: E402 (as above)
 from raft_dissect.values import STREAM_KINDS, DiagnosticKind, GapCost  # noqa: E402 (as above)
@@ -52,7 +52,6 @@ from tests.support.paths import chdir  # noqa: E402 (as above)
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
 
-    from raft_dissect.audit import Rule
     from raft_dissect.report.clients.keys import Key
     from raft_dissect.report.tables import Keys
     from raft_dissect.wire.client_table import ClientForm
@@ -238,26 +237,11 @@ def tables() -> str:
 
 
 def rules() -> str:
-    """The rules of the audit, group by group."""
+    """The audit's rules by group; `audit --explain` has the details."""
     parts = []
-    last = ""
-    for rule in RULES:
-        if group(rule.id) != last:
-            last = group(rule.id)
-            parts.append(f"## {last}: {GROUPS[last]}\n")
-        points = [
-            ("Demands", rule.statement),
-            ("Reported as", rule.fault),
-            ("Harm", rule.harm),
-            ("Severity", rule.severity),
-            ("Source", rule.source),
-            ("Needs", rule.needs),
-            ("No false alarm", rule.avoids),
-            ("A finding", rule.example),
-            *(("Known defect", f"{defect.id}: {defect.title}") for defect in known_defects(rule.id)),
-        ]
-        parts.append(f"### {rule.id} {rule.title}\n")
-        parts.append("".join(f"- {name}: {text}\n" for name, text in points))
+    for family, members in groupby(RULES, key=lambda rule: rule.family):
+        parts.append(f"## {family}: {GROUPS[family]}\n")
+        parts += (f"### {rule.id} {rule.fault}\n\n*{rule.severity}*: {rule.statement}\n" for rule in members)
     return "\n".join(parts)
 
 
@@ -269,92 +253,76 @@ def reasons() -> str:
 def defects() -> str:
     """The known defects."""
     rows = (
-        (
-            defect.id,
-            defect.title,
-            defect.releases,
-            defect.fixed or "no release",
-            ", ".join(defect.explains),
-            " ".join(f"`{layout.label}`" for layout in table.LAYOUTS if layout.label in defect.layouts) or "-",
-            " ".join(f"`{layout.label}`" for layout in table.LAYOUTS if layout.label in defect.perhaps) or "-",
-        )
+        (defect.id, defect.title, defect.releases, defect.fixed or "-", ", ".join(defect.explains))
         for defect in DEFECTS
     )
-    return _table(("id", "defect", "in", "fixed in", "rules", "layouts", "some releases of"), rows)
+    return _table(("id", "defect", "affected releases", "fixed in", "rules"), rows)
 
 
 UNEVALUATED = {
-    "SN-04": "Every snapshot in these captures is answered within three heartbeat intervals.",
-    "MEM-06": "Nowhere do two leaders work at the same time, each with a majority.",
-    "LIVE-11": "It compares capture files that are given together; here each is audited by itself.",
+    "SN-04": "Every snapshot gets its response within three heartbeat intervals.",
+    "MEM-06": "No capture has two leaders that each have a majority at the same time.",
+    "LIVE-11": "It compares several capture files, and each is audited separately here.",
 }
-"""The rules that no capture of `pcaps/` evaluates, and why."""
+"""The rules that no capture in `pcaps/` evaluates, and why."""
 
 
 class Audited(NamedTuple):
-    """What the audit says of all captures of `pcaps/`, each by itself."""
+    """The totals of auditing each capture in `pcaps/` separately."""
 
     tallies: dict[str, Tally]
-    """By rule."""
-    violations: dict[str, Counter[str]]
-    """How many findings of each rule are violations, by the known defects that explain them."""
-    midway: Counter[str]
-    """How often each rule held where the captures begin behind the handshakes."""
+    """By rule id."""
+    violations: Counter[tuple[str, str]]
+    """By rule id and the known defects that explain them."""
+    midway: set[str]
+    """The rules that were evaluated with the handshakes removed."""
 
 
 @cache
 def audited() -> Audited:
-    """Audit all captures: once for all parts that need it."""
-    tallies: dict[str, Tally] = {}
-    violations: dict[str, Counter[str]] = {}
-    midway: Counter[str] = Counter()
+    """Audit all captures, once for all parts that need the result."""
+    totals = Audited({}, Counter(), set())
     for path in sorted((ROOT / "pcaps").iterdir()):
         if path.suffix not in (".pcap", ".pcapng"):
             continue
         verdicts = audit(str(path))
         for tally in verdicts.tallies:
-            known = tallies.get(tally.rule.id)
-            tallies[tally.rule.id] = tally if known is None else known.plus(tally)
-        for finding in verdicts.findings:
-            if finding.verdict == "violation":
-                names = ", ".join(explanation.defect.id for explanation in finding.defects)
-                violations.setdefault(finding.rule.id, Counter())[names] += finding.times
+            known = totals.tallies.get(tally.rule.id)
+            totals.tallies[tally.rule.id] = tally if known is None else known.plus(tally)
+        for finding in verdicts.violations:
+            names = ", ".join(explanation.defect.id for explanation in finding.defects)
+            totals.violations[finding.rule.id, names] += finding.times
         if path.name in CLEAR:
-            without = audit(begun_midway(packets(path.name)))
-            midway.update({tally.rule.id: tally.held for tally in without.tallies})
-    return Audited(tallies, violations, midway)
-
-
-def faults(rule: Rule) -> str:
-    """The faults in real captures that a rule finds, or why there is none."""
-    found = (f"{mutant.what} (`{mutant.capture}`)" for mutant in MUTANTS if mutant.rule == rule.id)
-    return "<br>".join(found) or WITHOUT.get(rule.id, "")
-
-
-def _rule(rule: Rule) -> str:
-    """A link to its place among all rules."""
-    heading = f"{rule.id} {rule.title}".lower()
-    return f"[{rule.id}](rules.md#{re.sub(r'[^a-z0-9_ -]', '', heading).replace(' ', '-')})"
+            tallies = audit(begun_midway(packets(path.name))).tallies
+            totals.midway.update(tally.rule.id for tally in tallies if evaluations(tally))
+    return totals
 
 
 def coverage() -> str:
-    """Every rule: how often it was evaluated on real captures, and the faults in real captures that it finds."""
+    """For each group of rules: its checks on real captures, and its injected faults."""
     rows = []
-    for rule in RULES:
-        tally = audited().tallies[rule.id]
-        violations = audited().violations.get(rule.id, Counter())
-        told = (f"{times} ({names})" if names else str(times) for names, times in sorted(violations.items()))
-        held, midway, others = (f"{times:,}" for times in (tally.held, audited().midway[rule.id], tally.observations))
-        rows.append((_rule(rule), rule.severity, held, midway, ", ".join(told) or "0", others, faults(rule)))
-    return _table(("rule", "severity", "held", "midway", "violations", "others", "fault that it finds"), rows)
+    for family, members in groupby(RULES, key=lambda rule: rule.family):
+        ids = [rule.id for rule in members]
+        violations = [
+            f"{id_}: {times}" + (f" ({names})" if names else "")
+            for (id_, names), times in sorted(audited().violations.items())
+            if id_ in ids
+        ]
+        passed = sum(audited().tallies[id_].held for id_ in ids)
+        faults = sum(mutant.rule in ids for mutant in MUTANTS)
+        absent = ", ".join(id_.partition("-")[2] for id_ in ids if id_ not in audited().midway)
+        rows.append((family, str(len(ids)), f"{passed:,}", ", ".join(violations) or "0", str(faults), absent or "-"))
+    return _table(("group", "rules", "checks passed", "violations", "injected faults", "not checked midway"), rows)
 
 
 def unevaluated() -> str:
-    """The rules that no capture evaluates."""
+    """The rules that no capture evaluates, and those without an injected fault."""
     tallies = audited().tallies
-    never = [rule for rule in RULES if not sum(tallies[rule.id][1:5])]
-    assert [rule.id for rule in never] == list(UNEVALUATED), "UNEVALUATED names other rules"
-    return _table(("rule", "title", "why"), ((_rule(rule), rule.title, UNEVALUATED[rule.id]) for rule in never))
+    never = [rule.id for rule in RULES if not evaluations(tallies[rule.id])]
+    assert never == list(UNEVALUATED), "UNEVALUATED names other rules"
+    rows = [(id_, "real capture", why) for id_, why in UNEVALUATED.items()]
+    rows += [(id_, "injected fault", why) for id_, why in WITHOUT.items()]
+    return _table(("rule", "has no", "why"), rows)
 
 
 def metrics() -> str:

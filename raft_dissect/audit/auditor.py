@@ -260,8 +260,8 @@ class ClusterAudit:
         """The times of some files were corrected, so that no message shows any more that their clock differs."""
         which = "ahead" if clock.ahead_ns > 0 else "behind"
         message = (
-            f"The clocks of the capture points differ by {duration(abs(clock.ahead_ns) / 1e9)}: that of file "
-            f"{clock.files[0] + 1} is {which}; its times were corrected."
+            f"The capture clocks differ by {duration(abs(clock.ahead_ns) / 1e9)}: file {clock.files[0] + 1} is "
+            f"{which}. Its timestamps were corrected."
         )
         self.judge.find(CLOCKS, clock.place, message, Subject(), about=clock.files)
 

@@ -44,7 +44,7 @@ REASONS: dict[Reason, str] = {
     "unknown_timers": "the timeouts are unknown; capture a few seconds of idle traffic",
     "not_hashed": "the entry data was not hashed; run `raft-dissect audit`, which hashes it",
     "same_id": "two hosts use the same server id; stop one of them",
-    "ambiguous": "a response cannot be matched to its request; releases since v0.11.3 allow that",
+    "ambiguous": "a vote response cannot be matched to its request; releases before v0.11.3 have no pre-vote flag",
 }
 """What each reason means, and what capture would have allowed to evaluate the rule."""
 

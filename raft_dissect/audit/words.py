@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.diagnosis.words import server
+from raft_dissect.diagnosis.words import server, servers
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -26,7 +26,7 @@ def id_of(name: ServerName) -> int | None:
     return name if isinstance(name, int) else None
 
 
-def listed(ids: Iterable[int]) -> str:
-    """Ids in their order, such as 1, 2 and 3."""
-    names = [str(id_) for id_ in sorted(ids)]
-    return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else "".join(names)
+def servers_by_id(ids: Iterable[int]) -> str:
+    """Name servers in ascending order: "servers 1, 2 and 3"."""
+    ordered = sorted(ids)
+    return servers(ordered) if ordered else "no server"

@@ -14,7 +14,6 @@ from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import FAILED, FINE, for_whoever_reads, usage
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of, whole_file
 from raft_dissect.commands.run import Run, screen
-from raft_dissect.report.server_ids import with_id_strings
 
 if TYPE_CHECKING:
     import argparse
@@ -39,19 +38,17 @@ def add(commands: Commands) -> None:
         "--fail-on",
         choices=["error", "warning", "note", "never"],
         default="error",
-        help="exit with 1 at: error, the default: a violation, which is proven; warning: also a suspect, which is an "
-        "error that is not proven, or a warning; note: also a note; never: nothing",
+        help="lowest level that gives exit code 1: error (proven violations), warning (also suspects and warnings), "
+        "note, or never (default: error)",
     )
-    command.add_argument(
-        "--require-raft", action="store_true", help="exit with 1 where there is no Raft in the capture, as CI may need"
-    )
-    asking = command.add_argument_group("which rules", "RULE is an id such as EL-02, or that of a group such as EL.")
+    command.add_argument("--require-raft", action="store_true", help="exit with 1 if the capture has no Raft messages")
+    asking = command.add_argument_group("rule selection", "RULE is a rule id such as EL-02, or a group such as EL.")
     for option, text in (("--only", "check only these rules"), ("--off", "skip these rules")):
-        asking.add_argument(option, action="append", default=[], metavar="RULE[,RULE]", help=text)
+        asking.add_argument(option, action="append", default=[], metavar="RULE[,RULE]", help=f"{text}; repeatable")
     asking.add_argument("--rules", action="store_true", help="list all rules; needs no FILE")
     asking.add_argument("--explain", metavar="RULE", help="describe one rule; needs no FILE")
     writing = command.add_argument_group(
-        "written beside what is printed", 'FILE is "-" for standard output, where it then stands instead of the text.'
+        "output files", 'With "-" as FILE, the output replaces the text on standard output.'
     )
     writing.add_argument("--sarif", metavar="FILE", help="a SARIF 2.1.0 log, for code hosts and editors")
     writing.add_argument("--junit", metavar="FILE", help="JUnit XML with a test case for each rule, for CI servers")
@@ -71,7 +68,7 @@ def run(options: argparse.Namespace) -> int:
     if options.rules or options.explain is not None:
         return _print_rules(options)
     if not options.files:
-        usage("audit needs a FILE; only --rules and --explain RULE do without")
+        usage("audit needs a FILE; only --rules and --explain RULE work without one")
     off = _rules_off(options)
     outputs = _audit_outputs(options)
     run = Run(options, digest_data=True, analyzes=True)
@@ -140,7 +137,7 @@ def _rules_called(text: str) -> list[Rule]:
     for name in text.split(","):
         called = [rule for rule in RULES if name.strip().upper() in (rule.id, group(rule.id))]
         if not called:
-            usage(f"no rule is called {name.strip() or 'nothing'}; raft-dissect audit --rules lists them all")
+            usage(f"unknown rule {name.strip()!r}; raft-dissect audit --rules lists all rules")
         found += called
     return found
 
@@ -153,7 +150,7 @@ def _audit_outputs(options: argparse.Namespace) -> list[Output[Audited]]:
     """What is to be written where; wrong usage ends the run before the capture is read."""
     paths = _audit_paths(options)
     if paths.count(None) + bool(None in paths and options.json) > 1:
-        usage("only one result can go to standard output: choose of --json, --sarif -, --junit - and --trace -")
+        usage("only one result can go to standard output: choose one of --json, --sarif -, --junit - and --trace -")
     check_targets(paths, options)
     writers = ((options.sarif, _write_sarif), (options.junit, partial(_write_junit, options.fail_on)))
     return [Output(writer, path_of(file)) for file, writer in writers if file is not None]
@@ -162,10 +159,7 @@ def _audit_outputs(options: argparse.Namespace) -> list[Output[Audited]]:
 def _write_sarif(audited: Audited, clock: Clock, file: TextIO) -> None:
     from raft_dissect.report.audit.sarif import audit_sarif
 
-    log = audit_sarif(audited, clock)
-    for result in log["runs"][0]["results"]:
-        with_id_strings(result["properties"], "server", "peer")
-    json.dump(log, file, indent=2)
+    json.dump(audit_sarif(audited, clock), file, indent=2)
     file.write("\n")
 
 
@@ -213,7 +207,7 @@ class _AuditPrinter:
             print("\n".join(self._text.one(finding)), flush=True)
 
     def _json_line(self, finding: AuditFinding) -> str:
-        return json.dumps(with_id_strings(self._records.finding(finding), "server", "peer"))
+        return json.dumps(self._records.finding(finding))
 
     def finish(self, audited: Audited) -> None:
         if self._printed and self._json:

@@ -127,8 +127,7 @@ class JsonLines(LiveLines):
         self._print(json.dumps(self._events.record(event)) for event in events)
 
     def found(self, finding: AuditFinding) -> None:
-        record = with_id_strings(self._findings.finding(finding), "server", "peer")
-        self._print([json.dumps({"event": "finding", **record})])
+        self._print([json.dumps({"event": "finding", **self._findings.finding(finding)})])
 
     def beat(self, snapshot: LiveState) -> None:
         for kind, about in self._news(snapshot):

@@ -49,7 +49,7 @@ at 5101ms  2 -> 1  AppendEntries term=3 prev=5/1 commit=9
     )
     finding = one(elected, "CM-01")
     assert (finding.verdict, finding.server, finding.term, finding.log_index) == ("violation", 2, 3, 9)
-    assert "known to end at 5" in finding.message
+    assert "its log ends at index 5" in finding.message
 
 
 @pytest.mark.parametrize("release", ["canonical-0.18.1", "cowsql-0.22.1"])
@@ -107,7 +107,7 @@ at 1101ms..4901ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=5
     )
     finding = one(packets, "CM-02")
     assert (finding.verdict, finding.log_index, finding.server) == ("violation", 6, 1)
-    assert "1, 2 and 3 only 1 can have" in finding.message
+    assert "servers 1, 2 and 3; only server 1 can have" in finding.message
 
 
 def test_where_no_configuration_is_seen_those_count_whom_the_leader_asked_for_votes() -> None:

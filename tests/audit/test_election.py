@@ -37,7 +37,8 @@ def only(found: list[AuditFinding]) -> AuditFinding:
 def test_a_second_leader_of_a_term_is_named_with_the_first() -> None:
     found = three("canonical-0.18.1", "at 950ms 3 -> 2 AppendEntries term=1 prev=5/1 commit=5", "EL-01")
     finding = only(found)
-    assert finding.message == f"Servers 1 (frame {finding.evidence[0].frame}) and 3 both act as leader of term 1."
+    first = finding.evidence[0].frame
+    assert finding.message == f"Server 1 (frame {first}) and server 3 both acted as leader in term 1."
     assert (finding.verdict, finding.server, finding.peer, finding.term) == ("violation", 3, 1, 1)
     assert finding.evidence[0] < finding.place
 
@@ -289,7 +290,7 @@ MINORITY = """
 def test_a_leader_with_its_own_vote_only_is_found() -> None:
     finding = only(three("canonical-0.18.1", MINORITY, "EL-11"))
     assert (finding.verdict, finding.server, finding.term) == ("violation", 2, 2)
-    assert "1 votes of 3" in finding.message
+    assert "1 of 3 votes" in finding.message
 
 
 def test_answers_to_pre_votes_are_no_votes() -> None:
@@ -334,7 +335,7 @@ at {at + 4}ms  close 1 -> 3
         "at 5000ms  1 -> 3  RequestVoteResult term=1 refused\nat 9000ms  1,3 -> 3,1  AppendEntriesResult term=1 last=5"
     )
     finding = only(three("canonical-0.18.1", rounds + again, "EL-14"))
-    assert "RequestVoteResult number 11, where server 3 has sent it 10 requests" in finding.message
+    assert "11 RequestVoteResult messages to server 3, but was sent only 10 requests" in finding.message
 
 
 @pytest.mark.parametrize("file", captures.CLEAR)

@@ -81,7 +81,7 @@ def test_a_payload_that_ends_elsewhere_is_told_where_no_message_begins(more: int
     assert ("ENC-05", "violation", at, message.sender) in accused
     assert {error[0] for error in accused} == {"ENC-05"}
     for finding in found(talk.packets(), "ENC-05"):
-        assert f"AppendEntries with {64 + more} bytes behind its header" in finding.message
+        assert f"AppendEntries with a payload of {64 + more} bytes" in finding.message
 
 
 def test_what_newer_releases_may_send_is_a_note() -> None:
@@ -233,8 +233,8 @@ def test_stale_memory_is_one_finding_for_each_server(stale: bytes, severity: str
     (finding,) = found(talk.packets(), "ENC-07")
     assert (finding.severity, finding.place.frame, finding.server) == (severity, talk.frame(first), first.sender)
     size = 2 * len(stale.replace(b"\0", b""))
-    assert f"{size} at the end of headers (2 times), 3 in the headers of entries (once)" in finding.message or (
-        f"3 in the headers of entries (once), {size} at the end of headers (2 times)" in finding.message
+    assert f"{size} at the end of headers (2 times), 3 in entry headers (once)" in finding.message or (
+        f"3 in entry headers (once), {size} at the end of headers (2 times)" in finding.message
     )
 
 
@@ -254,7 +254,7 @@ def test_stale_memory_behind_the_address_of_a_handshake() -> None:
     dirty = [packet._replace(data=packet.data.replace(address + bytes(7), address + b"secrets")) for packet in packets]
     assert found(packets, "ENC-07") == []
     (finding,) = found(dirty, "ENC-07")
-    assert "7 behind the address in handshakes" in finding.message
+    assert "7 in handshake padding" in finding.message
     assert finding.severity == "warning"
 
 
@@ -284,6 +284,6 @@ def test_releases_that_cannot_read_each_other() -> None:
     script.ask(2, 1, 4).vote(2, 1, 3, 0).append(2, 1, 4, (1, 1), command(4))
     (refused, beyond) = sorted(found(script.packets(), "ENC-13"), key=lambda finding: finding.severity, reverse=True)
     assert (refused.server, refused.peer, refused.severity) == (2, 1, "warning")
-    assert "RequestVote and RequestVoteResult of server 2: it closes the connection" in refused.message
+    assert "RequestVote and RequestVoteResult from server 2: it closes the connection" in refused.message
     # Whether server 2 is cowsql/raft v0.20.0, which reads such requests, or a later one is not known.
     assert (beyond.server, beyond.peer, beyond.severity) == (1, 2, "note")

@@ -37,7 +37,7 @@ def test_what_a_host_says_is_judged() -> None:
     assert [(one.rule, one.verdict) for one in accusations(found)] == [("MON-02", "suspect")]
     (finding,) = [one for one in found.findings if one.rule.id == "MON-02"]
     assert (finding.server, finding.peer) == (None, None)
-    assert "Leader 10.77.77.3 sends commit index" in finding.message
+    assert "Leader 10.77.77.3 sent commit index" in finding.message
 
 
 def test_rules_on_logs_commits_and_acknowledgements_are_evaluated() -> None:

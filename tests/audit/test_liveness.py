@@ -47,7 +47,7 @@ def test_a_pause_of_more_than_three_intervals_is_told_of(pause: int, told: bool)
     text = beats(1006, 3006, 2) + beats(late, 3006, 3)
     found = audited(THREE + text).of("LIVE-01")
     assert [(finding.server, finding.peer) for finding in found] == [(1, 3)] * told
-    assert all(f"nothing for {pause} ms" in finding.message for finding in found)
+    assert all(f" for {pause} ms" in finding.message for finding in found)
 
 
 def test_pauses_in_which_packets_are_missing_are_not_told_of() -> None:
@@ -176,7 +176,7 @@ def test_a_follower_whose_snapshot_was_cut_off_and_that_is_sent_nothing_is_told_
     assert found.one("SN-05").peer == 2
     finding = found.one("LIVE-07")
     assert (finding.server, finding.peer, finding.log_index) == (2, 1, 1)
-    assert "sent nothing" in finding.message
+    assert "nothing was sent" in finding.message
 
 
 @pytest.mark.parametrize("file", ["tls13-cowsql-0.22.1.plain1.pcap"])
@@ -224,7 +224,7 @@ def test_capture_points_with_different_clocks_are_told_of() -> None:
     found = of_packets(captured(50))
     finding = found.of("LIVE-11")[0]
     assert finding.severity == "warning"
-    milliseconds = float(finding.message.partition("at least")[0].split()[-2])
+    milliseconds = float(finding.message.partition("at least")[2].split()[0])
     assert 40 < milliseconds <= 50
     right = of_packets(captured(0))
     assert not right.of("LIVE-11")
@@ -239,8 +239,8 @@ def test_voters_that_are_missing_so_that_nobody_can_be_elected_are_told_of(what:
         f"at {2500 + 1500 * n}ms 3 -> 2,1 RequestVote term={2 if what else 2 + n} last=5/1{what}\n" for n in range(3)
     )
     finding = audited(THREE + alone + "at 7s silence\n").one("LIVE-12")
-    assert "1 and 2 missing" in finding.message
-    assert "only server 3 is heard" in finding.message
+    assert "Missing: servers 1 and 2" in finding.message
+    assert "Only 1 of 3 voters" in finding.message
     quorum = alone.replace("at 1000ms kill 2\n", "")
     answers = "".join(f"at {2501 + 1500 * n}ms 2 -> 3 RequestVoteResult term=1 refused\n" for n in range(3))
     assert not audited(THREE + quorum + answers + "at 7s silence\n").of("LIVE-12")
@@ -250,7 +250,7 @@ def test_what_an_idle_cluster_costs_is_told() -> None:
     """Two heartbeats of 16 + 48 bytes every 100 ms, within 2 %."""
     message = audited(THREE + beats(1006, 3006, 2, 3)).one("LIVE-13").message
     assert "128 B to 2 followers" in message
-    assert float(message.split()[-2]) == pytest.approx(1280 / 1024, rel=0.03)
+    assert float(message.partition("(")[2].split()[0]) == pytest.approx(1280 / 1024, rel=0.03)
 
 
 def test_an_even_number_of_voters_is_told_of() -> None:
@@ -275,7 +275,7 @@ def test_a_leader_that_is_too_busy_for_heartbeats_owes_everybody_the_same() -> N
                 script.append(1, follower, 2, (2, 8 + number), command(2)).result(follower, 1, 2, 9 + number)
     (finding,) = found(script.packets(), "LIVE-01")
     assert (finding.server, finding.peer) == (1, 3)
-    assert "nothing for 2 s, and otherwise something every 10" in finding.message
+    assert "nothing to server 3 for 2 s (usual message interval: 10" in finding.message
 
 
 def test_a_follower_that_hangs_and_recovers_is_reported() -> None:

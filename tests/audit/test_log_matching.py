@@ -32,7 +32,7 @@ at 1101ms..1301ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=6
     [
         ("command:16", "command:24", ("16 bytes", "24 bytes")),
         ("command:8", "barrier", ("type command", "type barrier")),
-        ('command:"one-data"', 'command:"two-data"', ("data of CRC-32",)),
+        ('command:"one-data"', 'command:"two-data"', ("CRC-32",)),
     ],
 )
 def test_an_entry_is_another_one_for_another_follower(there: str, here: str, words: tuple[str, ...]) -> None:

@@ -50,10 +50,10 @@ def test_both_changes_may_come_in_one_message() -> None:
 @pytest.mark.parametrize(
     ("servers", "words"),
     [
-        ("1 voter, 2 voter, 3 voter, 4 spare, 5 spare", "4 added as spare, 5 added as spare"),
-        ("1 voter", "2 removed, 3 removed"),
-        ("1 voter, 2 standby, 3 standby", "2 becomes standby, 3 becomes standby"),
-        ("1 voter, 2 voter, 4 spare", "4 added as spare, 3 removed"),
+        ("1 voter, 2 voter, 3 voter, 4 spare, 5 spare", "4 added as spare, server 5 added as spare"),
+        ("1 voter", "2 removed, server 3 removed"),
+        ("1 voter, 2 standby, 3 standby", "2 changed to standby, server 3 changed to standby"),
+        ("1 voter, 2 voter, 4 spare", "4 added as spare, server 3 removed"),
     ],
 )
 def test_a_change_of_more_than_one_server_is_a_violation(servers: str, words: str) -> None:
@@ -141,7 +141,7 @@ def test_a_leader_that_removed_itself_and_goes_on_is_told_of() -> None:
     assert not audited(THREE + changed(f"{THREE_VOTERS}, 4 spare") + BEATS).of("MEM-04")
 
 
-@pytest.mark.parametrize(("role", "words"), [("3 standby", "makes it a standby"), ("", "has removed it")])
+@pytest.mark.parametrize(("role", "words"), [("3 standby", "made it a standby"), ("", "removed it")])
 def test_a_server_that_votes_no_more_and_asks_for_votes_is_told_of(role: str, words: str) -> None:
     """B18."""
     servers = f"1 voter, 2 voter{', ' if role else ''}{role}"
@@ -171,7 +171,9 @@ def snapshot(moved: Mapping[int, str], host: str | None = None) -> Script:
 def test_a_snapshot_with_an_address_that_others_cannot_reach_is_told_of() -> None:
     finding = of_packets(snapshot(OWN).packets()).one("MEM-07")
     assert (finding.server, finding.peer, finding.log_index, finding.verdict) == (1, 1, 3, "observation")
-    assert finding.message.startswith("The snapshot with the change at 3 gives server 1 the address 127.0.0.1:9001")
+    assert finding.message.startswith(
+        "The snapshot's configuration from index 3 gives server 1 the address 127.0.0.1:9001"
+    )
 
 
 @pytest.mark.parametrize(
@@ -214,7 +216,8 @@ at 101ms..9.001s every 100ms 5 -> 4 AppendEntriesResult term=7 last=20
 def test_two_majorities_that_work_apart_are_a_violation() -> None:
     finding = audited(SPLIT.replace("OTHERS", "3 voter, 4 voter, 5 voter")).one("MEM-06")
     assert (finding.server, finding.peer, finding.term, finding.verdict) == (4, 1, 7, "violation")
-    assert "Servers 1 and 2 work for leader 1 (term 5), and servers 4 and 5 for leader 4 (term 7)" in finding.message
+    assert "leader 1 (term 5) had a majority of servers 1 and 2" in finding.message
+    assert "leader 4 (term 7) had a majority of servers 4 and 5" in finding.message
 
 
 def test_two_leaders_without_two_majorities_are_no_two_clusters() -> None:

@@ -159,8 +159,8 @@ def test_all_stale_bytes_of_entries_are_counted(tmp_path: Path) -> None:
     path = tmp_path / "stale.pcap"
     check(script.packets(), path)
     (leak,) = [finding for finding in audit(str(path)).findings if finding.rule.id == "ENC-07"]
-    assert f"{2 * (20 * 3 + 20 * 1)} bytes of its memory" in leak.message
-    assert f"in the headers of entries ({2 * (20 + 20)} times)" in leak.message
+    assert f"{2 * (20 * 3 + 20 * 1)} bytes of uninitialized memory" in leak.message
+    assert f"in entry headers ({2 * (20 + 20)} times)" in leak.message
 
 
 @pytest.mark.parametrize("size", [40, 90])
@@ -225,7 +225,7 @@ def test_all_messages_of_connections_that_end_again_and_again_are_counted(tmp_pa
     packets = script.packets()
     path = tmp_path / "reconnects.pcap"
     check(packets, path)
-    assert any("7 ended after 30 messages at most" in finding.message for finding in audit(str(path)).findings)
+    assert any("7 closed after at most 30 messages" in finding.message for finding in audit(str(path)).findings)
 
 
 def test_a_busy_leader_whom_nobody_answers_is_found_at_the_same_message(tmp_path: Path) -> None:

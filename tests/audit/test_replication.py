@@ -205,7 +205,7 @@ at 3611ms..7011ms every 100ms  2 -> 3  AppendEntriesResult term=3 last=7
     )
     (finding,) = findings(packets, "REPL-05")
     assert (finding.verdict, finding.server, finding.peer, finding.term) == ("violation", 2, 3, 3)
-    assert "checked or not" in finding.message
+    assert "without verifying it" in finding.message
 
 
 def test_a_stale_refusal_that_looks_like_success() -> None:
@@ -349,7 +349,7 @@ at 4101ms..8001ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=45
 def test_more_entries_on_their_way_than_the_window() -> None:
     finding = one(after_election(WINDOW, "cowsql-0.22.1"), "REPL-10")
     assert (finding.severity, finding.server, finding.peer) == ("note", 2, 3)
-    assert finding.message.startswith("Leader 2 has 40 entries on their way to server 3")
+    assert finding.message.startswith("Leader 2 had 40 entries in flight to server 3")
 
 
 def test_canonical_leaders_have_no_window() -> None:

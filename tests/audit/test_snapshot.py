@@ -28,11 +28,11 @@ def test_a_snapshot_that_says_what_the_log_says_is_in_order() -> None:
 @pytest.mark.parametrize(
     ("content", "words"),
     [
-        ("last=5/3 conf=5(1 voter, 2 voter, 3 voter)", "with last_term 3; its log has term 1 there"),
-        ("last=9/1 conf=5(1 voter, 2 voter, 3 voter)", "says that only 5 is committed"),
-        ("last=4/1 conf=5(1 voter, 2 voter, 3 voter)", "is that of entry 5, behind it"),
-        ("last=5/1 conf=3(1 voter, 2 voter)", "that of entry 3, older than entry 4 made"),
-        ("last=5/1 conf=5(1 voter, 2 voter)", "another one than entry 5 made"),
+        ("last=5/3 conf=5(1 voter, 2 voter, 3 voter)", "with last_term 3, but that entry has term 1"),
+        ("last=9/1 conf=5(1 voter, 2 voter, 3 voter)", "followed by the lower commit index 5"),
+        ("last=4/1 conf=5(1 voter, 2 voter, 3 voter)", "from the later index 5"),
+        ("last=5/1 conf=3(1 voter, 2 voter)", "is from index 3, before the one at index 4"),
+        ("last=5/1 conf=5(1 voter, 2 voter)", "differs from the one at index 5"),
     ],
 )
 def test_a_snapshot_that_contradicts_the_log_is_a_violation(content: str, words: str) -> None:
@@ -109,8 +109,8 @@ def test_silence_while_a_snapshot_is_installed_is_found() -> None:
     found = audited(THREE + SNAPSHOT + SILENCE)
     finding = found.one("SN-04")
     assert finding.place.frame == found.frames["sent"]
-    assert "nothing for 2 s" in finding.message
-    assert "every 99.6 ms" in finding.message  # within 2 % of 100
+    assert "nothing to server 3 for 2 s" in finding.message
+    assert "interval: 99.6 ms" in finding.message  # within 2 % of 100
     asks = found.one("SN-08")
     assert (asks.server, asks.place.frame) == (3, found.frames["asks"])
     assert found.frames["sent"] in [place.frame for place in asks.evidence]
@@ -185,7 +185,7 @@ def test_snapshots_that_are_not_there_to_the_last_byte_are_not_compared(part: st
 def test_a_snapshot_for_a_follower_that_is_a_little_behind_is_told_of() -> None:
     refused = "at 950ms 3 -> 1 AppendEntriesResult term=1 rejected=5 last=2\n"
     finding = audited(THREE + refused + SNAPSHOT).one("SN-09")
-    assert "the last 3 of these entries" in finding.message
+    assert "lacked only 3 of those entries" in finding.message
     far = Script(layout="c-0.18.0").append(1, 2, 1, (1, 500), change(1, {1: 1}))
     far.result(2, 1, 1, 371, rejected=500)
     fields = {"term": 1, "last_index": 500, "last_term": 1, "conf_index": 1}

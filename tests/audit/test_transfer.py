@@ -73,13 +73,13 @@ def test_an_acknowledgement_may_cross_timeout_now() -> None:
 def test_a_target_that_does_nothing_ignores_the_transfer() -> None:
     (finding,) = findings(load("ignored-transfer").packets)
     assert (finding.rule.id, finding.severity, finding.peer) == ("LT-03", "warning", 2)
-    assert finding.message == "Server 2 ignores TimeoutNow of leader 1 in term 1."
+    assert finding.message == "Server 2 ignored TimeoutNow from leader 1 in term 1."
 
 
 def test_a_target_that_still_writes_ignores_the_transfer() -> None:
     found = three(UNSTORED + LED_ON.format(end=5) + "\nat 5s silence", "LT-02", "LT-03")
     assert [finding.rule.id for finding in found] == ["LT-02", "LT-03"]
-    assert found[1].message.endswith("it has acknowledged only up to entry 5 of 6.")
+    assert found[1].message.endswith("it had acknowledged only up to entry 5 of 6.")
 
 
 def test_a_transfer_that_pre_votes_and_a_heartbeat_undo_is_told_apart() -> None:
@@ -90,7 +90,7 @@ def test_a_transfer_that_pre_votes_and_a_heartbeat_undo_is_told_apart() -> None:
     """
     found = three(text + LED_ON.format(end=5) + "\nat 5s silence", "LT-03", "EL-08", release="canonical-0.10.0")
     assert {finding.rule.id for finding in found} == {"EL-08", "LT-03"}
-    assert found[0].message.endswith("with pre-votes only.")
+    assert "only requested pre-votes" in found[0].message
 
 
 def test_a_leader_that_goes_on_serving_clients_during_a_transfer_is_noted() -> None:

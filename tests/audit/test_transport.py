@@ -51,7 +51,7 @@ def test_a_server_moves_without_a_configuration_that_says_so() -> None:
     second = talk.opening(1, 2, 1).set_handshake(address="10.77.77.9:9001")
     findings = found(talk.packets(), "HS-03")
     assert talk.frame(second) in {finding.place.frame for finding in findings}
-    assert any("Server 1 calls itself 10.77.77.9:9001" in finding.message for finding in findings)
+    assert any("Server 1 advertised 10.77.77.9:9001" in finding.message for finding in findings)
     assert {finding.severity for finding in findings} == {"warning"}
 
 
@@ -69,8 +69,8 @@ def test_two_servers_advertise_one_address() -> None:
     opening = talk.opening(2, LEADER).set_handshake(id=7)
     opening.data = opening.data.replace(b"10.77.77.2", b"10.77.77.1")
     (finding,) = found(talk.packets(), "HS-03")
-    assert "Server 7 calls itself 10.77.77.1:9001, as server 1 did before" in finding.message or (
-        "Server 1 calls itself 10.77.77.1:9001, as server 7 did before" in finding.message
+    assert "Server 7 advertised 10.77.77.1:9001, which server 1 advertised earlier" in finding.message or (
+        "Server 1 advertised 10.77.77.1:9001, which server 7 advertised earlier" in finding.message
     )
 
 
@@ -117,8 +117,8 @@ def test_a_proxy_in_front_of_a_server_that_is_down_makes_a_storm() -> None:
         times = connections(PROXIES, host.format(3 - killed), host.format(killed))
         begun = finding.place.time_ns - 2 * MILLISECOND
         storm = [time for time in times if begun <= time <= finding.evidence[-1].time_ns]
-        assert f"opens {len(storm)} connections" in finding.message
-        assert " ended " in finding.message
+        assert f"opened {len(storm)} connections" in finding.message
+        assert " closed " in finding.message
 
 
 def refused(step_ms: int, times: int) -> list[Packet]:
@@ -143,7 +143,7 @@ def test_refused_attempts_ten_times_a_second_are_a_storm_whose_cause_is_that_not
     (finding,) = found(refused(100, 20), "HS-08")
     assert (finding.severity, finding.server, finding.peer) == ("note", 1, 2)
     assert "20 connections to server 2 within 1.9 s" in finding.message
-    assert "20 were refused, since nothing listens at 10.0.0.2:9001" in finding.message
+    assert "20 were refused because nothing was listening on 10.0.0.2:9001" in finding.message
     assert not finding.defects
 
 
@@ -160,8 +160,8 @@ def test_a_release_that_cannot_read_the_messages_is_named_as_the_cause() -> None
         script._add(connection.reply(0, b"", RST | ACK, received=offset))
     (finding,) = found(script.packets(), "HS-08")
     assert (finding.severity, finding.server, finding.peer) == ("warning", 2, 1)
-    assert "ended after 1 message at most, of which the last was AppendEntriesResult" in finding.message
-    assert "the receiver's release cannot decode" in finding.message
+    assert "closed after at most 1 message, usually after AppendEntriesResult" in finding.message
+    assert "The receiver's release cannot decode" in finding.message
 
 
 # --- What the capture lacks ---

@@ -44,7 +44,7 @@ def test_the_audit_tells_of_the_clock_and_of_no_pause_that_never_was() -> None:
     findings = audit([FOLLOWER, AHEAD, LEADER]).findings
     assert "differ by 3 s" in next(one.message for one in findings if one.rule.id == "LIVE-11")
     pauses = [one.message for one in findings if one.rule.id == "LIVE-01"]
-    assert all("TCP sent segments again" in pause for pause in pauses)  # the cable was out
+    assert all("TCP retransmissions" in pause for pause in pauses)  # the cable was out
 
 
 @pytest.mark.parametrize("later", [-HOUR, HOUR])

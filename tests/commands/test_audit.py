@@ -52,7 +52,7 @@ def test_violation_is_told_with_rule_servers_time_and_both_frames(tmp_path: Path
     assert (done.code, done.err) == (1, "")
     assert done.lines[0] == "Findings"
     assert re.fullmatch(r"  violation +MON-01 Term decreased", done.lines[1])
-    assert "Server 2 shows term 4 after it has shown term 5" in words(done)
+    assert "Server 2 sent term 4 after term 5" in words(done)
     assert f"at 22:13:20.009, frames {before}, {after} " in words(done)
     assert done.lines[-1].startswith("1 violation: ")
 
@@ -61,7 +61,7 @@ def test_repeats_are_counted_with_the_last_frame(tmp_path: Path) -> None:
     file = write(falling_term(times=3), tmp_path)
     done = run("audit", file)
     _, before, first, _, last = frames(file, 2)
-    assert f"frames {before}, {first}; 3 times, the last time at 22:13:20.011, frame {last}" in words(done)
+    assert f"frames {before}, {first}; 3 times, last at 22:13:20.011, frame {last}" in words(done)
     assert done.lines[-1].startswith("1 violation: ")
 
 
@@ -93,11 +93,11 @@ def test_measurements_are_not_listed_as_rules_that_failed() -> None:
     done = run("audit", "--full", "--only", "LIVE-06", "s1-canon-0.18.1.pcap")
     assert done.lines[1].split() == ["info", "LIVE-06", "Commit", "latency"]
     assert "  measured:" in done.lines
-    assert "did not always hold" not in done.out
+    assert "with findings" not in done.out
 
 
 def test_a_rule_is_explained_with_the_harm_that_it_prevents() -> None:
-    assert "harm Clients are told that data is stored which is lost" in words(run("audit", "--explain", "CM-02"))
+    assert "impact Writes are confirmed to clients but lost" in words(run("audit", "--explain", "CM-02"))
 
 
 def test_nothing_found_is_one_line_with_how_much_was_checked() -> None:
@@ -223,7 +223,7 @@ WRONG = {
     "no file": ([], "needs a FILE"),
     "no such rule": (["--off", "XX-99", HEALTHY], "XX-99"),
     "no such rule among others": (["--only", "MON-01,MON-99", HEALTHY], "MON-99"),
-    "an empty rule": (["--off", "MON-01,", HEALTHY], "no rule is called nothing"),
+    "an empty rule": (["--off", "MON-01,", HEALTHY], "unknown rule ''"),
     "no rule left": (["--only", "MON", "--off", "MON", HEALTHY], "no rule"),
     "no such rule to explain": (["--explain", "EL-99"], "EL-99"),
     "a group to explain": (["--explain", "MON"], "MON-01"),
@@ -298,7 +298,7 @@ def test_explain_says_all_about_every_rule(rule: Rule, capsys: pytest.CaptureFix
 
 
 def test_explain_names_the_known_defects() -> None:
-    assert "B19: a leader that has no vote any more goes on" in words(run("audit", "--explain", "MEM-04"))
+    assert "B19: a demoted or removed leader does not step down" in words(run("audit", "--explain", "MEM-04"))
     (record,) = run("audit", "--explain", "MEM-04", "--json").records
     assert record["statement"] == next(rule.statement for rule in RULES if rule.id == "MEM-04")
     assert [defect["id"] for defect in record["defects"]] == ["B19"]
@@ -370,6 +370,6 @@ def test_followed_text_ends_with_what_came_again(tmp_path: Path) -> None:
         path.unlink()
         lines += process.stdout.readlines()
     assert "violation" in lines[0]
-    assert sum("Server 2 shows term 4" in line for line in lines) == 1
-    assert "came 3 times" in " ".join(" ".join(lines).split())
+    assert sum("Server 2 sent term 4" in line for line in lines) == 1
+    assert "occurred 3 times" in " ".join(" ".join(lines).split())
     assert lines[-1].startswith("1 violation: ")

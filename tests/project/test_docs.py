@@ -7,6 +7,7 @@ import re
 import runpy
 import subprocess
 import sys
+from collections import Counter
 from typing import TYPE_CHECKING
 
 import pytest
@@ -34,10 +35,10 @@ def test_the_manual_page_is_what_the_help_says() -> None:
     assert GENERATE["PAGE"].read_text() == GENERATE["man_page"]()
 
 
-def test_the_table_of_coverage_has_every_rule_with_its_faults() -> None:
+def test_the_coverage_table_counts_every_rule() -> None:
     page = (ROOT / "docs" / "reference" / "coverage.md").read_text()
-    rows = re.findall(r"^\| \[(\S+?)\]\(\S+\) \| (\w+) \| [\d,]+ \| .* \| (.*) \|$", page, re.MULTILINE)
-    assert rows == [(rule.id, rule.severity, GENERATE["faults"](rule)) for rule in RULES]
+    rows = re.findall(r"^\| ([A-Z]+) \| (\d+) \|", page, re.MULTILINE)
+    assert {family: int(count) for family, count in rows} == Counter(rule.family for rule in RULES)
 
 
 @pytest.mark.parametrize("page", PAGES, ids=lambda page: str(page.relative_to(ROOT)))

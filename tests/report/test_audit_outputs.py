@@ -131,36 +131,38 @@ def test_most_severe_comes_first_and_one_rule_stays_together() -> None:
 
 def test_finding_names_the_defect_with_the_release_that_fixed_it() -> None:
     words = " ".join(" ".join(lines(audited(VIOLATION))).split())
-    assert "at 00:00:12.500, frames 881, 902; 3 times, the last time at 00:00:20.000, frame 990" in words
+    assert "at 00:00:12.500, frames 881, 902; 3 times, last at 00:00:20.000, frame 990" in words
     assert "Known defect B5: " in words
     assert "in canonical/raft before v0.17.1; fixed in canonical/raft v0.17.1. Rules" in words
     unsure = VIOLATION._replace(defects=(Explanation(known_defects("CM-03")[0], False),))
-    assert "v0.17.1. The server may run a release without it." in " ".join(" ".join(lines(audited(unsure))).split())
+    assert "v0.17.1. The server may be running an unaffected release." in " ".join(
+        " ".join(lines(audited(unsure))).split()
+    )
 
 
 def test_many_findings_of_one_rule_are_counted() -> None:
     told = lines(audited(*(VIOLATION._replace(peer=peer) for peer in range(20))))
     assert sum("Server 2 sends" in line for line in told) == 5
-    assert any("and 15 more findings of this rule; --json has them all" in line for line in told)
+    assert any("and 15 more findings of this rule; --json lists them all" in line for line in told)
 
 
 def test_rules_are_told_by_what_became_of_them() -> None:
     told = lines(audited(VIOLATION))
-    assert told[told.index("  held, with how often:") + 1] == "    MON-01 250  MON-03 12"
+    assert told[told.index("  passed (number of checks):") + 1] == "    MON-01 250  MON-03 12"
     words = " ".join(" ".join(told).split())
-    assert f"not evaluated every time: {REASONS['gap']}: MON-03 4" in words
+    assert f"sometimes skipped: {REASONS['gap']}: MON-03 4" in words
     assert f"never evaluated: {REASONS['unknown_voters']}: SN-01 7" in words
-    failed = told.index("  did not always hold:") + 1
+    failed = told.index("  with findings:") + 1
     assert told[failed : failed + 3] == [
-        "    MON-02: 1 suspect, held 244 times",
-        "    MON-06: 3 violations, held 10 times",
-        "    LIVE-02: 2 observations, held 1 time",
+        "    MON-02: 1 suspect, passed 244 times",
+        "    MON-06: 3 violations, passed 10 times",
+        "    LIVE-02: 2 observations, passed 1 time",
     ]
 
 
 def test_rule_that_never_came_up_does_not_look_like_one_that_held() -> None:
     told = lines(audited(tallies=(tally(TERM), tally(COMMIT, 3))))
-    assert "    nothing in the capture to apply it to: MON-01" in told
+    assert "    no applicable messages in the capture: MON-01" in told
     assert told[-1] == "Nothing found: 1 of 2 rules evaluated 3 times in 500 messages."
 
 

@@ -14,10 +14,10 @@ LeakKind = Literal["trailer", "entry", "configuration", "reserved", "handshake"]
 """Of `wire.Unused`, and what stands behind the address in a handshake."""
 _WHERE: dict[str, str] = {
     "trailer": "at the end of headers",
-    "entry": "in the headers of entries",
-    "configuration": "behind configurations",
-    "reserved": "in reserved fields of results",
-    "handshake": "behind the address in handshakes",
+    "entry": "in entry headers",
+    "configuration": "in configuration padding",
+    "reserved": "in reserved response fields",
+    "handshake": "in handshake padding",
 }
 
 
@@ -52,7 +52,7 @@ class Leaks:
         alike = [word for word, seen in (("text", self._text), ("pointers", self._addresses)) if seen]
         looks = f". Some look like {' and '.join(alike)}" if alike else ""
         total = sum(self._sizes.values())
-        return f"{total} bytes of its memory in unused fields: {', '.join(parts)}{looks}"
+        return f"{total} bytes of uninitialized memory: {', '.join(parts)}{looks}"
 
 
 def _times(number: int) -> str:

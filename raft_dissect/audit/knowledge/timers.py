@@ -17,8 +17,8 @@ SHORTEST_NS = 1_000_000
 _MAX_LEADERS = 1024
 
 TIMEOUT_TOLD = (
-    "The election timeout is taken as ten heartbeat intervals, which no release exceeds by default. Where that "
-    "interval is not known, it is estimated from how long followers waited."
+    "The election timeout is assumed to be ten heartbeat intervals, which no release exceeds by default. If the "
+    "interval is unknown, the timeout is estimated from how long followers waited before campaigning."
 )
 """What rules say of it."""
 

@@ -23,72 +23,71 @@ if TYPE_CHECKING:
 
 ASKED = Rule(
     "REPL-01",
-    "A follower refuses what it was asked",
+    "A follower rejects only indexes that it was sent",
     "warning",
-    "`rejected`, where it is not 0, is the prev_log_index of an AppendEntries or the last_index of an InstallSnapshot "
-    "that this leader has sent to this follower.",
-    "Raft 5.3; all releases answer so",
-    "A result that refuses, and all connections of the leader to the follower.",
-    "Requests may be seen after their results, so the rule waits, and finds nothing where any may be missing.",
-    "Server 3 refuses index 40, which leader 1 has not named to it.",
-    "The follower may get no entries any more, so that there is one copy of new data less.",
+    "A nonzero `rejected` is the prev_log_index of an AppendEntries, or the last_index of an InstallSnapshot, that "
+    "this leader sent to this follower.",
+    "Raft 5.3; observed in all releases",
+    "A rejection, and all connections from the leader to the follower.",
+    "A request can be captured after its response, so the verdict is deferred. The rule is skipped if requests may be "
+    "missing.",
+    "Server 3 rejected index 40, which leader 1 never sent to it.",
+    "Replication to the follower can stall, leaving new entries with one replica fewer.",
     fault="Follower rejected an index that was not sent",
 )
 STORED = Rule(
     "REPL-02",
-    "A follower can store what it is sent",
+    "A follower persists the entries that it receives",
     "warning",
-    "`rejected` is not the index behind prev_log_index: followers of canonical/raft say so that they could not write "
-    "the entries to their disk.",
+    "`rejected` is not prev_log_index + 1, which is how canonical/raft reports a failed disk write.",
     "observed in canonical/raft and dqlite, all releases",
-    "As REPL-01.",
-    "As REPL-01; requests with entries must have been sent behind the index before.",
-    "Server 3 could not store the entries behind 39 that leader 1 sent it (frame 881): it refuses index 40.",
-    "New data has one copy less as long as the disk takes nothing.",
+    "A rejection, and all connections from the leader to the follower.",
+    "Reported only if the leader sent entries directly after the preceding index, and no request may be missing.",
+    "Server 3 failed to persist the entries after index 39 from leader 1 (frame 881) and rejected index 40.",
+    "New entries have one replica fewer while disk writes fail.",
     fault="Follower failed to persist entries",
 )
 HINT = Rule(
     "REPL-03",
-    "A refusal tells how far the log reaches",
+    "A rejection reports where the follower's log ends",
     "error",
-    "last_log_index of a result that refuses a request of the same term is below `rejected`. Of an earlier term's "
-    "request it is not before what the follower has acknowledged: a note, as nobody uses it.",
-    "cowsql/raft v0.20.0 and later; others may name an index that is not below",
-    "A result that refuses, and the request.",
-    "A warning where the result is of another release, for which this is legal and only slow (B8). Refusals of "
-    "requests of earlier terms, and of snapshots, tell something else.",
-    "Server 3 refuses index 40 and names 44 as the end of its log in term 3.",
-    "None to data. The follower catches up slowly, and new data has one copy less meanwhile.",
+    "In a rejection of a current-term request, last_log_index is below `rejected`. For an earlier term's request it "
+    "is not below the acknowledged index (only a note, since leaders ignore it).",
+    "cowsql/raft v0.20.0 and later; other releases can report a higher index",
+    "A rejection and its request.",
+    "Only a warning for other releases, where this is legal but slow (B8). The index has a different meaning in "
+    "rejections of snapshots and of earlier terms' requests.",
+    "Server 3 rejected index 40 in term 3, but reported last_log_index 44.",
+    "No data loss. The follower catches up slowly, and new entries have one replica fewer until then.",
     ("EL-12", "LM-04"),
     fault="Wrong last_log_index in a rejection",
 )
 CHECKED = Rule(
     "REPL-05",
-    "A follower acknowledges only what it was sent",
+    "A follower acknowledges only entries that it was sent",
     "error",
-    "last_log_index of a result that acknowledges is not beyond what the leader of that term has sent to this follower "
-    "in it: entries, the entry before them, or a snapshot.",
-    "Raft 5.3: only what was found to match counts as replicated",
-    "Results, and all requests of the leader to the follower in its term.",
-    "The rule waits for packets that come late. It is a suspicion where a request may be missing, and only when the "
-    "leader then goes on with requests that end before the acknowledged index. Followers of "
-    "canonical/raft, and of cowsql/raft before v0.20.0, name the end of their log, checked or not (B1).",
-    "Server 2 acknowledges entries up to 45 in term 3, where leader 1 has sent it none behind 40.",
-    "The leader counts a copy that is not there, and can commit what is lost with the next failure.",
+    "An acknowledged last_log_index does not exceed the highest index that the term's leader sent to this follower, "
+    "as an entry, as prev_log_index or in a snapshot.",
+    "Raft 5.3: only matching entries count as replicated",
+    "Responses, and all requests from the leader to the follower in that term.",
+    "The verdict is deferred to allow for late packets. If a request may be missing, the finding is a suspect, and is "
+    "reported only if the leader's later requests end below the acknowledged index. canonical/raft, and cowsql/raft "
+    "before v0.20.0, acknowledge their last index whether or not it was verified (B1).",
+    "Server 2 acknowledged index 45 in term 3, but leader 1 had only sent it entries up to 40.",
+    "The leader counts a replica that does not exist, so one more failure can lose committed entries.",
     fault="Follower acknowledged entries that were not sent",
 )
 ANSWERED = Rule(
     "REPL-08",
-    "A follower answers",
+    "A follower responds to AppendEntries",
     "note",
-    "After AppendEntries a follower sends some result within three seconds. It is a warning where TCP had no need "
-    "to send it anything again meanwhile: then it has got the requests.",
-    "observed in all releases; none while it installs a snapshot, or when its term has changed",
-    "Both connections of a leader and a follower.",
-    "Nothing is found unless the follower says something else later on the same connection, and while a snapshot is on "
-    "its way.",
-    "Server 3 answers nothing for 3 s after leader 1 has sent it AppendEntries in term 3.",
-    "New data has one copy less; if a majority is silent nothing is committed.",
+    "A follower responds to AppendEntries within three seconds. Without TCP retransmissions in that time, the "
+    "requests were delivered and the finding is a warning.",
+    "observed in all releases, except during a snapshot installation or after a term change",
+    "The connections in both directions between leader and follower.",
+    "Requires a later message from the follower on the same connection. Skipped while a snapshot is in flight.",
+    "Server 3 did not respond for 3 s to AppendEntries from leader 1 in term 3.",
+    "New entries have one replica fewer. Commits stop if a majority is unresponsive.",
     fault="No response to AppendEntries",
 )
 _COWSQL = 2
@@ -187,7 +186,7 @@ class AnswerRules(Group):
         self.judge.find(
             HINT,
             step.place,
-            f"Server {follower} refuses index {rejected} and names {last} as the end of its log in term {step.term}.",
+            f"Server {follower} rejected index {rejected} in term {step.term}, but reported last_log_index {last}.",
             step.subject(rejected),
             sure=step.sure,
             severity="warning" if old else None,
@@ -199,17 +198,16 @@ class AnswerRules(Group):
         """Judge the end of a log as the refusal of an earlier term's request names it; cowsql names 0 there."""
         known = None if step.term is None else self.knowledge.durable.has(follower, step.term)
         if known is not None and last < known[0].log_index:
-            why, place = f"though it has acknowledged entry {known[0].log_index}", known[1].place
+            why, place = f"although it had acknowledged index {known[0].log_index}", known[1].place
         elif last >= _ADDRESSES:
-            why, place = "which no log reaches", None
+            why, place = "which is implausibly high", None
         else:
             return
         where = "" if place is None else f" (frame {place.frame})"
         self.judge.find(
             HINT,
             step.place,
-            f"Server {follower} names {last} as the end of its log when it refuses a request of an earlier term, "
-            f"{why}{where}.",
+            f"Server {follower} rejected a request from an earlier term with last_log_index {last}, {why}{where}.",
             step.subject(last),
             severity="note",
             evidence=(place,),
@@ -231,13 +229,13 @@ class AnswerRules(Group):
         brought = pair.brought.place(rejected - 1)
         if brought is None:
             rule = ASKED
-            message = f"Server {follower} refuses index {rejected}, which leader {leader} has not named to it."
+            message = f"Server {follower} rejected index {rejected}, which leader {leader} never sent to it."
             self.judge.hold(STORED)
         else:
             rule = STORED
             message = (
-                f"Server {follower} could not store the entries behind {rejected - 1} that leader {leader} sent it "
-                f"(frame {brought.frame}): it refuses index {rejected}."
+                f"Server {follower} failed to persist the entries after index {rejected - 1} from leader {leader} "
+                f"(frame {brought.frame}) and rejected index {rejected}."
             )
             self.judge.hold(ASKED)
         self.judge.find(rule, step.place, message, step.subject(rejected), evidence=(brought,), about=step.term)
@@ -283,11 +281,11 @@ class AnswerRules(Group):
             return
         old = step.version < _COWSQL
         message = (
-            f"Server {follower} acknowledges entries up to {last} in term {term}, where leader {leader} has sent it "
-            f"none behind {end}."
+            f"Server {follower} acknowledged index {last} in term {term}, but leader {leader} had only sent it "
+            f"entries up to {end}."
         )
         if old:
-            message += " Its release names the end of its log, checked or not."
+            message += " Its release acknowledges its last index without verifying it."
         sure = reason is None and step.sure and reign is not None and reign.sure
         self.judge.find(
             CHECKED, step.place, message, step.subject(last), sure=sure, evidence=(sent.end_place,), about=term
@@ -309,8 +307,8 @@ class AnswerRules(Group):
         self.judge.find(
             CHECKED,
             step.place,
-            f"Server {follower} acknowledges entries up to {last} in term {term}, which leader {leader} has not sent "
-            f"it yet: that one of its own comes only later (frame {first.frame}).",
+            f"Server {follower} acknowledged index {last} in term {term} before leader {leader} sent that entry "
+            f"(frame {first.frame}).",
             step.subject(last),
             sure=certain and step.sure and reign.sure,
             evidence=(first,),
@@ -377,8 +375,8 @@ class AnswerRules(Group):
         self.judge.find(
             ANSWERED,
             asked.place,
-            f"Server {follower} answers nothing for {duration(elapsed_ns / 1e9)} after leader {leader} has sent it "
-            f"{asked.message.name} in term {asked.term}.",
+            f"Server {follower} did not respond for {duration(elapsed_ns / 1e9)} to {asked.message.name} from leader "
+            f"{leader} in term {asked.term}.",
             Subject(follower, leader, asked.term, None),
             severity="warning" if received else None,
             evidence=(until,),

@@ -10,7 +10,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import TIMEOUT_TOLD
 from raft_dissect.audit.rule import Rule
-from raft_dissect.audit.words import id_of
+from raft_dissect.audit.words import id_of, servers_by_id
 from raft_dissect.cluster.leadership.storms import AUDIT_ROUNDS, STORM_TIMEOUTS, failed_rounds
 from raft_dissect.cluster.state.visibility import ends_of_all
 from raft_dissect.diagnosis.leaderless import without_leader
@@ -39,27 +39,27 @@ if TYPE_CHECKING:
 
 LEADER = Rule(
     "LIVE-02",
-    "There is a leader",
+    "The cluster has a leader",
     "warning",
-    "Nobody leads for an election timeout at most, or for two at the end of the capture.",
+    "The cluster is leaderless for at most one election timeout, or two at the end of the capture.",
     "Raft 5.2",
-    "Messages of leaders and of their followers, and an estimate of the election timeout.",
-    TIMEOUT_TOLD + " Nothing is said where packets are missing, or where the capture would not show a leader.",
+    "Messages from leaders and followers, and an estimate of the election timeout.",
+    TIMEOUT_TOLD + " Skipped if packets are missing, or if a leader would not be visible in the capture.",
     "No leader for 1.5 s: server 2, leader of term 2, lost its connections. Server 3 then led term 4.",
-    "Nothing can be written meanwhile; what clients sent last may be lost, if they were not told that it is stored.",
+    "Writes are unavailable. Writes that were not yet confirmed to the client can be lost.",
     fault="Cluster had no leader",
 )
 STORM = Rule(
     "LIVE-03",
-    "Elections end",
+    "Elections converge",
     "warning",
-    "Fewer than three rounds of votes or pre-votes within ten election timeouts elect nobody, until one does.",
+    "Fewer than three rounds of votes or pre-votes fail within ten election timeouts.",
     "Raft 5.2",
-    "Vote requests, their answers, and an estimate of the election timeout.",
+    "Vote requests, their responses, and an estimate of the election timeout.",
     TIMEOUT_TOLD,
     "7 rounds of votes by server 2 elected no leader in 4.4 s (terms 7 to 13). Most refusals came from server 3: "
     "the voter has a leader.",
-    "Nothing can be written until somebody is elected.",
+    "Writes are unavailable until a leader is elected.",
     ("EL-10", "MEM-05", "EL-07"),
     fault="Repeated failed elections",
 )
@@ -67,104 +67,104 @@ SPLIT = Rule(
     "LIVE-04",
     "Votes are not split",
     "note",
-    "No round of votes ends because the votes were split among several candidates.",
+    "No election fails because the votes are split between candidates.",
     "Raft 5.2",
-    "Vote requests of two candidates in one term, and their answers.",
-    "Only voters that were seen to vote for themselves or for another candidate of the term count.",
+    "Vote requests from two candidates in one term, and their responses.",
+    "Only voters that were seen voting for themselves or for a rival candidate are counted.",
     "The votes of term 4 were split among servers 1 and 3.",
-    "Nothing can be written until the next election.",
+    "Writes are unavailable until the next election.",
     ("EL-10", "MEM-05"),
     fault="Split vote",
 )
 LATENCY = Rule(
     "LIVE-06",
-    "How long commits take",
+    "Commit latency",
     "chat",
-    "Nothing: it gives figures about each leader whose entries are seen to be committed.",
+    "Measures each leader's commit latency.",
     "Raft 5.3",
-    "Entries, and messages of the leader that say how far it has committed.",
-    "Times are those at the place of the capture. An entry is committed after the last message that does not say so "
-    "and the answers of a majority, and before the first message that says so, which may be the next heartbeat.",
+    "Entries, and the leader's commit index in later messages.",
+    "Times are measured at the capture point. The lower bound is the later of the majority's acknowledgement and the "
+    "last message with a lower commit index. The upper bound is the first message that covers the entry, which may be "
+    "the next heartbeat.",
     "Commit latency of leader 1: p50 between 1.2 ms and 3.1 ms, p95 at most 9 ms.",
-    "None: it is how long each write takes.",
+    "None. Every write takes at least this long.",
     fault="Commit latency",
 )
 LAG = Rule(
     "LIVE-07",
     "Followers catch up",
     "warning",
-    "How far a follower is behind its leader does not grow from quarter to quarter of the capture to more than 64 "
-    "entries, and a follower whose snapshot was cut off is sent something when it is connected again.",
-    "Raft 5.3; C-Raft before 0.10.0 never sends a snapshot again",
-    "AppendEntries and results, or a snapshot that was cut off and the connections behind it.",
-    "Four quarters have to grow, and the last of them has to be the highest.",
-    "Server 3 is 900 entries behind leader 1 at the end, and was 120, 350 and 600 behind before.",
-    "New data has one copy less, and the follower may need a snapshot.",
+    "A follower's lag does not grow through all four quarters of the capture to more than 64 entries. After an "
+    "interrupted snapshot, replication resumes when the follower reconnects.",
+    "Raft 5.3; C-Raft before 0.10.0 never resends a snapshot",
+    "AppendEntries and responses, or an interrupted snapshot and the connections that follow it.",
+    "The peak lag must rise in every quarter, and the last sample must be the highest.",
+    "Server 3 ended 900 entries behind leader 1. Its peak lag in the earlier quarters was 120, 350 and 600.",
+    "New entries have one replica fewer, and the follower may need a snapshot.",
     ("REPL-08", "REPL-09"),
     fault="Follower does not catch up",
 )
 SILENT = Rule(
     "LIVE-08",
-    "Followers answer",
+    "Followers stay responsive",
     "warning",
-    "A follower whose TCP acknowledges AppendEntries for an election timeout answers one of them.",
+    "A follower whose host acknowledges AppendEntries at the TCP level responds within an election timeout.",
     "Raft 5.3",
-    "AppendEntries that TCP acknowledged, and the answers of another follower to the same leader.",
+    "AppendEntries with TCP ACKs, and another follower's responses to the same leader.",
     "A follower that stops responding is detected after 2 s. One that never responds is reported only if the capture "
     "has the responses of another follower. " + TIMEOUT_TOLD,
-    "Server 3 answers none of 40 requests of leader 1 in 4 s.",
-    "New data has one copy less; if a majority is silent nothing is committed.",
+    "Server 3 responded to none of 40 requests from leader 1 in 4 s.",
+    "New entries have one replica fewer. Commits stop if a majority is unresponsive.",
     ("REPL-08",),
     fault="Unresponsive follower",
 )
 FLAPPING = Rule(
     "LIVE-10",
-    "Leaders stay",
+    "Leadership is stable",
     "warning",
-    "Leadership changes fewer than three times within sixty election timeouts, those aside that a transfer asked for.",
+    "Leadership changes fewer than three times within sixty election timeouts, not counting transfers.",
     "Raft 5.6",
-    "Messages of leaders, and an estimate of the election timeout.",
+    "Messages from leaders, and an estimate of the election timeout.",
     TIMEOUT_TOLD,
     "Leadership changed 3 times in 13 s, to servers 1, 2 and 3, without a transfer.",
-    "None to data. At each change clients have to wait, and connect to another server.",
+    "No data loss. At each change, clients stall and must reconnect to the new leader.",
     fault="Frequent leader changes",
 )
 QUORUM = Rule(
     "LIVE-12",
-    "A majority of the voters is there",
+    "A quorum of voters is up",
     "warning",
-    "Where the capture ends without a leader for two election timeouts, a majority of the voters is heard behind the "
-    "first of them.",
+    "If the capture ends with no leader for two election timeouts, a majority of the voters is still sending after "
+    "the first timeout.",
     "Raft 5.2",
-    "The voters, and a time without a leader until the end of the capture, in which somebody asks for votes or "
-    "pre-votes.",
+    "The configuration, and a leaderless period with vote or pre-vote requests that lasts until the capture ends.",
     TIMEOUT_TOLD,
-    "Of 3 voters only server 1 is heard in the last 8 s: 2 and 3 are missing, and nobody can be elected.",
-    "Nothing can be written. If the missing servers have lost their disks, data is lost.",
+    "Only 1 of 3 voters sent messages in the last 8 s, so no leader can be elected. Missing: servers 2 and 3.",
+    "Writes are unavailable. Data is lost if the missing servers have lost their disks.",
     fault="Quorum lost",
 )
 IDLE = Rule(
     "LIVE-13",
-    "What an idle cluster costs",
+    "Idle traffic",
     "chat",
-    "Nothing: it gives figures about each leader whose heartbeat interval is known.",
+    "Measures each leader's heartbeat traffic.",
     "Protocol document section 3.3",
     "Heartbeats.",
-    "Sizes are those of Raft messages, without TCP and TLS.",
-    "An idle leader 1 sends 128 B to 2 followers every 100 ms: 1.25 KiB/s.",
-    "None: it is what the network carries without clients.",
+    "Sizes count Raft messages only, without TCP or TLS overhead.",
+    "When idle, leader 1 sends 128 B to 2 followers every 100 ms (1.25 KiB/s).",
+    "None. This is the network load without clients.",
     fault="Idle traffic",
 )
 EVEN = Rule(
     "LIVE-14",
     "The number of voters is odd",
     "note",
-    "The last configuration has an odd number of voters: an even one bears no more failures than one less.",
+    "The last configuration has an odd number of voters. An even number adds no fault tolerance.",
     "Raft 5.2",
-    "A configuration in a change or a snapshot.",
-    "Only the last configuration of the capture counts.",
-    "The configuration at 253 has 4 voters: two failures stop it, as with 3.",
-    "None to data. The cluster bears no more failures than with one voter less.",
+    "A configuration entry or a snapshot.",
+    "Only the last configuration in the capture is checked.",
+    "The configuration at index 253 has 4 voters and tolerates 1 failure, the same as with 3.",
+    "No data loss. The extra voter adds no fault tolerance.",
     fault="Even number of voters",
 )
 _FLAPPING_TIMEOUTS = 60
@@ -226,7 +226,7 @@ class AvailabilityRules(Group):
     def _again_and_again(self, times: Sequence[Leaderless]) -> None:
         """Further times without a leader are one finding that repeats."""
         longest = max((one.seconds for one in times), default=0.0)
-        text = f"No leader {len(times):,} more times, for {duration(longest)} at most."
+        text = f"The cluster had no leader {counted(len(times), 'more time')}, for up to {duration(longest)} each."
         for interval in times:
             self.judge.find(
                 LEADER,
@@ -323,8 +323,8 @@ class AvailabilityRules(Group):
         self.judge.find(
             LAG,
             last.place,
-            f"Server {pair.follower} is {last.entries} entries behind leader {pair.leader} at the end, and was "
-            f"{before} behind before, in equal times.",
+            f"Server {pair.follower} ended {last.entries} entries behind leader {pair.leader}. Its peak lag in the "
+            f"earlier quarters was {before}.",
             Subject(id_of(pair.follower), id_of(pair.leader)),
         )
 
@@ -351,9 +351,9 @@ class AvailabilityRules(Group):
         self.judge.find(
             LAG,
             snapshot.started,
-            f"{capital(server(pair[1]))} never gets what it misses: its snapshot from leader {pair[0]} was cut off, "
-            f"and it is sent nothing in {duration(seconds_between(back, reign.last))} since it was connected again "
-            f"(frame {back.frame}).",
+            f"{capital(server(pair[1]))} cannot catch up: its snapshot from leader {pair[0]} was interrupted, and "
+            f"nothing was sent in the {duration(seconds_between(back, reign.last))} after it reconnected (frame "
+            f"{back.frame}).",
             Subject(id_of(pair[1]), id_of(pair[0]), snapshot.term, snapshot.last_index),
             evidence=(back,),
             about="snapshot",
@@ -376,8 +376,8 @@ class AvailabilityRules(Group):
             self.judge.find(
                 SILENT,
                 pair.last,
-                f"{capital(server(pair.follower))} answers none of {counted(pair.requests, 'request')} of leader "
-                f"{pair.leader} in {duration(seconds_between(pair.place, pair.last))}.",
+                f"{capital(server(pair.follower))} responded to none of {counted(pair.requests, 'request')} from "
+                f"leader {pair.leader} in {duration(seconds_between(pair.place, pair.last))}.",
                 Subject(id_of(pair.follower), id_of(pair.leader)),
                 evidence=(pair.place,),
             )
@@ -396,8 +396,8 @@ class AvailabilityRules(Group):
             self.judge.find(
                 SILENT,
                 silence.place,
-                f"{capital(server(silence.follower))} does not respond to leader {silence.leader} for "
-                f"{duration(silence.seconds)}, although its host acknowledges the requests.",
+                f"{capital(server(silence.follower))} did not respond to leader {silence.leader} for "
+                f"{duration(silence.seconds)}, although its host kept sending TCP ACKs.",
                 Subject(id_of(silence.follower), id_of(silence.leader), silence.term),
                 evidence=(silence.ended,),
             )
@@ -492,13 +492,13 @@ class AvailabilityRules(Group):
         here = [id_ for id_ in voters if id_ in alive]
         if self.judge.holds(QUORUM, len(here) >= majority(len(voters))):
             return
-        missing = " and ".join(str(id_) for id_ in voters if id_ not in alive)
-        heard = servers(here) if here else "none"
+        missing = [id_ for id_ in voters if id_ not in alive]
         self.judge.find(
             QUORUM,
             interval.first,
-            f"Of {len(voters)} voters only {heard} is heard in the last "
-            f"{duration(seconds_between(interval.first, interval.last))}: {missing} missing, so nobody can be elected.",
+            f"Only {len(here)} of {len(voters)} voters sent messages in the last "
+            f"{duration(seconds_between(interval.first, interval.last))}, so no leader can be elected. Missing: "
+            f"{servers_by_id(missing)}.",
             Subject(None, None, None, configuration.conf_index),
             evidence=(configuration.place,),
         )
@@ -513,8 +513,8 @@ class AvailabilityRules(Group):
             self.judge.find(
                 IDLE,
                 pairs[0].place,
-                f"An idle leader {leader} sends {size(total)} to {counted(len(pairs), 'follower')} every "
-                f"{duration(heartbeat / SECOND_NS)}: {size(round(total * SECOND_NS / heartbeat))}/s.",
+                f"When idle, leader {leader} sends {size(total)} to {counted(len(pairs), 'follower')} every "
+                f"{duration(heartbeat / SECOND_NS)} ({size(round(total * SECOND_NS / heartbeat))}/s).",
                 Subject(id_of(leader)),
             )
 
@@ -529,8 +529,10 @@ class AvailabilityRules(Group):
         self.judge.find(
             EVEN,
             last.place,
-            f"The configuration at {last.conf_index} has {voters} voters: {counted(voters // 2, 'failure')} can stop "
-            f"it, as with {voters - 1}.",
+            f"The configuration at index {last.conf_index} has {voters} voters and tolerates "
+            f"{counted(voters // 2 - 1, 'failure')}, the same as with {voters - 1}."
+            if voters
+            else f"The configuration at index {last.conf_index} has no voters.",
             Subject(None, None, None, last.conf_index),
         )
 

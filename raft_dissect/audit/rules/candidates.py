@@ -23,58 +23,58 @@ if TYPE_CHECKING:
 
 SAME_REQUESTS = Rule(
     "EL-05",
-    "A candidate asks everybody the same",
+    "A candidate sends every voter the same request",
     "warning",
-    "All RequestVote of one candidate in one term, pre-votes left out, name the same last entry and the same "
-    "disrupt_leader.",
-    "all releases: one round per term, made at once",
-    "Two RequestVote of one candidate and term.",
-    "Pre-votes may be repeated in one term with another log, so they are not compared.",
-    "Candidate 2 names entry 40 of term 7 as its last one to server 3 in term 9, and entry 44 of term 7 to server 1 "
-    "(frame 881).",
-    "Voters may elect a server whose log they would refuse if they knew it.",
+    "All RequestVote messages from one candidate in one term, pre-votes excepted, have the same last entry and the "
+    "same disrupt_leader.",
+    "observed in all releases: one round per term, sent at once",
+    "Two RequestVote messages from one candidate in one term.",
+    "Pre-votes can be repeated within a term with a different log, so they are not compared.",
+    "Server 2 reported different last entries in term 9: entry 40 of term 7 to server 3, but entry 44 of term 7 to "
+    "server 1 (frame 881).",
+    "Voters can elect a server whose actual log they would reject.",
     fault="Inconsistent vote requests",
 )
 PRE_VOTE_FIRST = Rule(
     "EL-07",
-    "Pre-votes come before votes",
+    "A pre-vote precedes each election",
     "warning",
-    "In a cluster with pre-votes a candidate that has followed the leader of the term before asks for real votes only "
-    "after a majority has granted its pre-vote, unless disrupt_leader is set.",
+    "With pre-vote enabled, a follower of the previous term's leader requests votes only after a majority granted its "
+    "pre-vote, unless disrupt_leader is set.",
     "thesis 9.6",
-    "The voters, and all that they sent to the candidate; or one connection on which the candidate asked for a real "
-    "vote, and was there before.",
-    "A candidate whose real round found no winner goes on with a real one, so it must have followed a leader.",
-    "Server 3 asks for votes in term 9, though only 1 of 5 voters (itself included) granted its pre-vote.",
-    "None to data. A server that cannot be elected unseats the leader, and clients have to wait.",
+    "The configuration and all messages from the voters to the candidate; or one already open connection that carries "
+    "the candidate's vote request.",
+    "After a failed election a candidate retries without a pre-vote, so only former followers are checked.",
+    "Server 3 requested votes in term 9, although only 1 of 5 voters (itself included) granted its pre-vote.",
+    "No data loss. A server that cannot win disrupts the leader, and clients stall.",
     fault="Election without a pre-vote majority",
 )
 DISRUPTS = Rule(
     "EL-08",
-    "Only a leader's TimeoutNow lets a server disrupt it",
+    "disrupt_leader requires a TimeoutNow",
     "error",
-    "RequestVote with disrupt_leader comes from a server that was sent TimeoutNow in a lower term; since v0.11.3 it is "
-    "no pre-vote.",
+    "A server sets disrupt_leader only after it was sent TimeoutNow in a lower term, and since v0.11.3 never in a "
+    "pre-vote.",
     "thesis 4.2.3",
-    "All that the leader of the term before sent to the candidate, whom it followed.",
-    "Any TimeoutNow of a lower term will do. A pre-vote with disrupt_leader is a warning where the release is not "
-    "known to be v0.11.3 or later.",
-    "Server 3 asks for votes in term 9 with disrupt_leader, though leader 1 of term 8 sent it no TimeoutNow.",
-    "None to data. The leader is unseated without need, and clients have to wait.",
+    "All messages that the previous term's leader sent to the candidate.",
+    "Any TimeoutNow from a lower term satisfies the rule. A pre-vote with disrupt_leader is only a warning unless the "
+    "release is known to be v0.11.3 or later.",
+    "Server 3 requested votes in term 9 with disrupt_leader, although leader 1 of term 8 sent it no TimeoutNow.",
+    "No data loss. The leader is disrupted needlessly, and clients stall.",
     fault="Invalid use of disrupt_leader",
 )
 VOTERS = Rule(
     "EL-10",
     "Only voters take part in elections",
     "error",
-    "A server that is no voter according to the configuration in its own log grants no vote. If it asks for votes, "
-    "that is a warning. A candidate asks only voters of its own configuration.",
+    "A server that is a non-voter in its own configuration neither grants votes nor (a warning) requests them. A "
+    "candidate requests votes only from voters.",
     "thesis 4.2",
-    "The configuration, and what the server has of the log.",
-    "A server uses the configuration in its own log, so the entries that it has must be known: those that it has "
-    "acknowledged, or the last one that it names when that is committed.",
-    "Server 4 asks for votes in term 9, but is no voter in its own configuration.",
-    "With votes of others than the voters a minority can elect a second leader, and both commit different data.",
+    "The configuration, and the extent of the server's log.",
+    "A server uses the configuration in its own log, so its log must be known: from its acknowledgements, or from the "
+    "last entry in its vote request if that entry is committed.",
+    "Server 4 requested votes in term 9, but is not a voter in its own configuration.",
+    "Votes from non-voters let a minority elect a second leader, and the two leaders can commit different data.",
     fault="Non-voter involved in an election",
 )
 _DIRECT = layouts_of(Versions(CANONICAL, "v0.11.3"), Versions(DQLITE), Versions(COWSQL))
@@ -120,8 +120,8 @@ class CandidateRules(Group):
             self.judge.find(
                 SAME_REQUESTS,
                 asked.place,
-                f"Candidate {asked.candidate} names {_entry(asked)} as its last one to server {asked.voter} in term "
-                f"{asked.term}, and {_entry(other)} to server {other.voter} (frame {other.place.frame}).",
+                f"Server {asked.candidate} reported different last entries in term {asked.term}: {_entry(asked)} to "
+                f"server {asked.voter}, but {_entry(other)} to server {other.voter} (frame {other.place.frame}).",
                 Subject(asked.candidate, asked.voter, asked.term),
                 evidence=(other.place,),
                 about=asked.term,
@@ -137,7 +137,7 @@ class CandidateRules(Group):
         if self._followed(candidate, term - 1) is None:
             return
         if any(self._skips_pre_vote(real) for real in self.knowledge.votes.asked_in(candidate, term)):
-            self._may_not_ask(PRE_VOTE_FIRST, asked, " without having asked for pre-votes")
+            self._may_not_ask(PRE_VOTE_FIRST, asked, " without a pre-vote")
             return
         voters = self.knowledge.configurations.voters(-1 if asked.last is None else asked.last[1])
         if not voters:
@@ -151,7 +151,7 @@ class CandidateRules(Group):
         since = asked.place if pre is None else min(pre.first, asked.place)
         if self.judge.skips(PRE_VOTE_FIRST, self.knowledge.lines.misses_any(missing, candidate, since, asked.place)):
             return
-        why = f", though only {granted} of {len(voters)} voters (itself included) granted its pre-vote"
+        why = f", although only {granted} of {len(voters)} voters (itself included) granted its pre-vote"
         self._may_not_ask(PRE_VOTE_FIRST, asked, why)
 
     def _skips_pre_vote(self, real: Asked) -> bool:
@@ -170,7 +170,7 @@ class CandidateRules(Group):
         return self.knowledge.lines.hides_since(candidate, voter, heard, until) is None
 
     def _may_not_ask(self, rule: Rule, asked: Asked, why: str, *, sure: bool = True) -> None:
-        text = f"Server {asked.candidate} asks for votes in term {asked.term}{why}."
+        text = f"Server {asked.candidate} requested votes in term {asked.term}{why}."
         subject = Subject(asked.candidate, None, asked.term)
         self.judge.find(rule, asked.place, text, subject, sure=sure and asked.sure, about=asked.term)
 
@@ -195,8 +195,8 @@ class CandidateRules(Group):
             self.judge.find(
                 DISRUPTS,
                 asked.place,
-                f"Server {asked.candidate} asks for pre-votes in term {asked.term} with disrupt_leader: a "
-                "heartbeat of the leader may undo the transfer.",
+                f"Server {asked.candidate} requested pre-votes in term {asked.term} with disrupt_leader. A heartbeat "
+                "from the leader can abort the transfer.",
                 Subject(asked.candidate, None, asked.term),
                 sure=asked.sure,
                 severity="error" if known else "warning",
@@ -213,7 +213,7 @@ class CandidateRules(Group):
         reason = self.knowledge.lines.misses(reign.leader, asked.candidate, sent.first.time_ns, asked.place)
         if self.judge.skips(DISRUPTS, reason):
             return
-        why = f" with disrupt_leader, though leader {reign.leader} of term {reign.term} sent it no TimeoutNow"
+        why = f" with disrupt_leader, although leader {reign.leader} of term {reign.term} sent it no TimeoutNow"
         self._may_not_ask(DISRUPTS, asked, why, sure=reign.sure)
 
     def _asks_as_voter(self, asked: Asked) -> None:
@@ -229,8 +229,8 @@ class CandidateRules(Group):
             self.judge.find(
                 VOTERS,
                 asked.place,
-                f"Server {asked.candidate} asks server {asked.voter} for its vote in term {asked.term}, which is no "
-                "voter in the candidate's own configuration.",
+                f"Server {asked.candidate} requested a vote in term {asked.term} from server {asked.voter}, which is "
+                "not a voter in the candidate's configuration.",
                 Subject(asked.candidate, asked.voter, asked.term),
                 sure=asked.sure,
                 about=("asked", asked.term),
@@ -243,7 +243,7 @@ class CandidateRules(Group):
             self.judge.find(
                 VOTERS,
                 asked.place,
-                f"Server {asked.candidate} asks for votes in term {asked.term}, but is no voter in its own "
+                f"Server {asked.candidate} requested votes in term {asked.term}, but is not a voter in its own "
                 "configuration.",
                 Subject(asked.candidate, None, asked.term),
                 severity="warning",

@@ -9,7 +9,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.rule import Rule
-from raft_dissect.audit.words import listed
+from raft_dissect.audit.words import servers_by_id
 from raft_dissect.util.bounded import put
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import NEVER_NS
@@ -23,90 +23,92 @@ if TYPE_CHECKING:
 
 IN_LOG = Rule(
     "CM-01",
-    "A leader commits only what is in its log",
+    "A leader commits only entries in its log",
     "error",
-    "leader_commit is not beyond the last entry that the leader is known to have: by its AppendEntries to anybody in "
-    "its term, or by its request for votes.",
+    "leader_commit does not exceed the leader's last index, as shown by its AppendEntries or its vote request in that "
+    "term.",
     "Raft 5.3, figure 2",
-    "AppendEntries that reach to the end of the leader's log. Or else the voters, and all connections of the leader to "
-    "them since it stood for its term.",
-    "AppendEntries bring all that the leader has behind prev_log_index; only cowsql/raft since v0.20.0 holds entries "
-    "back, with 32 unacknowledged ones. Otherwise another voter must have what is committed, so the leader has sent "
-    "it: the rule waits for packets that come late, and finds nothing when any are missing.",
-    "Leader 1 sends commit index 50 in term 3, while its log is known to end at 44.",
-    "Followers apply entries that are not committed and may still be replaced, so that databases differ.",
+    "AppendEntries that reach the end of the leader's log; or the configuration and all connections from the leader "
+    "to the voters since its election.",
+    "AppendEntries carries every entry after prev_log_index, except that cowsql/raft since v0.20.0 stops at 32 "
+    "unacknowledged entries. In that case the leader must still have sent a committed entry to another voter. The "
+    "verdict is deferred to allow for late packets, and the rule is skipped if any are missing.",
+    "Leader 1 sent commit index 50 in term 3, but its log ends at index 44.",
+    "Followers apply uncommitted entries that can still be overwritten, so databases diverge.",
     fault="Commit index beyond the leader's log",
 )
 MAJORITY = Rule(
     "CM-02",
-    "A leader commits what a majority has acknowledged",
+    "A commit requires a majority",
     "error",
-    "When leader_commit names an entry of the leader's own term, a majority of the voters has acknowledged it in that "
-    "term; the leader counts itself.",
+    "When leader_commit points to an entry of the leader's term, a majority of the voters, leader included, has "
+    "acknowledged that entry in that term.",
     "Raft 5.3, 5.4.2, figure 2",
-    "The configuration, the entry, and the results of the voters. Where no configuration was seen, those count whom "
-    "the leader asked for votes: then it is a suspicion.",
-    "An acknowledgement does not count that was seen 100 ms and a round trip after its sender was told of the commit "
-    "index. Of those that are missing the capture must prove that they were not sent. All configurations count that "
-    "the leader may have used, and what it inherited from earlier leaders is no subject.",
-    "Leader 1 sends commit index 44 in term 3, which of the voters 1, 2 and 3 only 1 can have: the others have not "
-    "acknowledged it.",
-    "Clients are told that data is stored which is lost when the leader fails.",
+    "The configuration, the entry, and the voters' responses. Without a configuration, the recipients of the leader's "
+    "vote requests count as the voters, and the finding is a suspect.",
+    "An acknowledgement is too late only if it is captured more than 100 ms plus a round trip after its sender was "
+    "sent the commit index. The capture must prove that missing acknowledgements were never sent. Every configuration "
+    "that the leader may have used is tried, and an inherited commit index is not checked.",
+    "Leader 1 sent commit index 44 in term 3 without a majority. The voters are servers 1, 2 and 3; only server 1 can "
+    "have the entry.",
+    "Writes are confirmed to clients but lost if the leader fails.",
     ("REPL-05", "EL-11"),
     fault="Commit without a majority",
 )
 OWN_TERM = Rule(
     "CM-03",
-    "A leader counts only entries of its own term",
+    "A leader counts replicas only for entries of its own term",
     "error",
-    "When a leader's commit index grows in its term, the entry that it names has that term.",
+    "When a leader advances its commit index, the entry at the new index is from the leader's term.",
     "Raft 5.4.2, figure 8",
-    "Two values of leader_commit of one leader in one term, and the entry at the higher one.",
-    "The first commit index of a leader is inherited. Of two different ones in a term the higher was reached by "
-    "counting, so the order of packets does not matter. Releases before v0.17.1 count entries of earlier terms (B5).",
-    "Leader 1 raises its commit index from 38 to 40 in term 3, where entry 40 has term 2.",
-    "Clients are told that data is stored which the next leader may replace (Raft, figure 8).",
+    "Two values of leader_commit from one leader in one term, and the entry at the higher one.",
+    "A leader inherits its first commit index. Any higher one was reached by counting replicas, so packet order does "
+    "not matter. Releases before v0.17.1 also count entries of earlier terms (B5).",
+    "Leader 1 advanced its commit index from 38 to 40 in term 3, but entry 40 is from term 2.",
+    "Writes are confirmed to clients but can be overwritten by the next leader (Raft, figure 8).",
     fault="Entry of an earlier term committed by counting replicas",
 )
 BARRIER = Rule(
     "CM-04",
-    "A new leader commits nothing before an entry of its own",
+    "A new leader first commits an entry of its own term",
     "error",
-    "A leader's commit index grows in its term only to an entry behind all those of earlier terms that are known to be "
-    "in its log.",
+    "A leader advances its commit index only to an index after all entries of earlier terms in its log.",
     "Raft 5.4.2, 8",
-    "Two values of leader_commit of one leader in one term, and an entry of an earlier term behind the higher one.",
-    "As CM-03, which judges where the entry itself is known. A note where the leader's release is not known to have "
-    "the rule (v0.17.1 and later).",
-    "Leader 1 raises its commit index from 38 to 40 in term 3, while its log has entries of term 2 up to 44.",
-    "Clients are told that data is stored which the next leader may replace (Raft, figure 8).",
+    "Two values of leader_commit from one leader in one term, and an entry of an earlier term after the higher one.",
+    "Applies only if the entry at the commit index is unknown; otherwise CM-03 does. Only a note unless the leader's "
+    "release is known to be v0.17.1 or later.",
+    "Leader 1 advanced its commit index from 38 to 40 in term 3, but its log has entries of earlier terms up to index "
+    "44.",
+    "Writes are confirmed to clients but can be overwritten by the next leader (Raft, figure 8).",
     fault="New leader committed before an entry of its own term",
 )
 EXPOSED = Rule(
     "CM-05",
-    "A commit index reaches no entries that were not checked",
+    "A commit index covers only verified entries",
     "warning",
-    "leader_commit is not beyond the entries that AppendEntries bring or follow, where the follower is known to have "
-    "other entries than the leader there.",
-    "Raft 5.3, figure 2: min(leaderCommit, index of last new entry); cowsql/raft v0.21.0 and later do so",
-    "What the follower has acknowledged to an earlier leader, and those entries of both leaders.",
-    "Both leaders must have shown the term of the first entry behind the request, and they must differ; followers "
-    "that announce features take no more than they were sent.",
-    "Leader 3 sends server 2 commit index 45 behind entry 40 in term 5, where server 2 has other entries behind 40.",
-    "The follower may apply entries that its leader replaces, so that its database differs.",
+    "leader_commit does not exceed the last index that the AppendEntries covers, if the follower has conflicting "
+    "entries after that index.",
+    "Raft 5.3, figure 2: min(leaderCommit, index of last new entry); implemented in cowsql/raft v0.21.0 and later",
+    "The follower's acknowledgements to an earlier leader, and both leaders' entries at those indexes.",
+    "Both leaders must have sent the first entry after the request, with different terms. Followers that announce "
+    "features cap the commit index themselves, and are not reported.",
+    "Leader 3 sent commit index 45 to server 2 in term 5, in a request that ends at index 40. The follower has "
+    "conflicting entries up to index 45 (frame 881).",
+    "The follower can apply entries that the leader will overwrite, so its database diverges.",
     ("CM-01",),
     fault="Commit index covers a follower's conflicting entries",
 )
 FORWARD = Rule(
     "CM-06",
-    "The commit index goes on where it was under a new leader",
+    "A new leader recovers the commit index",
     "note",
-    "A new leader's commit index reaches the highest one of earlier leaders within three seconds.",
-    "Raft 5.4.2, 8: a new leader learns what is committed with its first own entry",
-    "A leader_commit of an earlier leader, and three seconds of a new one.",
-    "It may begin lower, so it is given time. Whether its log has the committed entries is judged by others.",
-    "Leader 3 of term 5 has commit index 40 after 3 s, where leader 1 of term 4 had 44 (frame 881).",
-    "None by itself. Clients wait until the new leader has committed an entry.",
+    "A new leader's commit index reaches the highest commit index of earlier leaders within three seconds.",
+    "Raft 5.4.2, 8: a new leader learns the commit index by committing an entry of its own term",
+    "A leader_commit from an earlier leader, and three seconds of traffic from the new one.",
+    "A new leader can start with a lower commit index, hence the delay. EL-12 checks that its log has the committed "
+    "entries.",
+    "Leader 3 of term 5 had commit index 40 after 3 s, but leader 1 of term 4 had reached 44 (frame 881).",
+    "No data loss by itself. Clients wait until the new leader commits an entry.",
     ("CM-01", "CM-02", "EL-12"),
     fault="New leader's commit index lags behind its predecessor's",
 )
@@ -165,8 +167,8 @@ class CommitRules(Group):
         commit = _Commit(leader, step.receiver, term, index, step.place, step.sure)
         if index > ends and self.knowledge.log_ends.is_beyond(step):
             message = (
-                f"Leader {leader} sends commit index {index} in term {term}, in AppendEntries that reach to the end of "
-                f"its log at {ends}."
+                f"Leader {leader} sent commit index {index} in term {term}, but the same AppendEntries shows that its "
+                f"log ends at index {ends}."
             )
             self._find(IN_LOG, commit, message, None, sure=step.sure)
             return
@@ -209,8 +211,8 @@ class CommitRules(Group):
         del self._claimed[step.line.number]
         if end < claimed.log_index:
             message = (
-                f"Leader {leader} sends commit index {claimed.log_index} in term {term}, and its log ends at {end} "
-                f"afterwards (frame {step.place.frame})."
+                f"Leader {leader} sent commit index {claimed.log_index} in term {term}, but a later request shows "
+                f"that its log ends at index {end} (frame {step.place.frame})."
             )
             self._find(IN_LOG, claimed, message, step.place, sure=claimed.sure)
 
@@ -236,8 +238,8 @@ class CommitRules(Group):
             if self.judge.skips(IN_LOG, self._hides_requests(commit, other)):
                 return
         message = (
-            f"Leader {commit.leader} sends commit index {commit.log_index} in term {commit.term}, while its log is "
-            f"known to end at {end}."
+            f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term}, but its log ends at "
+            f"index {end}."
         )
         self._find(IN_LOG, commit, message, reign.end_place, sure=commit.sure and reign.sure)
 
@@ -282,11 +284,13 @@ class CommitRules(Group):
             self._majority(commit, reign, final=final)
         elif term is not None:
             if not inherited:
-                message = f"{_raises(commit, lowest)}, where entry {commit.log_index} has term {term}."
+                message = f"{_raises(commit, lowest)}, but entry {commit.log_index} is from term {term}."
                 self._find(OWN_TERM, commit, message, place, sure=commit.sure and reign.sure)
         elif commit.log_index <= reign.old:
             if not inherited:
-                message = f"{_raises(commit, lowest)}, while its log has entries of earlier terms up to {reign.old}."
+                message = (
+                    f"{_raises(commit, lowest)}, but its log has entries of earlier terms up to index {reign.old}."
+                )
                 sure = commit.sure and reign.sure
                 old = not self._is_modern(commit.leader)
                 self._find(BARRIER, commit, message, place, sure=sure, note=old)
@@ -347,8 +351,9 @@ class CommitRules(Group):
         if self.judge.skips(MAJORITY, next((reason for reason in hidden if reason is not None), None)):
             return
         message = (
-            f"Leader {commit.leader} sends commit index {commit.log_index} in term {commit.term}, which of those that "
-            f"it had asked for votes, {listed(asked)}, only {listed(have)} can have: nobody else has acknowledged it."
+            f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term} without a majority. "
+            f"Its vote requests show that the voters include {servers_by_id(asked)}; only {servers_by_id(have)} can "
+            "have the entry."
         )
         self._find(MAJORITY, commit, message, reign.end_place, sure=False)
 
@@ -383,9 +388,11 @@ class CommitRules(Group):
             self.judge.skip(MAJORITY, hidden[0])
             return
         ids = voters[-1]
+        holders = f"only {servers_by_id(have)}" if have else "none of them"
         message = (
-            f"Leader {commit.leader} sends commit index {commit.log_index} in term {commit.term}, which of the voters "
-            f"{listed(ids)} only {listed(have) or 'nobody'} can have: the others have not acknowledged it."
+            f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term} without a majority. "
+            f"The voters are {servers_by_id(ids)}; {holders} can "
+            "have the entry."
         )
         known = all(self._hides_term(commit, id_) is None for id_ in ids - have)
         self._find(MAJORITY, commit, message, reign.end_place, sure=commit.sure and reign.sure and known)
@@ -431,9 +438,9 @@ class CommitRules(Group):
             self.judge.hold(EXPOSED)
             return
         message = (
-            f"Leader {commit.leader} sends server {commit.follower} commit index {commit.log_index} behind entry "
-            f"{ends} in term {commit.term}, where server {commit.follower} has other entries up to {last} "
-            f"(frame {place.frame})."
+            f"Leader {commit.leader} sent commit index {commit.log_index} to server {commit.follower} in term "
+            f"{commit.term}, in a request that ends at index {ends}. The follower has conflicting entries up to index "
+            f"{last} (frame {place.frame})."
         )
         self._find(EXPOSED, commit, message, place, sure=True)
 
@@ -458,11 +465,11 @@ class CommitRules(Group):
             self.judge.hold(FORWARD)
         else:
             message = (
-                f"Leader {commit.leader} of term {commit.term} has commit index {reign.commit} after "
-                f"{GRACE_NS // 10**9} s, where leader {leader} of term {term} had {index} (frame {place.frame})."
+                f"Leader {commit.leader} of term {commit.term} had commit index {reign.commit} after "
+                f"{GRACE_NS // 10**9} s, but leader {leader} of term {term} had reached {index} (frame {place.frame})."
             )
             self._find(FORWARD, commit, message, place, sure=True)
 
 
 def _raises(commit: _Commit, lowest: int | None) -> str:
-    return f"Leader {commit.leader} raises its commit index from {lowest} to {commit.log_index} in term {commit.term}"
+    return f"Leader {commit.leader} advanced its commit index from {lowest} to {commit.log_index} in term {commit.term}"

@@ -18,19 +18,19 @@ if TYPE_CHECKING:
 
 READABLE = Rule(
     "ENC-13",
-    "A server can read what others send it",
+    "Peers can decode each other's messages",
     "warning",
-    "No server sends another what the other's release cannot decode: RequestVote of 32 bytes to cowsql/raft since "
-    "v0.21.0, a version byte to canonical/raft before v0.17.1, TimeoutNow to canonical/raft before v0.9.15. Where only "
-    "some of the releases that the receiver may be cannot, it is a note.",
+    "No server sends what the receiver's release cannot decode: a 32-byte RequestVote to cowsql/raft since v0.21.0, a "
+    "version byte to canonical/raft before v0.17.1, or TimeoutNow to canonical/raft before v0.9.15.",
     "measured with the decoder of each release",
-    "Two servers that talk to each other, of which each has sent something that tells its release.",
-    "Releases are told apart by what they write, and pairs of which one writes nothing that tells are left out.",
-    "Server 2 cannot decode RequestVote of server 1: it closes the connection.",
-    "Votes or acknowledgements are lost, so that there may be no leader and nothing is committed.",
+    "Two connected servers that have each sent a message that identifies their release.",
+    "Releases are identified by their wire format, and pairs with an unidentified server are skipped. Only a note if "
+    "some of the receiver's possible releases can decode the message.",
+    "Server 2 cannot decode RequestVote from server 1: it closes the connection.",
+    "Votes or acknowledgements are lost, which can prevent elections and commits.",
     fault="Incompatible wire formats",
 )
-_CONSEQUENCES = {"refused": "it closes the connection", "read_beyond_end": "it reads beyond their end"}
+_CONSEQUENCES = {"refused": "it closes the connection", "read_beyond_end": "it reads past the end of the message"}
 
 
 class CompatibilityRules(Group):
@@ -65,8 +65,8 @@ class CompatibilityRules(Group):
         self.judge.find(
             READABLE,
             places[0],
-            f"Server {pair.reader} {'cannot' if pair.certain else 'perhaps cannot'} decode "
-            f"{' and '.join(pair.messages)} of server {pair.writer}: {_CONSEQUENCES[pair.consequence]}.",
+            f"Server {pair.reader} {'cannot' if pair.certain else 'may be unable to'} decode "
+            f"{' and '.join(pair.messages)} from server {pair.writer}: {_CONSEQUENCES[pair.consequence]}.",
             Subject(id_of(pair.writer), id_of(pair.reader)),
             severity=None if pair.certain else "note",
             evidence=places,

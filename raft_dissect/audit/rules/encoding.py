@@ -24,150 +24,149 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic, Malformed, Place, StreamEnd
 
 _SYNC = (
-    "Where packets are missing, or the capture begins midway, other bytes can be mistaken for a message. So a "
-    "message is judged only where one must begin: after a handshake, or after two messages that follow one another."
+    "After a gap, or at the start of a mid-connection capture, payload can be mistaken for a message. Messages are "
+    "therefore checked only at known boundaries: after a handshake, or after two consecutive messages."
 )
 TYPE = Rule(
     "ENC-01",
-    "The type of a message exists",
+    "The message type is valid",
     "error",
-    "Byte 0 of a preamble is a type from 1 to 6, and bytes 1 and 3 to 7 are zero. Types 7 to 13, which dqlite "
-    "reserves, are a note.",
+    "Preamble byte 0 is a type from 1 to 6, and bytes 1 and 3 to 7 are zero. Types 7 to 13, reserved by dqlite, are a "
+    "note.",
     "observed in every release: receivers close the connection otherwise",
     "Any message.",
     _SYNC,
-    "Server 2 sends server 1 what is no message: type 200, header of 40 bytes.",
-    "The receiver closes the connection and drops what it carries; with type 0 old releases abort.",
+    "Server 2 sent an invalid message to server 1: type 200, header of 40 bytes.",
+    "The receiver closes the connection and drops the messages in flight. Old releases abort on type 0.",
     fault="Unknown message type",
 )
 LENGTH = Rule(
     "ENC-02",
-    "The header of a message has a length that its type allows",
+    "The header length is valid for the message type",
     "error",
-    "A header is as long as some release writes it for its type. A header of more than 4 MiB, which "
-    "dqlite refuses in what follows v1.17.3 and v1.18.6, and no other release does, is a warning.",
-    "observed in every release; most read beyond the end of a header that is too short",
+    "The header has a length that some release writes for its type. More than 4 MiB, which only dqlite after v1.17.3 "
+    "and v1.18.6 rejects, is a warning.",
+    "observed in every release; most read past the end of a short header",
     "Any message.",
-    _SYNC + " A version byte that no known release writes may allow other lengths: then it is a note.",
-    "Server 2 sends RequestVote with a header of 8 bytes to server 1; releases write 32 or 40.",
-    "Receivers read memory beyond the header: they abort, or take what they find there for log indexes and terms.",
+    _SYNC + " Only a note if the version byte is unknown, since a new version may define other lengths.",
+    "Server 2 sent RequestVote with a header of 8 bytes to server 1; expected 32 or 40.",
+    "Receivers read past the header, and either abort or use arbitrary memory as indexes and terms.",
     fault="Invalid header length",
 )
 COUNT = Rule(
     "ENC-03",
-    "AppendEntries has as many entries as its header has room for",
+    "The entry count matches the header length",
     "error",
-    "The header of AppendEntries has 48 bytes and 16 for each of its entries. One without the 8 unused bytes at its "
-    "end is a warning: all releases read it, none writes it.",
-    "observed in every release; receivers take the number for 32 bits wide and read beyond the end",
-    "AppendEntries of which the first 40 bytes of the header were captured.",
+    "An AppendEntries header is 48 bytes plus 16 per entry. Omitting the 8 unused trailing bytes is a warning: all "
+    "releases accept that, but none sends it.",
+    "observed in every release; receivers treat the count as 32 bits and read past the end",
+    "The first 40 bytes of an AppendEntries header.",
     _SYNC,
-    "Server 1 sends AppendEntries to server 2 with 9 entries in a header of 64 bytes, which has room for 1.",
-    "Receivers store other entries than the leader sent, or abort.",
+    "Server 1 sent AppendEntries with 9 entries in a header that has room for 1 to server 2.",
+    "Receivers persist entries that the leader did not send, or abort.",
     fault="Entry count does not match the header length",
 )
 ENTRY_TYPE = Rule(
     "ENC-04",
-    "The type of an entry exists",
+    "The entry type is valid",
     "error",
-    "The type of an entry is 1, 2 or 3: command, barrier or change.",
+    "The entry type is 1 (command), 2 (barrier) or 3 (configuration change).",
     "observed in every release; most crash on any other type",
     "AppendEntries with entries.",
     _SYNC,
-    "Server 1 sends entry 40 of term 3 with type 9 to server 2.",
-    "Receivers abort, and abort again when the leader sends the entry once more.",
+    "Server 1 sent entry 40 of term 3 with type 9 to server 2.",
+    "Receivers abort, and abort again each time the leader resends the entry.",
     fault="Unknown entry type",
 )
 PAYLOAD = Rule(
     "ENC-05",
-    "What follows a header is as long as it says",
+    "The payload has its declared length",
     "error",
-    "The next message begins after the payload whose length the header gives. Two things are warnings: a payload of "
-    "more than 500 MiB, which dqlite refuses in what follows v1.17.3 and v1.18.6, and a message whose entries are all "
-    "empty, for which older releases free memory that they never set.",
-    "observed in every release",
+    "The next message starts where the declared payload ends. A payload over 500 MiB is a warning, as is a message "
+    "whose entries are all empty.",
+    "observed in every release; dqlite after v1.17.3 and v1.18.6 rejects larger payloads, and older releases free an "
+    "uninitialized pointer if all entries are empty",
     "AppendEntries with entries, or InstallSnapshot.",
-    _SYNC + " Declared lengths are used, so it does not matter what the snaplen cut off.",
-    "Server 1 sends AppendEntries to server 2 with 264 bytes of entries (frame 90), behind which no message begins.",
-    "Receivers cut the stream in the wrong places: entries are stored with the wrong data, or the connection ends.",
+    _SYNC + " Declared lengths are used, so snaplen truncation does not matter.",
+    "Server 1 sent AppendEntries with a payload of 264 bytes to server 2 (frame 90), but no valid message follows it.",
+    "Receivers lose the message boundaries, and either persist wrong entry data or close the connection.",
     fault="Invalid payload length",
 )
 ALIGNMENT = Rule(
     "ENC-06",
-    "The size of an entry is a multiple of 8",
+    "Entry sizes are multiples of 8",
     "error",
-    "All entries of a message but the last have sizes that are multiples of 8. Receivers look for each entry at such "
-    "a multiple, but senders do not pad the one before it. For the last entry it is only a warning, because it is "
-    "read correctly.",
-    "observed in every release; canonical/raft v0.9.0 sends such entries, and who receives them aborts",
+    "Every entry's size is a multiple of 8, because receivers assume that alignment and senders do not pad. For a "
+    "message's last entry, which is still read correctly, this is a warning.",
+    "observed in every release; canonical/raft v0.9.0 sends unaligned entries, and their receivers abort",
     "AppendEntries with entries.",
     _SYNC,
-    "Server 1 sends 8 entries to server 2, of which entry 5 has 100 bytes: its receiver reads what follows from the "
-    "wrong place.",
-    "Followers store wrong bytes for all entries behind it in the message, so that their databases differ or they "
-    "abort.",
+    "Server 1 sent 8 entries to server 2. Entry 5 has 100 bytes, so the receiver reads the following entries from the "
+    "wrong offset.",
+    "Followers persist wrong bytes for all later entries in the message, so their databases diverge or they abort.",
     fault="Entry size is not a multiple of 8",
 )
 VERSION = Rule(
     "ENC-08",
-    "The version byte is the one of the message's form",
+    "The version byte matches the message format",
     "warning",
-    "Version 2 stands in RequestVote of 40, RequestVoteResult of 24 and AppendEntriesResult of 32 bytes, and 0 in all "
-    "others, of any length. A version that no known release writes is a note.",
-    "observed: cowsql/raft trusts the byte since v0.20.0, and reads beyond the end of a header that is shorter",
+    "The version is 2 in a 40-byte RequestVote, a 24-byte RequestVoteResult or a 32-byte AppendEntriesResult, or else "
+    "0. An unknown version is a note.",
+    "observed: cowsql/raft since v0.20.0 trusts the byte, and reads past the end of a shorter header",
     "Any message.",
     _SYNC,
-    "Server 2 sends RequestVoteResult of 16 bytes with version 2 to server 1; that version has 24.",
-    "Receivers may read beyond the header, or refuse the message, so that votes and acknowledgements are lost.",
+    "Server 2 sent RequestVoteResult of 16 bytes with version 2 to server 1; that version has 24 bytes.",
+    "Receivers can read past the header or reject the message, which loses votes and acknowledgements.",
     fault="Unexpected version byte",
 )
 FLAGS = Rule(
     "ENC-09",
-    "Truths are 0 or 1, and only known bits are set",
+    "Booleans and flags have valid values",
     "warning",
-    "vote_granted is 0 or 1; flags and features have no bits but those that a release defines.",
+    "vote_granted is 0 or 1. flags and features contain only bits that some release defines.",
     "observed in every release",
-    "RequestVote, RequestVoteResult or AppendEntriesResult of a known form that was captured whole.",
+    "A complete RequestVote, RequestVoteResult or AppendEntriesResult in a known format.",
     _SYNC,
-    "Server 2 sends RequestVoteResult to server 1 with vote_granted 256.",
-    "None so far. A receiver of another release may understand something else.",
+    "Server 2 sent RequestVoteResult to server 1 with vote_granted 256.",
+    "None known. Another release could interpret the value differently.",
     fault="Invalid boolean or unknown flag",
 )
 CONFIGURATION = Rule(
     "ENC-10",
-    "A configuration is one that servers accept",
+    "Configurations are valid",
     "error",
-    "A configuration has format 1, servers whose ids and addresses are different and ids not 0, and roles from 0 to 2. "
-    "One without a voter, or padded to another size than the next multiple of 8, is a warning.",
-    "Raft thesis 4; observed: receivers close the connection, or abort for an id of 0",
-    "InstallSnapshot, or an entry with a configuration, captured whole.",
+    "A configuration has format 1, unique nonzero ids, unique addresses, and roles from 0 to 2. Having no voter, or "
+    "wrong padding, is a warning.",
+    "Raft thesis 4; observed: receivers close the connection, or abort on id 0",
+    "A complete InstallSnapshot or configuration entry.",
     _SYNC,
-    "Server 1 sends a configuration to server 2 in which 2 servers have the id 3.",
-    "Servers refuse the configuration or abort, and who stores it cannot start again.",
+    "Server 1 sent configuration 40 to server 2, in which 2 servers have the id 3.",
+    "Servers reject the configuration or abort. A server that persists it cannot restart.",
     fault="Invalid configuration",
 )
 CONTENT = Rule(
     "ENC-11",
-    "Entries hold what their types say",
+    "Entry data matches the entry type",
     "warning",
-    "The data of a change decodes as a configuration, and that of a barrier has 8 bytes.",
+    "A configuration entry decodes as a configuration, and a barrier has 8 bytes.",
     "observed in every release",
-    "AppendEntries with a barrier or a change.",
+    "AppendEntries with a barrier or a configuration entry.",
     _SYNC,
-    "Server 1 sends entry 40, a change, to server 2: its 64 bytes are no configuration.",
-    "A change that cannot be read is stored and never takes effect, or followers abort.",
+    "Server 1 sent configuration entry 40 to server 2, but its 64 bytes are not a valid configuration.",
+    "Followers abort, or persist a membership change that never takes effect.",
     fault="Entry data does not match its type",
 )
 SNAPSHOT = Rule(
     "ENC-12",
-    "The header of InstallSnapshot has room for its configuration",
+    "The InstallSnapshot header fits its configuration",
     "error",
-    "The header of InstallSnapshot is 48 or 56 bytes longer than the configuration in it.",
-    "observed in every release; most read beyond the end of the header",
+    "An InstallSnapshot header is 48 or 56 bytes longer than its configuration.",
+    "observed in every release; most read past the end of the header",
     "InstallSnapshot.",
     _SYNC,
-    "Server 1 sends InstallSnapshot to server 2 whose configuration does not fit into its header of 120 bytes.",
-    "The follower cannot install the snapshot, and stays without the data.",
+    "Server 1 sent InstallSnapshot with a configuration of 80 bytes to server 2 in a header of 160 bytes, which "
+    "leaves 32 extra bytes.",
+    "The follower cannot install the snapshot, and so cannot catch up.",
     fault="Configuration does not fit in the InstallSnapshot header",
 )
 _BARRIER_SIZE = 8
@@ -260,7 +259,7 @@ class EncodingRules(Group):
     def _preamble(self, step: Step) -> None:
         type_, version, length, zero = step.message.preamble
         if type_ in table.RESERVED:
-            self._find(TYPE, step, f"a message of type {type_}, which no known release sends,", severity="note")
+            self._find(TYPE, step, f"a message of reserved type {type_}", severity="note")
             return
         good = self._reserved(step, zero)
         good = self._length(step, type_, version, length) and good
@@ -274,7 +273,7 @@ class EncodingRules(Group):
         if zero:
             self.judge.hold(TYPE)
         else:
-            self._find(TYPE, step, f"{step.message.name} whose type is followed by bytes that are not zero")
+            self._find(TYPE, step, f"{step.message.name} with nonzero reserved preamble bytes")
         return zero
 
     def _length(self, step: Step, type_: int, version: int, length: int) -> bool:
@@ -288,7 +287,7 @@ class EncodingRules(Group):
             LENGTH,
             step,
             f"{step.message.name} with a header of {length} bytes",
-            f"; releases write {_lengths(type_)}",
+            f"; expected {_lengths(type_)}",
             severity="note" if newer else None,
         )
         return False
@@ -296,13 +295,15 @@ class EncodingRules(Group):
     def _too_long(self, line: Coverage, preamble: wire.Preamble, place: Place) -> bool:
         if preamble.header_length <= table.MOST_HEADER:
             return False
-        what = f"{receiver_of(line)} a header of {preamble.header_length} bytes"
+        what = f"a header of {preamble.header_length} bytes to {receiver_of(line)}"
         self._too_large(LENGTH, line, place, what, table.MOST_HEADER)
         return True
 
     def _too_large(self, rule: Rule, line: Coverage, place: Place, what: str, most: int) -> None:
-        who = "what follows dqlite v1.17.3 and v1.18.6"
-        text = f"{capital(sender_of(line))} sends {what}; {who} closes the connection for more than {most}."
+        text = (
+            f"{capital(sender_of(line))} sent {what}. dqlite after v1.17.3 and v1.18.6 closes the connection above "
+            f"{most} bytes."
+        )
         self.judge.find(rule, place, text, Subject(line.sender, line.receiver), severity="warning", about="long")
 
     def _version(self, step: Step, type_: int, version: int, length: int) -> bool:
@@ -314,9 +315,9 @@ class EncodingRules(Group):
         if version not in table.VERSIONS:
             self._find(VERSION, step, what, "; no known release writes that version", severity="note")
         elif lengths:
-            self._find(VERSION, step, what, f"; that version has {_words(lengths)}")
+            self._find(VERSION, step, what, f"; that version has {_words(lengths)} bytes")
         else:
-            self._find(VERSION, step, what, "; that message has version 0 in all releases")
+            self._find(VERSION, step, what, "; all releases use version 0 for this message")
         return False
 
     def _malformed(self, line: Coverage, diagnostic: Diagnostic, malformed: Malformed, preamble: wire.Preamble) -> None:
@@ -325,14 +326,15 @@ class EncodingRules(Group):
             self.judge.skip(rule, "begun_midway" if line.lost is None else "gap")
             return
         carrier = self._carriers.get(line.number)
-        text = f"{capital(sender_of(line))} sends {receiver_of(line)} {_broken_words(diagnostic.detail)}."
+        detail = diagnostic.detail.removeprefix("no message: ")
+        text = f"{capital(sender_of(line))} sent an invalid message to {receiver_of(line)}: {detail}."
         evidence: tuple[Place, ...] = ()
         if rule is TYPE and carrier is not None and not _is_sane(preamble):
             place, type_, size = carrier
             rule, evidence = PAYLOAD, (place,)
             text = (
-                f"{capital(sender_of(line))} sends {receiver_of(line)} {table.MESSAGE_NAMES[type_]} with {size} bytes "
-                f"behind its header (frame {place.frame}), behind which no message begins."
+                f"{capital(sender_of(line))} sent {table.MESSAGE_NAMES[type_]} with a payload of {size} bytes to "
+                f"{receiver_of(line)} (frame {place.frame}), but no valid message follows it."
             )
         self.judge.find(
             rule,
@@ -355,7 +357,7 @@ class EncodingRules(Group):
         if left == _TRAILER:
             self.judge.hold(COUNT)
         elif left == 0:
-            what = f"AppendEntries with {n_entries} entries and without the 8 bytes at its end that all releases write"
+            what = f"AppendEntries with {n_entries} entries but without the usual 8 trailing bytes"
             self._find(COUNT, step, what, severity="warning")
         elif _is_length(step.type, step.message.preamble.header_length):
             room = n_entries + left // table.ENTRY_LENGTH
@@ -407,12 +409,12 @@ class EncodingRules(Group):
                 ALIGNMENT,
                 step,
                 f"{n_entries} entries",
-                f", of which entry {first + number} has {size} bytes: its receiver reads what follows from the wrong "
-                "place",
+                f". Entry {first + number} has {size} bytes, so the receiver reads the following entries from the "
+                "wrong offset",
             )
         else:
             what = f"entry {first + number} with {size} bytes"
-            after = ", no multiple of 8: with another one behind it the receiver would read that from the wrong place"
+            after = ". The size is not a multiple of 8, so any following entry would be read from the wrong offset"
             self._find(ALIGNMENT, step, what, after, severity="warning", about="last")
 
     def _payload(self, step: Step, what: str) -> None:
@@ -422,7 +424,7 @@ class EncodingRules(Group):
         elif self._too_much(step.line, what, size, step.place):
             pass
         elif not size and step.type == table.APPEND_ENTRIES:
-            after = ", of which none has data: most releases free memory then that they never set"
+            after = ", all of them empty. Most releases then free an uninitialized pointer"
             self._find(PAYLOAD, step, what, after, severity="warning", about="empty")
         else:
             self.judge.hold(PAYLOAD)
@@ -437,7 +439,7 @@ class EncodingRules(Group):
         if size == _BARRIER_SIZE:
             self.judge.hold(CONTENT)
         else:
-            self._find(CONTENT, step, f"entry {index}, a barrier, with {size} bytes", "; all releases write 8")
+            self._find(CONTENT, step, f"barrier entry {index} with {size} bytes", "; expected 8")
 
     def _change(self, step: Step, number: int, index: int, size: int) -> None:
         data = step.message.changes.get(number, b"" if not size else None)
@@ -446,7 +448,8 @@ class EncodingRules(Group):
             return
         servers = step.message.change(number)
         if servers is None:
-            self._find(CONTENT, step, f"entry {index}, a change", f": its {size} bytes are no configuration")
+            after = f", but its {size} bytes are not a valid configuration"
+            self._find(CONTENT, step, f"configuration entry {index}", after)
             return
         self.judge.hold(CONTENT)
         padding = wire.configuration_padding(data)
@@ -466,12 +469,12 @@ class EncodingRules(Group):
             self.judge.hold(SNAPSHOT)
         elif _is_length(step.type, len(header)):
             what = f"InstallSnapshot with a configuration of {length} bytes"
-            self._find(SNAPSHOT, step, what, f" in a header of {len(header)}; {left} more stand behind it")
+            self._find(SNAPSHOT, step, what, f" in a header of {len(header)} bytes, which leaves {left} extra bytes")
         data = header[_HEAD : _HEAD + length]
         try:
             servers = wire.decode_configuration(data)
         except wire.MalformedError as error:
-            self._find(CONFIGURATION, step, "a snapshot", f" whose configuration does not decode: {error.detail}")
+            self._find(CONFIGURATION, step, "a snapshot", f" with an invalid configuration: {error.detail}")
             return
         padding = wire.configuration_padding(data)
         what = f"configuration {step.fields['conf_index']} in a snapshot"
@@ -484,9 +487,9 @@ class EncodingRules(Group):
         if wrong is not None:
             self._find(CONFIGURATION, step, what, wrong)
         elif all(server.role != table.VOTER for server in servers):
-            self._find(CONFIGURATION, step, what, ", in which nobody votes", severity="warning", about="voters")
+            self._find(CONFIGURATION, step, what, ", which has no voters", severity="warning", about="voters")
         elif size % 8 or padding >= 8:
-            after = f" with {padding} bytes behind its last server; all releases fill it up to a multiple of 8"
+            after = f" with {padding} bytes of padding; all releases pad to the next multiple of 8"
             self._find(CONFIGURATION, step, what, after, severity="warning", about="size")
         else:
             self.judge.hold(CONFIGURATION)
@@ -529,7 +532,7 @@ class EncodingRules(Group):
         self.judge.find(
             rule,
             step.place,
-            f"{capital(sender_of(step.line))} sends {what} to {receiver_of(step.line)}{after}.",
+            f"{capital(sender_of(step.line))} sent {what} to {receiver_of(step.line)}{after}.",
             step.subject(),
             sure=step.sure,
             severity=severity,
@@ -552,9 +555,9 @@ def _is_length(type_: int, length: int) -> bool:
 
 def _lengths(type_: int) -> str:
     if type_ == table.APPEND_ENTRIES:
-        return "48, and 16 for each entry"
+        return "48 plus 16 per entry"
     if type_ == table.INSTALL_SNAPSHOT:
-        return "56 or 48, and the configuration"
+        return "48 or 56 plus the configuration"
     return _words({size for number, _, size in _LIMITED if number == type_})
 
 
@@ -569,11 +572,6 @@ def _broken_rule(malformed: Malformed, preamble: wire.Preamble) -> Rule:
     if malformed.part == "preamble" or not _is_length(preamble.type, preamble.header_length):
         return LENGTH
     return COUNT if preamble.type == table.APPEND_ENTRIES else SNAPSHOT
-
-
-def _broken_words(detail: str) -> str:
-    """The engine's words for bytes that are no message, in the middle of a sentence."""
-    return f"what is {detail}" if detail.startswith("no message") else f"a message that contradicts itself: {detail}"
 
 
 def _is_sane(preamble: wire.Preamble) -> bool:

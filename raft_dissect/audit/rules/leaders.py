@@ -19,57 +19,57 @@ if TYPE_CHECKING:
 
 ONE_LEADER = Rule(
     "EL-01",
-    "One leader in each term",
+    "At most one leader per term",
     "error",
-    "AppendEntries, InstallSnapshot and TimeoutNow of one term come from one server.",
+    "All AppendEntries, InstallSnapshot and TimeoutNow messages of one term come from one server.",
     "Raft 5.2: Election Safety",
-    "Messages of leaders whose senders are known.",
-    "The order of packets does not matter. A sender whose id is inferred makes it a suspicion.",
-    "Servers 1 (frame 881) and 3 both act as leader of term 9.",
-    "Both leaders can commit different entries under the same index: data is lost, or databases differ.",
+    "Leader messages with known senders.",
+    "Packet order does not matter. If a sender's id is inferred, the finding is a suspect.",
+    "Server 1 (frame 881) and server 3 both acted as leader in term 9.",
+    "The two leaders can commit different entries at the same index, so data is lost or databases diverge.",
     ("EL-02", "EL-03", "EL-06", "EL-10", "EL-11", "MEM-06", "MON-01"),
     fault="Two leaders in one term",
 )
 MAJORITY = Rule(
     "EL-11",
-    "A leader was elected by a majority",
+    "A leader is elected by a majority",
     "error",
-    "A server leads a term only after a majority of the voters, itself included, has granted it the vote of that term.",
+    "A server becomes leader only after a majority of the voters, itself included, voted for it in that term.",
     "Raft 5.2",
-    "The voters, and all that each of them sent to the leader. Where no configuration was seen, those count whom it "
-    "asked: then it is a suspicion.",
-    "Not evaluated unless all connections from voters whose vote is missing were captured all the while. A vote that "
-    "is seen after the leader's first AppendEntries to the voter was not needed.",
-    "Server 3 leads term 9 with 2 votes of 5 voters (itself included).",
-    "Another server can win the same majority, so that two leaders commit different data.",
+    "The configuration, and all messages from the voters to the leader. Without a configuration, the recipients of "
+    "its vote requests count as the voters, and the finding is a suspect.",
+    "Skipped unless the connections from all voters without a vote were captured throughout. A vote captured after "
+    "the leader's first AppendEntries to that voter is not counted.",
+    "Server 3 became leader of term 9 with only 2 of 5 votes (its own included).",
+    "Another server can also win the term, and the two leaders can commit different data.",
     fault="Leader elected without a majority",
 )
 COMPLETE = Rule(
     "EL-12",
-    "A leader has all that is committed",
+    "A leader has all committed entries",
     "error",
-    "The last entry that a leader named when it asked for votes is not before an entry that was committed in a lower "
-    "term.",
+    "The last entry in a leader's vote request is at least as recent as every entry committed in a lower term.",
     "Raft 5.4: Leader Completeness",
-    "RequestVote of a leader, and entries that leaders of lower terms said to be committed.",
-    "A commit index on the wire is a lower bound, and terms tell the order. A candidate that "
-    "understated its own log is for MON-04.",
-    "Leader 3 of term 9 had a log up to 40 of term 7 when it was elected, but entry 44 of term 8 was committed in term "
-    "8 (frame 881).",
-    "Committed data is deleted: clients were told that it is stored.",
+    "The leader's RequestVote, and commit indexes from leaders of lower terms.",
+    "A commit index on the wire is a lower bound, and terms establish the order. MON-04 covers a candidate that "
+    "understates its own log.",
+    "Server 3 was elected in term 9 with a log that ends at entry 40 of term 7, but entry 44 of term 8 was committed "
+    "in term 8 (frame 881).",
+    "Committed entries are deleted, so confirmed writes are lost.",
     ("CM-02", "CM-03", "CM-04", "EL-04", "EL-11", "MON-04", "REPL-05", "EL-01"),
     fault="Leader lacks committed entries",
 )
 STEPS = Rule(
     "EL-13",
-    "Terms rise step by step",
+    "Terms increase at a plausible rate",
     "warning",
-    "A server's term rises by no more elections than there was time for since it was seen last.",
+    "A server's term rises by no more than the number of elections that fit in the elapsed time.",
     "Raft 5.2",
-    "Two messages of one server, and the interval of heartbeats.",
-    "An election takes at least the time of one heartbeat. Elections that the capture does not show are allowed for.",
-    "Server 3 shows term 900, 2.0 s after term 9 (frame 881): too many elections for that time.",
-    "None by itself. A term near its largest value would stop elections for ever.",
+    "Two messages from one server, and the heartbeat interval.",
+    "Each election is assumed to take at least one heartbeat interval. The limit allows for elections that the "
+    "capture does not show.",
+    "Server 3 reached term 900 only 2.0 s after term 9 (frame 881), too fast for that many elections.",
+    "None by itself. A term near the maximum value would prevent all further elections.",
     fault="Implausible term jump",
 )
 _SERVERS = 16
@@ -110,8 +110,8 @@ class LeaderRules(Group):
         self.judge.find(
             STEPS,
             step.place,
-            f"Server {step.sender} shows term {term}, {elapsed / 1e9:.1f} s after term {before} (frame {place.frame}): "
-            "too many elections for that time.",
+            f"Server {step.sender} reached term {term} only {elapsed / 1e9:.1f} s after term {before} (frame "
+            f"{place.frame}), too fast for that many elections.",
             step.subject(),
             evidence=(place,),
         )
@@ -135,7 +135,7 @@ class LeaderRules(Group):
         self.judge.find(
             ONE_LEADER,
             step.place,
-            f"Servers {first}{where} and {leader} both act as leader of term {term}.",
+            f"Server {first}{where} and server {leader} both acted as leader in term {term}.",
             Subject(leader, first, term),
             sure=step.sure and other is not None and other.sure,
             evidence=() if other is None else (other.first,),
@@ -177,7 +177,8 @@ class LeaderRules(Group):
         self.judge.find(
             MAJORITY,
             place,
-            f"Server {leader} leads term {term} with {granted} votes of {len(voters)} voters (itself included).",
+            f"Server {leader} became leader of term {term} with only {granted} of {len(voters)} votes (its own "
+            "included).",
             Subject(leader, None, term),
             sure=sure and bool(known),
             evidence=(asked,),
@@ -204,8 +205,8 @@ class LeaderRules(Group):
         self.judge.find(
             COMPLETE,
             place,
-            f"Leader {leader} of term {term} had a log up to {last[1]} of term {last[0]} when it was elected, but "
-            f"entry {committed.log_index} of term {committed.term} was committed in term {committed.leader_term} "
+            f"Server {leader} was elected in term {term} with a log that ends at entry {last[1]} of term {last[0]}, "
+            f"but entry {committed.log_index} of term {committed.term} was committed in term {committed.leader_term} "
             f"(frame {committed.place.frame}).",
             Subject(leader, None, term, committed.log_index),
             sure=sure,

@@ -24,16 +24,16 @@ if TYPE_CHECKING:
 
 UNUSED = Rule(
     "ENC-07",
-    "Bytes without a meaning are zero",
+    "Unused bytes are zero",
     "note",
-    "The unused bytes of headers, entries, configurations and handshakes are zero; what stands there otherwise comes "
-    "from the memory of the server. It is a warning where it looks like text or like pointers.",
+    "Unused bytes in headers, entries, configurations and handshakes are zero, not uninitialized memory. Leaks that "
+    "look like text or pointers are a warning.",
     "observed in all releases of canonical/raft and dqlite, and in cowsql/raft before v0.22.1",
-    "Any message with unused bytes. The data of barriers, which is of no meaning either, is not looked at.",
-    "All messages of one server are one finding.",
-    "Server 1 leaks 1044 bytes of its memory in unused fields: 928 behind the entries of AppendEntries, "
-    "116 in entries.",
-    "None to the database. What the server had in memory, perhaps data or secrets, can be read on the network.",
+    "Any message with unused bytes. Barrier data is also unused, but is not checked.",
+    "All leaks from one server are reported as one finding.",
+    "Server 1 leaked 1044 bytes of uninitialized memory: 928 at the end of headers (116 times), 116 in entry headers "
+    "(58 times).",
+    "None to the database. Process memory, possibly with data or secrets, is exposed on the network.",
     fault="Uninitialized memory in unused fields",
 )
 
@@ -76,7 +76,7 @@ class LeakRules(Group):
             self.judge.find(
                 UNUSED,
                 leaks.first,
-                f"Server {server} leaks {leaks.words}.",
+                f"Server {server} leaked {leaks.words}.",
                 Subject(id_of(server)),
                 severity="warning" if leaks.telling else "note",
                 evidence=(leaks.last,),

@@ -25,58 +25,59 @@ if TYPE_CHECKING:
 
 HEARTBEATS = Rule(
     "LIVE-01",
-    "A leader's messages come regularly",
+    "Heartbeats are regular",
     "warning",
-    "On one connection and in one term, AppendEntries follows AppendEntries within three heartbeat intervals.",
+    "Consecutive AppendEntries on one connection in one term are at most three heartbeat intervals apart.",
     "Raft 5.2",
-    "AppendEntries on one connection, and the heartbeat interval: the median time to AppendEntries without entries, "
-    "of five at least. Of a leader that is too busy for them, ten times its pace counts, and half a second at least.",
-    "Times in which packets are missing from the capture are left out. Leaders send heartbeats after one to two "
-    "intervals, so three are no delay yet that would make anybody impatient.",
-    "Leader 1 sends server 2 nothing for 420 ms, with heartbeats every 100 ms.",
-    "None to data. Followers may believe that the leader is gone, and elect another one.",
+    "AppendEntries on one connection, and the heartbeat interval (the median of at least five). For a leader too busy "
+    "to send heartbeats, ten times its median message interval is used, but at least 0.5 s.",
+    "Periods with missing packets are skipped. Leaders send a heartbeat after one to two intervals, so the limit of "
+    "three leaves a margin.",
+    "Leader 1 sent nothing to server 2 for 420 ms (heartbeat interval: 100 ms).",
+    "No data loss. Followers can time out and start an election.",
     fault="Gap in heartbeats",
 )
 STARVED = Rule(
     "LIVE-05",
-    "Who is granted a pre-vote may count it",
+    "A candidate can count granted pre-votes",
     "warning",
-    "A pre-vote that is granted is not answered with a term that is below the candidate's own in three rounds of a "
-    "candidate that goes on with no election.",
-    "C-Raft since 0.14.0 answers with the term of the request",
-    "Pre-vote requests and their answers.",
-    "Before 0.14.0 a voter answers with its own term, which is lower by one usually: only a lower one is ignored.",
-    "Candidate 2 cannot count the pre-votes of server 3, which answers with term 4 to requests of term 7.",
-    "Nothing can be written until somebody is elected.",
+    "A voter does not grant three consecutive pre-votes with a term below the candidate's, which the candidate "
+    "ignores as stale.",
+    "C-Raft since 0.14.0 responds with the request's term",
+    "Pre-vote requests and their responses.",
+    "Before 0.14.0 a voter responds with its own term, usually one below the request's. Only still lower terms are "
+    "reported.",
+    "Server 2 ignored pre-votes from server 3 in 3 rounds, because the responses have term 4 and the requests term 7.",
+    "Writes are unavailable until a leader is elected.",
     fault="Granted pre-votes were not counted",
 )
 ALONE = Rule(
     "LIVE-09",
-    "Who is heard by no majority leads no more",
+    "A leader without a quorum steps down",
     "warning",
-    "A leader does not go on to send AppendEntries for another election timeout when no majority of the voters has "
-    "answered it for two.",
+    "After two election timeouts without responses from a majority, a leader stops sending AppendEntries within one "
+    "more timeout.",
     "Raft 6; C-Raft's leaders step down after one to two election timeouts",
-    "The voters, their connections to the leader, and the heartbeat interval.",
-    "What waited for a lost connection leaves all at once; messages over a whole timeout are needed. " + TIMEOUT_TOLD,
-    "Leader 1 still sends AppendEntries 4.1 s after a majority answered it last.",
-    "Clients wait for a leader that cannot commit anything.",
+    "The configuration, the voters' connections to the leader, and the heartbeat interval.",
+    "Messages queued during a disconnect are sent in one burst, so the messages must span a whole timeout. "
+    + TIMEOUT_TOLD,
+    "Leader 1 was still sending AppendEntries in term 3, although no majority had responded for 4.1 s.",
+    "Clients wait on a leader that cannot commit.",
     fault="Leader without a quorum did not step down",
 )
 CLOCKS = Rule(
     "LIVE-11",
-    "Capture points have one time",
+    "Capture clocks agree",
     "warning",
-    "A packet that is in two capture files has the same time in both. No result that acknowledges an entry is older "
-    "than the AppendEntries that first brings this entry to the same follower, where the two are in different files.",
+    "A packet in two capture files has the same timestamp in both. Across files, no acknowledgement precedes the "
+    "AppendEntries that first carried its entry.",
     "",
-    "A capture of several files that share packets in both directions, or an entry of the leader's own term and the "
-    "result for it in different ones.",
-    "The way between the capture points does not count, since it is as long back as there. Nobody can have an entry of "
-    "a term before its leader has sent it. Where packets are missing nothing is said.",
-    "The clocks of the capture points differ by 12 ms at least: the answer in file 2 is older than its request in "
-    "file 1.",
-    "None: it is about the capture. Durations between its files are wrong by as much.",
+    "Several capture files that share packets in both directions, or that have an entry of the leader's term in one "
+    "file and its acknowledgement in another.",
+    "Network delay between the capture points is assumed to be symmetric, and cancels out. No follower can have an "
+    "entry before the leader of its term sends it. Skipped if packets are missing.",
+    "The capture clocks differ by at least 12 ms: the response in file 2 (frame 881) precedes its request in file 1.",
+    "None to the cluster. Durations measured across files are wrong by the clock offset.",
     fault="Capture clocks differ",
 )
 _MAX_KNOWN = 1024
@@ -225,8 +226,8 @@ class LivenessRules(Group):
         self.judge.find(
             ALONE,
             step.place,
-            f"Leader {reign.leader} still sends AppendEntries of term {reign.term} "
-            f"{duration((step.place.time_ns - since_ns) / SECOND_NS)} after a majority answered it last.",
+            f"Leader {reign.leader} was still sending AppendEntries in term {reign.term}, although no majority had "
+            f"responded for {duration((step.place.time_ns - since_ns) / SECOND_NS)}.",
             Subject(reign.leader, None, reign.term),
             about=reign.term,
         )
@@ -273,8 +274,8 @@ class LivenessRules(Group):
         self.judge.find(
             CLOCKS,
             step.place,
-            f"The clocks of the capture points differ by {duration((step.place.time_ns - place.time_ns) / SECOND_NS)} "
-            f"at least: the answer in file {place.file + 1} (frame {place.frame}) is older than its request in file "
+            f"The capture clocks differ by at least {duration((step.place.time_ns - place.time_ns) / SECOND_NS)}: the "
+            f"response in file {place.file + 1} (frame {place.frame}) precedes its request in file "
             f"{step.place.file + 1}.",
             Subject(),
             evidence=(place,),
@@ -317,8 +318,8 @@ class LivenessRules(Group):
         self.judge.find(
             STARVED,
             step.place,
-            f"Candidate {candidate} cannot count the pre-votes of server {voter}, which answers with term {term} to "
-            f"requests of term {ballots.term}: {len(ballots.places)} rounds by now.",
+            f"Server {candidate} ignored pre-votes from server {voter} in {len(ballots.places)} rounds, because the "
+            f"responses have term {term} and the requests term {ballots.term}.",
             Subject(candidate, voter, ballots.term),
             evidence=ballots.places[-_ROUNDS:],
         )
@@ -333,10 +334,10 @@ class LivenessRules(Group):
     def _regular(self, facts: ClusterFacts) -> None:
         for (leader, follower), gaps in self._gaps.items():
             heartbeat, pace = self.knowledge.timers.heartbeat_ns(leader), self.knowledge.timers.pace_ns(leader)
-            every = f"with heartbeats every {duration((heartbeat or 0) / SECOND_NS)}"
+            every = f"heartbeat interval: {duration((heartbeat or 0) / SECOND_NS)}"
             if heartbeat is None and pace is not None:
                 heartbeat = max(_BUSY * pace, _BUSY_NS)
-                every = f"and otherwise something every {duration(pace / SECOND_NS)}"
+                every = f"usual message interval: {duration(pace / SECOND_NS)}"
             if heartbeat is None:
                 self.judge.skip(HEARTBEATS, "unknown_timers", gaps.appends)
                 continue
@@ -351,8 +352,8 @@ class LivenessRules(Group):
                 self.judge.find(
                     HEARTBEATS,
                     gap.place,
-                    f"Leader {leader} sends server {follower} nothing for {duration(gap.elapsed_ns / SECOND_NS)}, "
-                    f"{every}{': TCP sent segments again in that time' if again else ''}.",
+                    f"Leader {leader} sent nothing to server {follower} for {duration(gap.elapsed_ns / SECOND_NS)} "
+                    f"({every}).{' There were TCP retransmissions in that time.' if again else ''}",
                     Subject(leader, follower, gap.term),
                     about=gap.place,
                 )

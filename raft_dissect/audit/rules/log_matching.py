@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.rule import Rule
+from raft_dissect.audit.words import receiver_of
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -19,84 +20,83 @@ if TYPE_CHECKING:
 
 SAME = Rule(
     "LM-01",
-    "Entries with the same index and term are the same",
+    "Entries with the same index and term are identical",
     "error",
-    "Wherever AppendEntries bring an entry with the same index and term, it has the same type, length and data.",
+    "Entries with the same index and term have the same type, length and data.",
     "Raft 5.3: Log Matching",
-    "The same entry twice, from any leaders to any followers; to compare the data, all of it both times.",
-    "It does not matter which one was sent first. Data that the capture has in part is not compared. Where two servers "
-    "lead the entry's term, EL-01 says so.",
-    "Entry 40 of term 3 has 512 bytes (frame 881), and 520 bytes when leader 1 sends it to server 3.",
-    "The servers' databases differ, and which data clients read depends on who leads.",
+    "The same entry twice, between any servers. Comparing the data requires both copies in full.",
+    "Packet order does not matter, and truncated data is not compared. If the entry's term has two leaders, EL-01 is "
+    "reported instead.",
+    "Leader 1 sent entry 40 of term 3 to server 3 with 520 bytes, but another copy has 512 bytes (frame 881).",
+    "Databases diverge, and the data that clients read depends on which server is leader.",
     ("EL-01",),
     fault="Different entries with the same index and term",
 )
 ORDER = Rule(
     "LM-02",
-    "Terms do not fall along a log",
+    "Entry terms never decrease along the log",
     "error",
-    "In one AppendEntries no entry has a lower term than the one before it, the first of them none lower than "
-    "prev_log_term, and none is higher than the leader's term.",
+    "Within one AppendEntries, terms never decrease from prev_log_term through the entries to the leader's term.",
     "Raft 5.3, 5.4.1",
-    "AppendEntries with the headers of all entries.",
-    "One message is looked at, and nothing else.",
-    "Leader 1 sends entry 41 with term 2 behind one of term 3.",
-    "Followers may take entries for the same that differ, and keep different data.",
+    "AppendEntries with all its entry headers.",
+    "Each message is checked in isolation.",
+    "Leader 1 sent entry 41 with term 2 after an entry of term 3.",
+    "Followers can mistake different entries for identical ones, so logs diverge.",
     fault="Entry terms out of order",
 )
 PREVIOUS = Rule(
     "LM-03",
-    "prev_log_term is the term of the entry at prev_log_index",
+    "prev_log_term matches the entry at prev_log_index",
     "error",
-    "prev_log_term is the term that the same leader has sent for that index in the same term, or the one of the entry "
-    "that was committed there in its term or before.",
+    "prev_log_term is the term of the entry that this leader sent at prev_log_index, or that was committed there in "
+    "its term or earlier.",
     "Raft 5.3",
-    "The entry at prev_log_index, from the same leader, or committed.",
-    "Entries that a leader of another term has sent may have been overwritten, so they count only when they are known "
-    "to be committed, and only for leaders of that term and later ones.",
-    "Leader 1 names term 2 for entry 40 in term 3, where entry 40 has term 3 (frame 881).",
-    "Followers may accept entries behind others than the leader has, and keep different data.",
+    "The entry at prev_log_index, either sent by the same leader or committed.",
+    "Entries from other leaders may have been overwritten. They count only once committed, and only against leaders "
+    "of that term or later.",
+    "Leader 1 sent prev_log_term 2 for index 40 in term 3, but the committed entry has term 3 (frame 881).",
+    "Followers can append to a log that does not match the leader's, so logs diverge.",
     ("LM-04", "EL-12", "LM-01", "EL-01", "CM-02", "CM-03"),
     fault="Wrong prev_log_term",
 )
 COMMITTED = Rule(
     "LM-04",
-    "A committed entry is never replaced",
+    "A committed entry is never overwritten",
     "error",
-    "An entry that a leader sends has the term of the entry that is committed at its index, if that was so by the "
-    "commit index of a leader of the same term or of an earlier one.",
+    "If an index was committed in the leader's term or earlier, any entry that the leader sends at that index has the "
+    "committed entry's term.",
     "Raft 5.4.3: Leader Completeness and State Machine Safety",
-    "An entry below a commit index that its own leader has shown, and the same index from a later leader.",
-    "A leader that is behind may still send what was replaced, so only leaders of the same or of later terms count; "
-    "the order of the packets does not matter.",
-    "Leader 3 sends entry 40 with term 5 in term 5, where the entry of term 2 is committed (frame 881).",
-    "Committed data is replaced: clients were told that it is stored, and servers that have applied it differ or stop.",
+    "An entry covered by its leader's commit index, and the same index from a later leader.",
+    "A stale leader can still send overwritten entries, so only leaders of the same or a later term are checked. "
+    "Packet order does not matter.",
+    "Leader 3 of term 5 sent entry 40 with term 5, but an entry of term 2 is committed at that index (frame 881).",
+    "Confirmed writes are lost, and servers that already applied them diverge or stop.",
     ("EL-12", "CM-02", "CM-03", "CM-04", "EL-01", "EL-04", "EL-11", "MON-04", "REPL-05"),
     fault="Committed entry overwritten",
 )
 OWN = Rule(
     "LM-05",
-    "A leader's own entries stand together at the end of its log",
+    "A leader's own entries are at the end of its log",
     "error",
-    "Behind an entry with its own term a leader has no entry of an earlier term.",
+    "In a leader's log, no entry of an earlier term follows an entry of its own term.",
     "Raft 5.3: a leader only appends, and only with its own term",
-    "Two indexes of one leader's log in one term, one of them with that term.",
-    "Indexes are compared within one term of one leader, where the order of packets does not matter.",
-    "Leader 1 names term 2 for entry 45 in term 3, behind its own entry 40.",
-    "Followers may keep entries that their leader does not have, and end with different data.",
+    "Two indexes of one leader's log in one term, one of them with an entry of that term.",
+    "Indexes are compared within one leader's term, so packet order does not matter.",
+    "Leader 1 of term 3 sent term 2 for entry 45, after its own entry 40.",
+    "Followers can keep entries that the leader does not have, so logs diverge.",
     ("EL-01",),
     fault="Entry of an earlier term after the leader's own",
 )
 NOTHING = Rule(
     "LM-06",
-    "Nothing has no term",
+    "Only index 0 has term 0",
     "error",
-    "prev_log_term is 0 exactly where prev_log_index is 0.",
-    "Raft 5.3; cowsql/raft v0.22.0 and later stop when it is not so",
+    "prev_log_term is 0 if and only if prev_log_index is 0.",
+    "Raft 5.3; cowsql/raft v0.22.0 and later abort otherwise",
     "AppendEntries.",
-    "One message is looked at, and nothing else.",
-    "Leader 1 sends prev_log_term 2 with prev_log_index 0.",
-    "Followers may append behind nothing and lose what they had, or abort.",
+    "Each message is checked in isolation.",
+    "Leader 1 sent prev_log_term 2 with prev_log_index 0.",
+    "Followers can overwrite their log from the start, or abort.",
     fault="Only one of prev_log_index and prev_log_term is 0",
 )
 
@@ -111,7 +111,7 @@ class LogMatchingRules(Group):
             return
         index, term = fields["prev_log_index"], fields["prev_log_term"]
         if bool(index) != bool(term):
-            self._find(NOTHING, step, f"sends prev_log_term {term} with prev_log_index {index}", index)
+            self._find(NOTHING, step, f"sent prev_log_term {term} with prev_log_index {index}", index)
             return
         judge.hold(NOTHING)
         if not step.whole:
@@ -147,12 +147,12 @@ class LogMatchingRules(Group):
     def _disorder(self, step: Step, index: int, before: int) -> None:
         for number, entry in enumerate(step.entries, index + 1):
             if entry.term < before:
-                what = f"sends entry {number} with term {entry.term} behind one of term {before}"
+                what = f"sent entry {number} with term {entry.term} after an entry of term {before}"
                 self._find(ORDER, step, what, number)
                 return
             before = entry.term
         last = index + len(step.entries)
-        self._find(ORDER, step, f"names term {before} for entry {last}, above its own term {step.term}", last)
+        self._find(ORDER, step, f"sent term {before} for entry {last}, above its own term {step.term}", last)
 
     def _previous(self, step: Step, reign: ShownReign | None, index: int, term: int) -> None:
         assert step.term is not None
@@ -172,16 +172,16 @@ class LogMatchingRules(Group):
 
     def _another(self, step: Step, index: int, term: int, known: int, committed: Committed | None) -> None:
         """A leader names another term for an entry than is known, by what it has sent or by what is committed."""
-        where, place, sure = "it has sent it with term", None, True
+        where, place, sure = "it sent that entry with term", None, True
         if committed is not None:
-            where, place = "the entry of term", committed.place
+            where, place = "the committed entry has term", committed.place
             sure = self._sure(committed.leader, committed.leader_term)
-        is_committed = "" if place is None else f" is committed (frame {place.frame})"
+        is_committed = "" if place is None else f" (frame {place.frame})"
         self.judge.find(
             PREVIOUS,
             step.place,
-            f"Leader {step.sender} names term {term} for entry {index} in term {step.term}, where {where} {known}"
-            f"{is_committed}.",
+            f"Leader {step.sender} sent prev_log_term {term} for index {index} in term {step.term}, but {where} "
+            f"{known}{is_committed}.",
             step.subject(index),
             sure=sure and step.sure,
             evidence=(place,),
@@ -193,10 +193,10 @@ class LogMatchingRules(Group):
         if reign.own is None and reign.old < 0:
             return
         if term == step.term and index < reign.old:
-            what = f"has its own term {term} at {index}, before entry {reign.old}, which has an earlier one"
+            what = f"has an entry of its own term {term} at index {index}, before entry {reign.old} of an earlier term"
             self._find(OWN, step, what, index)
         elif term != step.term and reign.own is not None and index > reign.own:
-            what = f"names term {term} for entry {index} in term {step.term}, behind its own entry {reign.own}"
+            what = f"of term {step.term} sent term {term} for entry {index}, after its own entry {reign.own}"
             self._find(OWN, step, what, index)
         else:
             self.judge.hold(OWN)
@@ -246,8 +246,8 @@ class LogMatchingRules(Group):
         self.judge.find(
             COMMITTED,
             step.place,
-            f"Leader {step.sender} sends entry {index} with term {term} in term {step.term}, where the entry of term "
-            f"{committed.term} is committed (frame {committed.place.frame}).",
+            f"Leader {step.sender} of term {step.term} sent entry {index} with term {term}, but an entry of term "
+            f"{committed.term} is committed at that index (frame {committed.place.frame}).",
             step.subject(index),
             sure=step.sure and self._sure(committed.leader, committed.leader_term),
             evidence=(committed.place,),
@@ -271,8 +271,8 @@ class LogMatchingRules(Group):
             self._find(
                 SAME,
                 step,
-                f"sends entry {index} of term {entry.term} to {step.receiver} with {here}, where it has {there} "
-                f"(frame {known.place.frame})",
+                f"sent entry {index} of term {entry.term} to {receiver_of(step.line)} with {here}, but another copy "
+                f"has {there} (frame {known.place.frame})",
                 index,
                 known,
             )
@@ -296,7 +296,7 @@ def _difference(known: LogEntry, entry: wire.EntryHeader, digest: int | None) ->
     if known.size != entry.size:
         return f"{known.size} bytes", f"{entry.size} bytes"
     if None not in (known.digest, digest) and known.digest != digest:
-        return f"data of CRC-32 {known.digest:08x}", f"data of CRC-32 {digest:08x}"
+        return f"CRC-32 {known.digest:08x}", f"CRC-32 {digest:08x}"
     return None
 
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
-from raft_dissect.audit.words import listed
+from raft_dissect.audit.words import receiver_of, servers_by_id
 from raft_dissect.cluster.servers.addresses import own_alone
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import kept_latest, put
@@ -30,99 +30,99 @@ if TYPE_CHECKING:
 
 COMMITTED_FIRST = Rule(
     "MEM-01",
-    "A configuration changes when the last change is committed",
+    "Membership changes do not overlap",
     "error",
-    "AppendEntries with a change that its leader made in this term has a leader_commit that is not below the index of "
-    "the change before it in the same log.",
+    "When a leader sends a membership change of its own term, leader_commit covers the previous change.",
     "thesis 4.1",
     "Both changes, sent by one leader in one term.",
-    "A leader's commit index never falls, and it makes a change when the one before is committed, so every message "
-    "that brings the new one says so. Changes that an earlier leader made are not judged.",
-    "Leader 1 sends the change at 41 with commit index 38, before its change at 40 is committed.",
-    "Two majorities without a common server are possible, which commit different data.",
+    "A leader starts a change only after committing the previous one, and its commit index never decreases, so every "
+    "message with the new change must show this. Changes inherited from earlier leaders are not checked.",
+    "Leader 1 sent the membership change at index 41 to server 2 with commit index 38, before the change at index 40 "
+    "(frame 881) was committed.",
+    "Two disjoint majorities become possible, and can commit different data.",
     fault="Overlapping membership changes",
 )
 ONE_AT_A_TIME = Rule(
     "MEM-02",
-    "A configuration changes by one server or one role",
+    "A membership change affects one server",
     "error",
-    "A configuration differs from the one before it in the same log by one server that is added as a spare, by one "
-    "that is removed, or by one role.",
+    "Each configuration differs from the previous one by one added spare, one removed server, or one changed role.",
     "thesis 4.1; C-Raft adds servers as spares",
-    "Both changes and all entries between them, of which a leader's log is known to have each in one term.",
-    "The configuration of index 1 follows none. One that was written into the log of a server that was recovered "
-    "has term 1 and that server as its only voter. A server that is added with another role is a warning.",
-    "Leader 1's change at 41 differs from that at 30 by more than one: 4 added, 2 removed.",
-    "Two majorities without a common server are possible, which commit different data.",
+    "Both changes and all entries between them, from one leader in one term.",
+    "The configuration at index 1 has no predecessor. A recovery configuration (term 1, a single voter) is skipped. "
+    "Adding a server with a role other than spare is only a warning.",
+    "Leader 1 sent a configuration at index 41 with several changes since index 30: server 4 added as spare, server 2 "
+    "removed.",
+    "Two disjoint majorities become possible, and can commit different data.",
     fault="Several membership changes in one step",
 )
 CAUGHT_UP = Rule(
     "MEM-03",
-    "Who becomes a voter has caught up",
+    "A server catches up before its promotion",
     "warning",
-    "When a leader makes a server a voter, that server has acknowledged all entries that the leader had sent to "
-    "anybody three election timeouts before.",
-    "thesis 4.2.1; C-Raft: catch-up rounds, the last of which takes less than an election timeout",
-    "The change, the server's results, and the heartbeat interval.",
-    "The election timeout is taken as ten heartbeat intervals; 1.5 s are added for results that come late.",
-    "Leader 1 makes server 4 a voter, which has acknowledged entries up to 12 of 40.",
-    "Until the new voter has caught up the cluster bears fewer failures, and commits may stop.",
+    "A server promoted to voter has acknowledged all entries that the leader sent more than three election timeouts "
+    "earlier.",
+    "thesis 4.2.1; in C-Raft the last catch-up round must take less than an election timeout",
+    "The membership change, the server's responses, and the heartbeat interval.",
+    "The election timeout is assumed to be ten heartbeat intervals, and 1.5 s are added for late responses.",
+    "Leader 1 promoted server 4 to voter at index 41, when it had acknowledged only entries up to 12.",
+    "Until the new voter catches up, fault tolerance is reduced and commits can stall.",
     fault="Server promoted before it caught up",
 )
 STEPS_DOWN = Rule(
     "MEM-04",
-    "Who votes no more leads no more",
+    "A demoted or removed leader steps down",
     "warning",
-    "A leader that makes itself no voter any more does not go on to send AppendEntries when that is committed.",
+    "A leader stops sending AppendEntries once its own demotion or removal is committed.",
     "thesis 4.2.2; C-Raft since 0.11.3",
-    "The leader's change, and three AppendEntries on one connection with a leader_commit that covers it.",
-    "One or two of them may have been sent at the moment of the commit.",
-    "Leader 3 goes on to lead, although its change at 40, by which it votes no more, is committed.",
-    "Clients wait for a leader that cannot commit much longer.",
+    "The membership change, and three AppendEntries on one connection whose leader_commit covers it.",
+    "The first two are tolerated, since they may have been sent at the moment of the commit.",
+    "Leader 3 did not step down in term 5 after its demotion or removal at index 40 (frame 881) was committed.",
+    "Clients wait on a leader that will soon be unable to commit.",
     fault="Demoted or removed leader did not step down",
 )
 DISRUPTIVE = Rule(
     "MEM-05",
-    "Who is no voter asks for no votes",
+    "Non-voters do not campaign",
     "warning",
-    "A server that a committed configuration removed, or that is no voter in it, does not ask for votes in more than "
-    "one round.",
+    "A server that was removed or demoted by a committed configuration requests votes in at most one round.",
     "thesis 4.2.3; C-Raft since 0.9.21 for spares and standbys",
-    "The change, AppendEntries that commit it, and later vote requests of that server.",
-    "Who stands in any later configuration as a voter is not judged. A removed server is not told of it by C-Raft, so "
-    "one round is usual.",
-    "Server 4 asks for votes again and again, although the configuration at 40 has removed it.",
-    "None to data. Terms rise, the leader may be unseated, and clients have to wait.",
+    "The membership change, AppendEntries that commits it, and later vote requests from that server.",
+    "Servers that are voters in any later configuration are skipped. C-Raft does not notify a removed server, so one "
+    "round is normal.",
+    "Server 4 kept requesting votes, although the configuration at index 40 (frame 881) removed it.",
+    "No data loss. Terms increase, which can disrupt the leader and stall clients.",
     ("EL-10",),
     fault="Non-voter keeps requesting votes",
 )
 ONE_CLUSTER = Rule(
     "MEM-06",
-    "No two majorities work apart from each other",
+    "There is only one active majority",
     "error",
-    "There are no two leaders of different terms that work for five seconds at the same time, each with the results of "
-    "a majority of the voters in its own configuration, and without a server that answers both.",
-    "Raft 5.2, thesis 4.1; seen where clusters were split by hand",
-    "Both leaders, their configurations, and the results that they get.",
-    "Majorities of one configuration always share a server. Results that wait for a lost connection may leave seconds "
-    "late.",
-    "Servers 1 and 2 work for leader 1 (term 5), and servers 4 and 5 for leader 4 (term 7) for 12 s.",
-    "Each part commits its own data. One of the two histories will be lost.",
+    "No two leaders of different terms are active together for five seconds with disjoint majorities of their own "
+    "configurations.",
+    "Raft 5.2, thesis 4.1; observed in manually split clusters",
+    "Both leaders, their configurations, and the responses to them.",
+    "Majorities of one configuration always overlap. Responses queued during a disconnect can be seconds late, hence "
+    "the five seconds.",
+    "For 12 s, leader 1 (term 5) had a majority of servers 1 and 2, while leader 4 (term 7) had a majority of servers "
+    "4 and 5.",
+    "Each side commits its own data, and one of the two histories will be lost.",
     fault="Split brain: two disjoint majorities",
 )
 REACHABLE = Rule(
     "MEM-07",
-    "Every member can be reached at its address",
+    "Member addresses are routable",
     "warning",
-    "No server in a configuration has a loopback address, localhost, 0.0.0.0 or [::], when others have other addresses "
-    "and the configuration is sent from one host to another.",
-    "observed in every release: a server connects to the address as it stands in the configuration",
-    "An entry or a snapshot with a configuration, captured whole.",
-    "Servers of one machine may use loopback addresses, and so may servers that reach all others through forwarders: "
-    "then all addresses are such. A configuration in a snapshot may have changed since, so it is judged at the end of "
-    "the capture, and only when no later one was seen or may be missing.",
-    "The change at 41 gives server 4 the address 127.0.0.1:9001, where each server finds its own machine.",
-    "The member cannot be reached by others, so that there is one copy of new data less.",
+    "A configuration sent between hosts does not mix routable addresses with loopback addresses, localhost, 0.0.0.0 "
+    "or [::].",
+    "observed in every release: servers dial the address exactly as configured",
+    "A complete configuration entry or InstallSnapshot header.",
+    "A configuration with only loopback addresses is accepted: the servers share a host or use forwarders. A "
+    "snapshot's configuration may be outdated, so it is checked at the end of the capture, and only if no later one "
+    "was seen or may be missing.",
+    "The membership change at index 41 gives server 4 the address 127.0.0.1:9001, which other hosts cannot reach.",
+    "The member is unreachable, so new entries have one replica fewer.",
     fault="Member has a host-local address",
 )
 
@@ -251,7 +251,9 @@ class MembershipRules(Group):
                 self._promoted(change)
             self._leaves(change)
             for one in self._cannot_be_reached(step, servers):
-                self._has_own_address(one, f"change at {index}", Subject(None, leader, term, index), step.place)
+                self._has_own_address(
+                    one, f"membership change at index {index}", Subject(None, leader, term, index), step.place
+                )
             if index > 1:
                 self.judge.later(partial(self._follows, change), step.place)
 
@@ -297,8 +299,9 @@ class MembershipRules(Group):
             self.judge.find(
                 COMMITTED_FIRST,
                 step.place,
-                f"Leader {step.sender} sends server {step.receiver} the change at {index} with commit index {commit}, "
-                f"before its change at {before.conf_index} (frame {before.place.frame}) is committed.",
+                f"Leader {step.sender} sent the membership change at index {index} to {receiver_of(step.line)} with "
+                f"commit index {commit}, before the change at index {before.conf_index} (frame {before.place.frame}) "
+                "was committed.",
                 Subject(step.sender, None, step.term, index),
                 sure=step.sure,
                 evidence=(before.place,),
@@ -314,7 +317,7 @@ class MembershipRules(Group):
         differences = _differences(before.servers, servers)
         added = [server for server in servers if server.id not in before.roles]
         if len(differences) == 1 and added and added[0].role != table.SPARE:
-            what = "adds a server that is no spare"
+            what = "whose new member is not a spare"
         elif len(differences) <= 1:
             self.judge.hold(ONE_AT_A_TIME)
             return
@@ -322,11 +325,12 @@ class MembershipRules(Group):
             self.judge.skip(ONE_AT_A_TIME, "begun_midway")
             return
         else:
-            what = f"differs from that at {before.conf_index} by more than one"
+            what = f"with several changes since index {before.conf_index}"
         self.judge.find(
             ONE_AT_A_TIME,
             step.place,
-            f"Leader {change.leader}'s change at {change.log_index} {what}: {', '.join(differences)}.",
+            f"Leader {change.leader} sent a configuration at index {change.log_index} {what}: "
+            f"{', '.join(differences)}.",
             Subject(change.leader, None, change.leader_term, change.log_index),
             sure=step.sure,
             severity="warning" if len(differences) == 1 else None,
@@ -358,13 +362,13 @@ class MembershipRules(Group):
             return
         for one in unreachable:
             subject = Subject(None, leader, term, latest.conf_index)
-            self._has_own_address(one, f"snapshot with the change at {latest.conf_index}", subject, place)
+            self._has_own_address(one, f"snapshot's configuration from index {latest.conf_index}", subject, place)
 
     def _has_own_address(self, one: wire.ConfigurationServer, where: str, subject: Subject, place: Place) -> None:
         self.judge.find(
             REACHABLE,
             place,
-            f"The {where} gives server {one.id} the address {one.address}, where each server finds its own machine.",
+            f"The {where} gives server {one.id} the address {one.address}, which other hosts cannot reach.",
             subject._replace(server=one.id),
             about=one.address,
         )
@@ -403,7 +407,7 @@ class MembershipRules(Group):
         if reason is not None:
             self.judge.skip(CAUGHT_UP, reason)
         else:
-            self._told(change, server, "nothing yet")
+            self._told(change, server, "no entries")
 
     def _has_little(self, change: _Change, reign: ShownReign, sent: Sent, server: int, timeout: int) -> None:
         term = reign.terms.get(sent.matched + 1)
@@ -413,13 +417,13 @@ class MembershipRules(Group):
         elif change.step.message.first.time_ns - entry.place.time_ns <= 3 * timeout + _LATE_NS:
             self.judge.hold(CAUGHT_UP)
         else:
-            self._told(change, server, f"entries up to {sent.matched}")
+            self._told(change, server, f"only entries up to {sent.matched}")
 
     def _told(self, change: _Change, server: int, what: str) -> None:
         self.judge.find(
             CAUGHT_UP,
             change.step.place,
-            f"Leader {change.leader} makes server {server} a voter by the change at {change.log_index}, which has "
+            f"Leader {change.leader} promoted server {server} to voter at index {change.log_index}, when it had "
             f"acknowledged {what}.",
             Subject(server, change.leader, change.leader_term, change.log_index),
             about=change.log_index,
@@ -462,8 +466,8 @@ class MembershipRules(Group):
         self.judge.find(
             STEPS_DOWN,
             step.place,
-            f"Leader {leader} goes on to lead term {term}, although its change at {left.index} (frame "
-            f"{left.change.frame}), by which it votes no more, is committed.",
+            f"Leader {leader} did not step down in term {term} after its demotion or removal at index {left.index} "
+            f"(frame {left.change.frame}) was committed.",
             step.subject(left.index),
             evidence=(left.change,),
             about=(term, left.index),
@@ -496,11 +500,11 @@ class MembershipRules(Group):
             return
         if (first.term, first.pre_vote) == (term, pre_vote) and step.place.time_ns - first.place.time_ns < _ROUND_NS:
             return
-        why = "has removed it" if role is None else f"makes it a {_ROLES.get(role, 'server without a vote')}"
+        why = "removed it" if role is None else f"made it a {_ROLES.get(role, 'non-voter')}"
         self.judge.find(
             DISRUPTIVE,
             step.place,
-            f"Server {server} asks for votes again and again, although the configuration at {committed.conf_index} "
+            f"Server {server} kept requesting votes, although the configuration at index {committed.conf_index} "
             f"(frame {committed.place.frame}) {why}.",
             Subject(server, None, term, committed.conf_index),
             evidence=(committed.place, first.place),
@@ -565,12 +569,12 @@ class MembershipRules(Group):
         if self.judge.holds(ONE_CLUSTER, not majorities or not groups[0].isdisjoint(groups[1])):
             return
         last = max(acks.last for acks in both[1].values())
-        words = [listed(group & ids) for group, ids in zip(groups, voters, strict=True)]
+        words = [servers_by_id(group & ids) for group, ids in zip(groups, voters, strict=True)]
         self.judge.find(
             ONE_CLUSTER,
             last,
-            f"Servers {words[0]} work for leader {one[0]} (term {one[1]}), and servers {words[1]} for leader "
-            f"{other[0]} (term {other[1]}) at the same time, for {duration((end - begin) / 1e9)}.",
+            f"For {duration((end - begin) / 1e9)}, leader {one[0]} (term {one[1]}) had a majority of {words[0]}, "
+            f"while leader {other[0]} (term {other[1]}) had a majority of {words[1]}.",
             Subject(other[0], one[0], other[1]),
             sure=all(acks.sure for group in both for acks in group.values()),
             evidence=(max(acks.last for acks in both[0].values()),),
@@ -596,11 +600,11 @@ def _differences(
 ) -> list[str]:
     """In words, what changes from one configuration to another."""
     old, new = {server.id: server for server in before}, {server.id: server for server in after}
-    found = [f"{id_} added as {_ROLES.get(new[id_].role, 'unknown')}" for id_ in new if id_ not in old]
-    found += [f"{id_} removed" for id_ in old if id_ not in new]
+    found = [f"server {id_} added as {_ROLES.get(new[id_].role, 'unknown')}" for id_ in new if id_ not in old]
+    found += [f"server {id_} removed" for id_ in old if id_ not in new]
     for id_ in new:
         if id_ in old and new[id_].role != old[id_].role:
-            found.append(f"{id_} becomes {_ROLES.get(new[id_].role, 'unknown')}")
+            found.append(f"server {id_} changed to {_ROLES.get(new[id_].role, 'unknown')}")
         if id_ in old and new[id_].address != old[id_].address:
-            found.append(f"{id_} moves to {new[id_].address}")
+            found.append(f"server {id_} moved to {new[id_].address}")
     return found

@@ -10,6 +10,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.durable import VERIFYING
 from raft_dissect.audit.rule import Rule
+from raft_dissect.audit.words import receiver_of
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS
@@ -23,90 +24,88 @@ if TYPE_CHECKING:
 
 TERM = Rule(
     "MON-01",
-    "A server's term never falls",
+    "A server's term never decreases",
     "error",
-    "The term in a server's results and vote requests is at least the highest term that it has shown before on the "
-    "same connection.",
+    "The term in a server's responses and vote requests is at least the highest term that it sent earlier on the same "
+    "connection.",
     "Raft 5.1, figure 2",
-    "Two messages of one connection.",
-    "Messages of different connections arrive in any order, and those that waited for a lost connection leave seconds "
-    "late, so only one connection is looked at. A pre-vote and its answer carry a term that nobody has reached.",
-    "Server 2 shows term 4 after it has shown term 5 (frame 881) on the same connection.",
-    "A server that forgets its term may vote twice, so that two leaders commit different data.",
+    "Two messages on one connection.",
+    "Only messages on one connection are compared, because different connections are unordered and queued messages "
+    "can be seconds late. Pre-votes and their responses carry a future term, and are ignored.",
+    "Server 2 sent term 4 after term 5 on the same connection.",
+    "A server that loses its term can vote twice, so two leaders can commit different data.",
     fault="Term decreased",
 )
 COMMIT = Rule(
     "MON-02",
-    "A leader's commit index never falls",
+    "A leader's commit index never decreases",
     "error",
-    "In one term leader_commit of a leader's AppendEntries to a follower is at least that of the one before it on the "
-    "same connection.",
+    "leader_commit never decreases within one term on one connection.",
     "Raft 5.3",
     "Two AppendEntries of one term on one connection.",
-    "As MON-01.",
-    "Leader 1 sends commit index 40 to server 2 in term 3, after 44 (frame 902).",
-    "Followers have applied more than the leader calls committed. If those entries are replaced, databases differ.",
+    "Only messages on one connection are compared, because different connections are unordered.",
+    "Leader 1 sent commit index 40 to server 2 in term 3, after commit index 44.",
+    "Followers have applied entries beyond the leader's commit index. If those are overwritten, databases diverge.",
     ("CM-01",),
     fault="Commit index decreased",
 )
 APPEND_ONLY = Rule(
     "MON-03",
-    "A leader never changes its own log",
+    "A leader only appends to its log",
     "error",
-    "In one term an index of a leader's log has one term only, and TimeoutNow names a last entry that is not before "
-    "any that the same connection has brought, nor behind the end of the log afterwards.",
+    "Within its term, a leader never changes the term of an index. The last index in its TimeoutNow agrees with the "
+    "AppendEntries before and after it.",
     "Raft 5.3: Leader Append-Only",
     "The same index twice from one leader in one term, or entries and TimeoutNow on one connection.",
-    "Indexes are compared within one term of one leader, where the order does not matter.",
-    "Leader 1 sends entry 40 with term 3, after it has sent it with term 2 in the same term 3.",
-    "Followers keep different entries under the same index, so that their databases differ.",
+    "Indexes are compared within one leader's term, so packet order does not matter.",
+    "Leader 1 of term 3 sent entry 40 first with term 2 and then with term 3.",
+    "Followers keep different entries at the same index, so databases diverge.",
     ("EL-01",),
     fault="Leader changed its own log",
 )
 DURABLE = Rule(
     "MON-04",
-    "What is on disk survives",
+    "Persistent state survives restarts",
     "error",
-    "After a restart a server's messages carry at least the highest term that it has shown before. When it asks for "
-    "votes, it names a last entry that is not before a committed one that it has acknowledged in a lower term. When it "
-    "refuses a leader's request, the end of its log is not before a committed entry that it has acknowledged to it.",
+    "A server's term does not decrease across a restart. The last index in its vote requests and rejections covers "
+    "every committed entry that it acknowledged.",
     "Raft figure 2: persistent state",
-    "A restart that the ends and beginnings of connections prove, and messages before and after it; or "
-    "acknowledgements, and RequestVote or refusals.",
-    "All connections of the old process have ended before the new one opens its first, so their messages cannot be "
-    "mixed up. Committed entries are never removed. Refusals do not count of requests of earlier terms, nor where a "
-    "snapshot was sent. A server that comes back with an empty log was made anew under the same id, which is a "
-    "warning.",
-    "Server 2 shows term 4 after a restart, but has shown term 5 before (frame 881).",
-    "Data that clients were told to be stored has fewer copies than that needs, and can be lost with the next failure.",
+    "A restart proven by closed and new connections, with messages before and after it; or acknowledgements followed "
+    "by RequestVote or a rejection.",
+    "The old process's connections all close before the new one opens any, so their messages cannot be confused. "
+    "Committed entries are never truncated. Vote requests are compared with acknowledgements from lower terms, and "
+    "rejections with those from the same term. Rejections of stale requests or after a snapshot are ignored. A server "
+    "that returns with an empty log was recreated under the same id, which is only a warning.",
+    "Server 2 sent term 4 after a restart, but had reached term 5 before (frame 881).",
+    "Confirmed writes have too few replicas, and can be lost in the next failure.",
     fault="Persistent state lost in a restart",
 )
 MATCHED = Rule(
     "MON-05",
-    "What is acknowledged stays acknowledged",
+    "A follower's acknowledged index never decreases",
     "warning",
-    "In one term the last_log_index with which a follower accepts is at least the one before it on the same "
-    "connection, unless newer AppendEntries of that leader ended there.",
+    "The acknowledged last_log_index never decreases within one term on one connection, unless a newer AppendEntries "
+    "ended at the lower index.",
     "Raft 5.3",
-    "Two accepting results of one term on one connection, and all that the leader sent to the follower in that term.",
-    "cowsql answers with what was verified by each request, so an older end is fine; so is 0, the answer to a snapshot "
-    "that is there already. It is an error only from releases that acknowledge only what is verified.",
-    "Server 2 acknowledges up to entry 40 in term 3, after 44 (frame 881).",
-    "The leader may have counted a copy that is not there, and have committed what can still be lost.",
+    "Two acknowledgements in one term on one connection, and all requests to the follower in that term.",
+    "cowsql acknowledges the index that each request verified, so a lower one can be valid. So is 0, its response to "
+    "a snapshot that it already has. An error only for releases that acknowledge verified entries alone.",
+    "Server 2 acknowledged index 40 in term 3, after index 44 (frame 881).",
+    "The leader may have counted a replica that does not exist, so committed entries can be lost.",
     ("REPL-05", "MON-04"),
     fault="Acknowledged index decreased",
 )
 LOSES_LEADERSHIP = Rule(
     "MON-06",
-    "Who has seen a higher term leads no more",
+    "A server does not lead in a stale term",
     "error",
-    "A server sends no AppendEntries, InstallSnapshot or TimeoutNow with a term that is lower than one that it has "
-    "shown before on the same connection.",
+    "A server sends no AppendEntries, InstallSnapshot or TimeoutNow with a term below one that it sent earlier on the "
+    "same connection.",
     "Raft 5.1",
-    "A message of a leader behind another one of the same connection.",
-    "As MON-01.",
-    "Server 1 sends AppendEntries of term 4 after it has shown term 5 (frame 881) on the same connection.",
-    "Clients may write to a leader that was replaced, and lose what they wrote.",
+    "A leader message after another message on the same connection.",
+    "Only messages on one connection are compared, because different connections are unordered.",
+    "Server 1 sent AppendEntries of term 4 after term 5 on the same connection.",
+    "Clients can write to a deposed leader and lose those writes.",
     ("MON-01",),
     fault="Server acted as leader in a stale term",
 )
@@ -132,8 +131,8 @@ class MonotonicityRules(Group):
         self.judge.find(
             DURABLE,
             step.place,
-            f"Server {server} begins anew in term {step.term} with a short log, after it has shown term {before}"
-            f"{where}: the cluster seems to have been made anew under the same ids, and is judged anew.",
+            f"Server {server} returned in term {step.term} with a short log, after reaching term {before}{where}. The "
+            "cluster appears to have been recreated with the same ids, so the audit starts over.",
             step.subject(),
             severity="warning",
             evidence=(shown,),
@@ -147,11 +146,11 @@ class MonotonicityRules(Group):
         if step.term >= line.highest_term:
             self.judge.hold(rule)
             return
-        what = f"sends {step.message.name} of term {step.term}" if rule is not TERM else f"shows term {step.term}"
+        what = f"sent {step.message.name} of term {step.term}" if rule is not TERM else f"sent term {step.term}"
         self.judge.find(
             rule,
             step.place,
-            f"Server {step.sender} {what} after it has shown term {line.highest_term} on the same connection.",
+            f"Server {step.sender} {what} after term {line.highest_term} on the same connection.",
             step.subject(),
             sure=step.sure,
             evidence=(line.highest_place,),
@@ -212,8 +211,8 @@ class MonotonicityRules(Group):
         self.judge.find(
             DURABLE,
             lowest.lowest_place,
-            f"Server {server} shows term {lowest.lowest_term} after a restart{' with an empty log' if anew else ''}, "
-            f"but has shown term {term} before (frame {shown.frame}).",
+            f"Server {server} sent term {lowest.lowest_term} after a restart{' with an empty log' if anew else ''}, "
+            f"but had reached term {term} before (frame {shown.frame}).",
             Subject(server, lowest.receiver, lowest.lowest_term),
             severity="warning" if anew else None,
             evidence=(shown, place),
@@ -233,9 +232,9 @@ class MonotonicityRules(Group):
         self.judge.find(
             DURABLE,
             asked.place,
-            f"Server {asked.candidate} names entry {asked.last[1]} of term {asked.last[0]} as its last one when it "
-            f"asks for votes in term {asked.term}, but has acknowledged entry {committed.log_index} of term "
-            f"{committed.term} (frame {acknowledged.place.frame}), which is committed.",
+            f"Server {asked.candidate} requested votes in term {asked.term} with a log that ends at entry "
+            f"{asked.last[1]} of term {asked.last[0]}, but it had acknowledged committed entry {committed.log_index} "
+            f"of term {committed.term} (frame {acknowledged.place.frame}).",
             Subject(asked.candidate, None, asked.term, committed.log_index),
             sure=asked.sure and acknowledged.sure,
             evidence=(acknowledged.place, committed.place),
@@ -265,8 +264,8 @@ class MonotonicityRules(Group):
         self.judge.find(
             DURABLE,
             step.place,
-            f"Server {step.sender} names {last} as the end of its log in term {term}, after it has acknowledged entry "
-            f"{index} in the same term (frame {known.place.frame}), which is committed.",
+            f"Server {step.sender} reported last_log_index {last} in term {term}, after acknowledging committed entry "
+            f"{index} in the same term (frame {known.place.frame}).",
             step.subject(index),
             sure=step.sure and known.sure,
             severity="warning" if last <= 1 else None,  # who has nothing at all got a new disk under the same id
@@ -309,7 +308,7 @@ class MonotonicityRules(Group):
         self.judge.find(
             MATCHED,
             step.place,
-            f"Server {sender} acknowledges up to entry {last} in term {term}, after {matched} (frame {place.frame}).",
+            f"Server {sender} acknowledged index {last} in term {term}, after index {matched} (frame {place.frame}).",
             step.subject(last),
             sure=step.sure and whole,
             severity="error" if lost else None,
@@ -319,7 +318,10 @@ class MonotonicityRules(Group):
     def _commit(self, step: Step) -> None:
         commit, before = step.fields.get("leader_commit"), step.line.commit
         if self._falls(COMMIT, step, commit, before):
-            what = f"sends commit index {commit} to {step.receiver} in term {step.term}, after {before.index}"
+            what = (
+                f"sent commit index {commit} to {receiver_of(step.line)} in term {step.term}, after commit index "
+                f"{before.index}"
+            )
             self._fell(COMMIT, step, commit, before, what)
 
     def _falls(self, rule: Rule, step: Step, index: int | None, before: Peak) -> bool:
@@ -346,8 +348,8 @@ class MonotonicityRules(Group):
             self.judge.find(
                 APPEND_ONLY,
                 step.place,
-                f"Leader {step.sender} sends entry {index} with term {entry.term}, after it has sent it with term "
-                f"{known} in the same term {step.term}.",
+                f"Leader {step.sender} of term {step.term} sent entry {index} first with term {known} and then with "
+                f"term {entry.term}.",
                 step.subject(index),
                 sure=step.sure,
                 about=index,
@@ -365,8 +367,8 @@ class MonotonicityRules(Group):
         self.judge.find(
             APPEND_ONLY,
             told.place,
-            f"Leader {told.sender} says in TimeoutNow that its log ends at {last}, and it ends at {end} afterwards "
-            f"(frame {step.place.frame}) in the same term {told.term}.",
+            f"Leader {told.sender} sent TimeoutNow with last index {last} in term {told.term}, but a later request "
+            f"shows that its log ends at index {end} (frame {step.place.frame}).",
             told.subject(last),
             sure=told.sure,
             evidence=(step.place,),
@@ -380,5 +382,7 @@ class MonotonicityRules(Group):
             put(self._named, step.line.number, step)
         last, ends = step.fields.get("last_log_index"), step.line.ends
         if self._falls(APPEND_ONLY, step, last, ends):
-            sent = f"after it has sent entries up to {ends.index} in the same term {step.term}"
-            self._fell(APPEND_ONLY, step, last, ends, f"says in TimeoutNow that its log ends at {last}, {sent}")
+            sent = f"after sending entries up to {ends.index} in the same term"
+            self._fell(
+                APPEND_ONLY, step, last, ends, f"sent TimeoutNow with last index {last} in term {step.term}, {sent}"
+            )

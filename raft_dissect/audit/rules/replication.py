@@ -20,69 +20,68 @@ if TYPE_CHECKING:
 
 BACK = Rule(
     "REPL-04",
-    "A leader goes back where it is refused",
+    "A leader backs off after a rejection",
     "warning",
-    "A leader does not ask a follower again and again behind the same entry that it refuses.",
+    "A leader does not keep sending a prev_log_index that the follower rejects.",
     "Raft 5.3",
-    "Requests and results of a leader and a follower.",
-    "Requests on their way are no repetition: ten refusals of one index in a row are needed, and another request for "
-    "it three seconds later. While a snapshot is on its way refusals are normal.",
-    "Leader 1 still sends server 3 what stands behind entry 40 in term 3, which it has refused 10 times (frame 881).",
-    "The follower gets no entries, so that there is one copy of new data less.",
+    "Requests and responses between a leader and a follower.",
+    "Requests in flight are not retries: the rule needs ten consecutive rejections of one index, and another request "
+    "for it three seconds later. Rejections during a snapshot transfer are normal.",
+    "Leader 1 kept sending prev_log_index 40 to server 3 in term 3, despite 10 rejections (first in frame 881).",
+    "Replication to the follower stalls, so new entries have one replica fewer.",
     fault="Leader did not back off after rejections",
 )
 TOLD = Rule(
     "REPL-06",
-    "A leader that is told of a higher term stops",
+    "A leader steps down on seeing a higher term",
     "note",
-    "Once a result with a higher term has come a leader sends no more AppendEntries of its own term.",
+    "After a response with a higher term, a leader sends no more AppendEntries in its old term.",
     "Raft 5.1",
-    "A result with a higher term than the leader's.",
-    "Messages that waited for a connection leave seconds late, so it takes five of them on one connection, over five "
-    "seconds, from three seconds after the result on. Terms on one connection are judged by MON-06.",
-    "Leader 1 goes on in term 3, though server 2 has told it of term 4 (frame 881).",
-    "Clients may write to a leader that was replaced, and wait in vain.",
+    "A response with a term higher than the leader's.",
+    "Queued messages can be seconds late. The rule therefore needs five messages on one connection that span five "
+    "seconds, starting three seconds after the response. MON-06 checks terms within one connection.",
+    "Leader 1 kept sending in term 3 after server 2 responded with term 4 (frame 881).",
+    "Clients can send writes to a deposed leader, where they never commit.",
     fault="Leader ignored a higher term",
 )
 SPARE = Rule(
     "REPL-07",
-    "A spare gets nothing",
+    "Spares receive no replication",
     "warning",
-    "A leader sends no AppendEntries and no InstallSnapshot to a server that is a spare in the committed "
-    "configuration, unless it is being promoted.",
+    "A leader sends no AppendEntries or InstallSnapshot to a spare of the committed configuration, except to promote "
+    "it.",
     "observed in all releases with spares (v0.9.16 and later)",
-    "A configuration with a spare that is known to be committed.",
-    "Messages within three seconds after the configuration do not count. It is a note for the first 84 minutes, in "
-    "which dqlite and cowsql let a spare catch up before they promote it, and a warning after them.",
-    "Leader 1 sends AppendEntries to server 4, which is a spare (configuration 30, frame 881).",
-    "None to data. It costs bandwidth, and disk space on the spare.",
+    "A committed configuration with a spare.",
+    "Messages within three seconds of the configuration are ignored. dqlite and cowsql allow 84 minutes of catch-up "
+    "before a promotion, so the finding is a note until then and a warning afterwards.",
+    "Leader 1 sent AppendEntries to server 4, which is a spare (configuration 30, frame 881).",
+    "No data loss. It wastes bandwidth, and disk space on the spare.",
     fault="Replication to a spare",
 )
 PROGRESS = Rule(
     "REPL-09",
-    "A leader need not send the same entries over and over",
+    "Replication makes progress",
     "warning",
     "The same entries are not sent more than five times in a row to one follower.",
-    "observed: releases send them again at each heartbeat to a follower that does not answer",
+    "observed: leaders resend entries to an unresponsive follower at each heartbeat",
     "AppendEntries with entries.",
-    "A leader does not send again what was acknowledged, so results need not be seen. Copies of packets are no new "
-    "messages.",
-    "Leader 1 has sent entries 40 to 81 to server 3 6 times in term 3 (first in frame 881).",
-    "New data has one copy less, and the network carries the same again and again.",
+    "A leader does not resend acknowledged entries, so the responses need not be captured. Duplicate packets and TCP "
+    "retransmissions are not counted.",
+    "Leader 1 sent entries 40 to 81 to server 3 in term 3 a total of 6 times (first in frame 881).",
+    "New entries have one replica fewer, and the resends waste bandwidth.",
     ("REPL-08",),
     fault="Same entries resent repeatedly",
 )
 WINDOW = Rule(
     "REPL-10",
-    "No more than 32 entries are on their way",
+    "At most 32 entries are in flight",
     "note",
-    "A leader of cowsql/raft v0.20.0 or later sends no entry that is more than 32 beyond the last one that the "
-    "follower has acknowledged in its term.",
+    "A leader running cowsql/raft v0.20.0 or later sends at most 32 entries beyond the follower's acknowledged index.",
     "observed in cowsql/raft v0.20.0 and later",
-    "The leader's own results or votes, which tell its release, and an acknowledgement in its term.",
-    "Results may be missing or come late, so the rule waits, and finds nothing where any may be missing.",
-    "Leader 1 has 40 entries on their way to server 3 in term 3: 80 is sent, 40 acknowledged.",
-    "None to data. A slow follower may need much memory.",
+    "A response or vote from the leader, which identifies its release, and an acknowledgement in its term.",
+    "The verdict is deferred to allow for late responses, and the rule is skipped if any may be missing.",
+    "Leader 1 had 40 entries in flight to server 3 in term 3: sent up to index 80, acknowledged up to 40.",
+    "No data loss. A slow follower can use a lot of memory.",
     fault="More than 32 entries in flight",
 )
 _REFUSALS = 10
@@ -248,8 +247,8 @@ class ReplicationRules(Group):
         self.judge.find(
             BACK,
             step.place,
-            f"Leader {step.sender} still sends server {step.receiver} what stands behind entry {index} in term "
-            f"{step.term}, which it has refused {talk.refused_times} times (frame {talk.refused_first.frame}).",
+            f"Leader {step.sender} kept sending prev_log_index {index} to server {step.receiver} in term {step.term}, "
+            f"despite {talk.refused_times} rejections (first in frame {talk.refused_first.frame}).",
             step.subject(index),
             evidence=(talk.refused_first, last),
             about=(step.term, index),
@@ -268,8 +267,8 @@ class ReplicationRules(Group):
         self.judge.find(
             PROGRESS,
             step.place,
-            f"Leader {step.sender} has sent {what} to server {step.receiver} {talk.resent_times} times in term "
-            f"{step.term} (first in frame {talk.first.frame}).",
+            f"Leader {step.sender} sent {what} to server {step.receiver} in term {step.term} a total of "
+            f"{talk.resent_times} times (first in frame {talk.first.frame}).",
             step.subject(index + 1),
             evidence=(talk.first,),
             about=(step.term, talk.first),
@@ -313,8 +312,8 @@ class ReplicationRules(Group):
         self.judge.find(
             WINDOW,
             step.place,
-            f"Leader {leader} has {ends - acknowledged} entries on their way to server {follower} in term {term}: "
-            f"{ends} is sent, {acknowledged} acknowledged.",
+            f"Leader {leader} had {ends - acknowledged} entries in flight to server {follower} in term {term}: sent "
+            f"up to index {ends}, acknowledged up to {acknowledged}.",
             step.subject(ends),
             about=term,
         )
@@ -341,11 +340,11 @@ class ReplicationRules(Group):
         first = self._to_spares.get(key, step.place)
         put(self._to_spares, key, first)
         long = step.place.time_ns - first.time_ns > _PROMOTION_NS
-        what = "which is a spare" if long else "a spare: it may be about to be promoted"
+        what = "which is a spare" if long else "a spare that may be catching up for a promotion"
         self.judge.find(
             SPARE,
             step.place,
-            f"Leader {leader} sends {step.message.name} to server {follower}, {what} (configuration "
+            f"Leader {leader} sent {step.message.name} to server {follower}, {what} (configuration "
             f"{configured.conf_index}, frame {configured.place.frame}).",
             step.subject(configured.conf_index),
             severity=None if long else "note",
@@ -420,7 +419,7 @@ class ReplicationRules(Group):
         self.judge.find(
             TOLD,
             step.place,
-            f"Leader {leader} goes on in term {term}, though server {told.by} has told it of term {told.term} "
+            f"Leader {leader} kept sending in term {term} after server {told.by} responded with term {told.term} "
             f"(frame {told.place.frame}).",
             Subject(leader, told.by, term),
             evidence=(told.place,),

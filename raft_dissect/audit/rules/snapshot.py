@@ -21,32 +21,29 @@ if TYPE_CHECKING:
 
 CONTENT = Rule(
     "SN-01",
-    "A snapshot says what the log says",
+    "A snapshot agrees with the log",
     "error",
-    "Of a snapshot, last_index is committed: the next AppendEntries of its term behind it on the same connection has "
-    "a leader_commit that is not lower. last_term is the term of that entry in the leader's log, conf_index is not "
-    "behind last_index, and the configuration is the one that the last change up to last_index made. A leader sends a "
-    "follower no older snapshot than before, and no other configuration of the same conf_index.",
+    "A snapshot's last_index is committed, its last_term matches the log, and its configuration is the latest one up "
+    "to last_index. A later snapshot is not older, and has the same configuration for the same conf_index.",
     "Raft 7, figure 13",
-    "InstallSnapshot, and for each part of the statement the entry, the change or the AppendEntries that it is "
-    "compared with.",
-    "The commit index is compared on one connection and in one term, where the order is certain. Entries and changes "
-    "count only if this leader sent them in this term, or if they are known to be committed.",
-    "Leader 1 sends a snapshot up to 40 with last_term 3; its log has term 2 there.",
-    "The follower's whole database is replaced by one that does not fit the log.",
+    "InstallSnapshot, and the entry, membership change or following AppendEntries that each field is compared with.",
+    "The commit index is compared within one connection and term, where the order is certain. Entries count only if "
+    "this leader sent them in this term, or if they are committed.",
+    "Leader 1 sent server 2 a snapshot up to index 40 with last_term 3, but that entry has term 2.",
+    "The follower's database is replaced by one that does not match the log.",
     fault="Snapshot contradicts the log",
 )
 SAME = Rule(
     "SN-07",
-    "One snapshot is the same for everybody",
+    "Snapshots of the same index are identical",
     "warning",
-    "Two snapshots of one leader up to the same entry hold the same bytes.",
+    "Two snapshots from one leader up to the same entry have the same content.",
     "Raft 5.4.3: State Machine Safety",
-    "Two InstallSnapshot of one leader with the same last_index and last_term, and the CRC-32 of what they hold.",
-    "Only snapshots of one leader are compared, which stores each of them once, and only those that are in the capture "
-    "to the last byte.",
-    "Leader 1 sent two different snapshots up to entry 40 of term 3.",
-    "Followers have different databases, and which data clients read depends on who leads.",
+    "Two InstallSnapshot messages from one leader with the same last_index and last_term, and the CRC-32 of their "
+    "data.",
+    "Only fully captured snapshots from one leader are compared, since a leader stores each snapshot once.",
+    "Leader 1 sent two different snapshots up to entry 40 of term 3 (the first in frame 881).",
+    "Followers' databases diverge, and the data that clients read depends on which server is leader.",
     fault="Different snapshots for the same index",
 )
 _MAX_KNOWN = 256
@@ -84,26 +81,26 @@ class SnapshotRules(Group):
         index, last = step.fields["conf_index"], step.fields["last_index"]
         if self.judge.holds(CONTENT, index <= last):
             return
-        self._contradicts(step, f"whose configuration is that of entry {index}, behind it", "conf_index")
+        self._contradicts(step, f"with a configuration from the later index {index}", "conf_index")
 
     def _goes_on(self, step: Step, before: SentSnapshot | None) -> None:
         """A leader's snapshots only move on, and an entry that changes the configuration makes one of it."""
         last, index, servers = step.fields["last_index"], step.fields["conf_index"], step.message.configuration
         if before is not None and before.term == step.term and before.line is step.line and last < before.last_index:
-            self._contradicts(step, f"after one up to {before.last_index}", "older", before.place)
+            self._contradicts(step, f"after one up to index {before.last_index}", "older", before.place)
         if servers is None or len({server.id for server in servers}) < len(servers):
             return  # ENC-10 says so
         known, place = self._configurations.get(index, (frozenset(servers), step.place))
         if known == frozenset(servers):
             put(self._configurations, index, (known, place), _MAX_KNOWN)
             return
-        how = f"with another configuration of entry {index} than before (frame {place.frame})"
+        how = f"whose configuration for index {index} differs from an earlier snapshot's (frame {place.frame})"
         self._contradicts(step, how, "configuration", place)
 
     def _contradicts(self, step: Step, how: str, about: str, *evidence: Place) -> None:
         """Tell what a snapshot says otherwise than the log."""
         last = step.fields["last_index"]
-        text = f"Leader {step.sender} sends server {step.receiver} a snapshot up to {last} {how}."
+        text = f"Leader {step.sender} sent server {step.receiver} a snapshot up to index {last} {how}."
         self.judge.find(CONTENT, step.place, text, step.subject(last), sure=step.sure, evidence=evidence, about=about)
 
     def _content(self, step: Step, leader: int) -> None:
@@ -116,7 +113,7 @@ class SnapshotRules(Group):
         elif known == term:
             self.judge.hold(CONTENT)
         else:
-            self._contradicts(step, f"with last_term {term}; its log has term {known} there", "last_term")
+            self._contradicts(step, f"with last_term {term}, but that entry has term {known}", "last_term")
         self._configuration(step, reign)
 
     def _term_at(self, reign: ShownReign | None, index: int) -> int | None:
@@ -149,11 +146,11 @@ class SnapshotRules(Group):
             elif entry is None or entry.type in (None, table.CHANGE):
                 self.judge.skip(CONTENT, "begun_midway")
             else:
-                how = f"with the configuration of entry {index}, which changes none (frame {entry.place.frame})"
+                how = f"with conf_index {index}, which is not a configuration entry (frame {entry.place.frame})"
                 self._contradicts(step, how, "conf_index", entry.place)
             return
-        what = "another one than entry" if wrong.conf_index == index else f"that of entry {index}, older than entry"
-        how = f"with a wrong configuration: {what} {wrong.conf_index} made (frame {wrong.place.frame})"
+        what = "differs from" if wrong.conf_index == index else f"is from index {index}, before"
+        how = f"whose configuration {what} the one at index {wrong.conf_index} (frame {wrong.place.frame})"
         self._contradicts(step, how, "configuration", wrong.place)
 
     def append_entries(self, step: Step) -> None:
@@ -171,8 +168,8 @@ class SnapshotRules(Group):
             self.judge.find(
                 CONTENT,
                 sent.place,
-                f"Leader {step.sender} sends server {step.receiver} a snapshot up to {sent.last_index}, and behind it "
-                f"(frame {step.place.frame}) says that only {commit} is committed.",
+                f"Leader {step.sender} sent server {step.receiver} a snapshot up to index {sent.last_index}, followed "
+                f"by the lower commit index {commit} (frame {step.place.frame}).",
                 Subject(step.sender, step.receiver, step.term, sent.last_index),
                 sure=step.sure,
                 evidence=(step.place,),
@@ -197,8 +194,8 @@ class SnapshotRules(Group):
             self.judge.find(
                 SAME,
                 step.place,
-                f"Leader {leader} sends two different snapshots up to entry {key[2]} of term {key[1]}, one of them in "
-                f"frame {known.place.frame}.",
+                f"Leader {leader} sent two different snapshots up to entry {key[2]} of term {key[1]} (the first in "
+                f"frame {known.place.frame}).",
                 step.subject(key[2]),
                 evidence=(known.place,),
                 about=key,

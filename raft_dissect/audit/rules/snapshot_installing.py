@@ -23,54 +23,54 @@ if TYPE_CHECKING:
 
 HEARTBEATS = Rule(
     "SN-04",
-    "Heartbeats go on while a snapshot is installed",
+    "Heartbeats continue during a snapshot installation",
     "warning",
-    "While a follower takes longer than three heartbeat intervals to answer a snapshot, and the leader goes on to "
-    "lead, it sends the follower AppendEntries within three intervals.",
+    "If a follower takes more than three heartbeat intervals to respond to a snapshot, the leader sends it "
+    "AppendEntries within that time.",
     "C-Raft since 0.10.1",
-    "An InstallSnapshot, its answer or later messages of the leader, and the heartbeat interval.",
-    "The interval is inferred. Only the connection of the snapshot is looked at, from the end of the snapshot on.",
-    "Leader 1 sends server 2 nothing for 2.3 s after the snapshot up to 40, with heartbeats every 100 ms.",
-    "None to data. The follower may ask for votes, and clients have to wait.",
+    "InstallSnapshot, its response or later messages from the leader, and the heartbeat interval.",
+    "The interval is inferred. Only the snapshot's connection is checked, starting at the end of the snapshot.",
+    "Leader 1 sent nothing to server 2 for 2.3 s after the snapshot up to index 40 (heartbeat interval: 100 ms).",
+    "No data loss. The follower can start an election, which stalls clients.",
     fault="No heartbeats during a snapshot installation",
 )
 COMPLETE = Rule(
     "SN-05",
-    "A snapshot arrives whole",
+    "Snapshot transfers complete",
     "warning",
-    "InstallSnapshot is not cut off by the end of its connection.",
-    "C-Raft sends a snapshot in one message, and nothing of it is of use when it is cut",
+    "No connection ends in the middle of an InstallSnapshot.",
+    "C-Raft sends a snapshot as one message, and cannot resume it",
     "InstallSnapshot.",
-    "Where the capture ends first, or packets are missing from it, nothing is said.",
-    "The snapshot from leader 1 to server 2 was cut off after 40,000 of 65,632 bytes: the connection was reset.",
-    "The follower stays without the data until another snapshot arrives whole.",
+    "Skipped if the capture ends first or has missing packets.",
+    "The snapshot from leader 1 to server 2 was interrupted after 40,000 of 65,632 bytes: its connection was reset.",
+    "The follower cannot catch up until another snapshot arrives in full.",
     fault="Snapshot transfer interrupted",
 )
 ANSWER = Rule(
     "SN-06",
-    "Who accepts a snapshot has what it holds",
+    "A snapshot's acknowledgement covers its last index",
     "warning",
-    "The result with which a follower accepts a snapshot has a last_log_index that is not before the snapshot's last "
-    "index.",
-    "C-Raft; cowsql answers a snapshot that it already has with 0",
-    "InstallSnapshot while no AppendEntries waits for its result, and a result before the next AppendEntries; or a "
-    "result that covers the snapshot.",
-    "Results do not say what they answer, so a lower one counts only where nothing else waits for one.",
-    "Server 2 accepts the snapshot up to 40 of leader 1 with last_log_index 12.",
-    "The leader believes that the follower has data which it has not.",
+    "A follower accepts a snapshot with a last_log_index of at least the snapshot's last_index.",
+    "C-Raft; cowsql responds with 0 to a snapshot that it already has",
+    "InstallSnapshot with no AppendEntries outstanding, and a response before the next AppendEntries; or a response "
+    "that covers the snapshot.",
+    "Responses do not identify their request, so a lower index counts only if no other request is outstanding.",
+    "Server 2 accepted the snapshot up to index 40 from leader 1 (frame 881) with last_log_index 12.",
+    "The leader assumes that the follower has data that it lacks.",
     fault="Snapshot acknowledged with too low an index",
 )
 INSTALLING = Rule(
     "SN-08",
-    "Who installs a snapshot asks for no votes",
+    "A follower does not campaign while installing a snapshot",
     "warning",
-    "Between a snapshot that it accepts and its answer a follower sends no RequestVote.",
+    "A follower sends no RequestVote between receiving a snapshot and accepting it.",
     "C-Raft since 0.17.1",
-    "InstallSnapshot and the answer that accepts it, on a connection that was there before.",
-    "A request in the first heartbeat interval may have been sent before the snapshot arrived. Where TCP had to send a "
-    "part of the snapshot again it may have arrived late, so that one is not judged.",
-    "Server 2 asks for votes 1.2 s after it was sent the snapshot up to 40 (frame 881), which it accepts later.",
-    "A server without data may unseat the leader, and clients have to wait.",
+    "InstallSnapshot, and its acknowledgement on a connection that was already open.",
+    "A request within the first heartbeat interval may predate the snapshot's arrival. Snapshots with TCP "
+    "retransmissions may have arrived late, and are skipped.",
+    "Server 2 requested votes 1.2 s after it was sent the snapshot up to index 40 (frame 881), and before it accepted "
+    "it (frame 902).",
+    "A server with an outdated log can disrupt the leader, which stalls clients.",
     fault="Election started during a snapshot installation",
 )
 _FEW_INTERVALS = 3
@@ -156,8 +156,8 @@ class SnapshotInstallingRules(Group):
         self.judge.find(
             ANSWER,
             step.place,
-            f"Server {step.sender} accepts the snapshot up to {transfer.last_index} of leader {step.receiver} (frame "
-            f"{transfer.place.frame}) with last_log_index {index}.",
+            f"Server {step.sender} accepted the snapshot up to index {transfer.last_index} from leader "
+            f"{step.receiver} (frame {transfer.place.frame}) with last_log_index {index}.",
             step.subject(index),
             evidence=(transfer.place,),
             about=(step.term, transfer.last_index),
@@ -198,9 +198,9 @@ class SnapshotInstallingRules(Group):
             self.judge.find(
                 HEARTBEATS,
                 transfer.place,
-                f"Leader {leader} sends server {follower} nothing for "
-                f"{duration((next_ns - transfer.place.time_ns) / 1e9)} after the snapshot up to {transfer.last_index}, "
-                f"with heartbeats every {duration(heartbeat / 1e9)}.",
+                f"Leader {leader} sent nothing to server {follower} for "
+                f"{duration((next_ns - transfer.place.time_ns) / 1e9)} after the snapshot up to index "
+                f"{transfer.last_index} (heartbeat interval: {duration(heartbeat / 1e9)}).",
                 Subject(leader, follower, transfer.term, transfer.last_index),
                 about=(transfer.term, transfer.last_index),
             )
@@ -224,9 +224,9 @@ class SnapshotInstallingRules(Group):
             self.judge.find(
                 INSTALLING,
                 asked,
-                f"Server {follower} asks for votes {duration((asked.time_ns - transfer.place.time_ns) / 1e9)} after it "
-                f"was sent the snapshot up to {transfer.last_index} (frame {transfer.place.frame}), which it accepts "
-                f"later (frame {answered.frame}).",
+                f"Server {follower} requested votes {duration((asked.time_ns - transfer.place.time_ns) / 1e9)} after "
+                f"it was sent the snapshot up to index {transfer.last_index} (frame {transfer.place.frame}), and "
+                f"before it accepted it (frame {answered.frame}).",
                 Subject(follower, leader, transfer.term, transfer.last_index),
                 evidence=(transfer.place, answered),
                 about=(transfer.term, transfer.last_index),
@@ -255,7 +255,8 @@ class SnapshotInstallingRules(Group):
             self.judge.find(
                 COMPLETE,
                 message.place,
-                f"The snapshot from leader {line.sender} to server {line.receiver} was cut off{came}: {_ENDS[reason]}.",
+                f"The snapshot from leader {line.sender} to server {line.receiver} was interrupted{came}: "
+                f"{_ENDS[reason]}.",
                 Subject(line.sender, line.receiver, message.fields.get("term"), message.fields.get("last_index")),
                 evidence=(message.first, place),
             )

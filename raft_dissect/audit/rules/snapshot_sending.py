@@ -19,43 +19,45 @@ if TYPE_CHECKING:
 
 AGAIN = Rule(
     "SN-02",
-    "A snapshot is not sent again before it is answered",
+    "A snapshot is not resent before its response",
     "warning",
-    "A leader does not send a follower the same snapshot again on the same connection within 30 seconds, C-Raft's "
-    "install-snapshot timeout, unless the follower has answered.",
-    "C-Raft since 0.10.1; 0.9 and 0.10.0 have no or a shorter timeout",
-    "InstallSnapshot, and the connection that its answer would come on.",
-    "Answers may come out of their stream late, so it is decided three seconds later.",
-    "Leader 1 sends server 2 the snapshot up to 40 again after 3 ms, before it was answered.",
-    "None to data. The whole database crosses the network again.",
+    "Without a response, a leader does not resend a snapshot on the same connection within 30 seconds, C-Raft's "
+    "install-snapshot timeout.",
+    "C-Raft since 0.10.1; earlier releases have a shorter timeout or none",
+    "InstallSnapshot, and the connection that would carry its response.",
+    "TCP reassembly can delay a response, so the verdict is deferred by three seconds.",
+    "Leader 1 resent the snapshot up to index 40 to server 2 after 3 ms, without a response to the first copy (frame "
+    "881).",
+    "No data loss. The whole database is transferred again.",
     fault="Snapshot resent before a response",
 )
 BLIND = Rule(
     "SN-03",
-    "A snapshot is not sent to a server that never answers",
+    "Snapshots go only to responsive servers",
     "warning",
-    "Before a leader sends a follower a second snapshot on one connection, it has heard of the follower since that "
-    "connection was opened, and within the last election timeout.",
+    "A leader sends a second snapshot on a connection only if the follower has sent something since it opened, and "
+    "within the last election timeout.",
     "C-Raft since 0.11.2",
-    "Two InstallSnapshot of one term on one connection that begins in the capture, and the connection that the "
-    "follower answers on, or answers of another follower.",
-    "One snapshot may have waited for the connection. The election timeout is taken as ten heartbeat intervals. "
-    "Decided three seconds later, and only where the capture would show an answer.",
-    "Leader 1 sends server 2 a second snapshot (the first in frame 881), and has heard nothing of it since frame 870.",
-    "None to data. The whole database crosses the network in vain.",
+    "Two InstallSnapshot messages of one term on a connection captured from its start, and either the follower's "
+    "connection or another follower's responses.",
+    "The first snapshot may have been queued before the connection opened. The election timeout is assumed to be ten "
+    "heartbeat intervals. The verdict is deferred by three seconds, and requires that a response would have been "
+    "captured.",
+    "Leader 1 sent server 2 a second snapshot (the first in frame 881), with no message from it since frame 870.",
+    "No data loss. Transferring the whole database wastes bandwidth.",
     fault="Snapshot resent to an unresponsive server",
 )
 TRAILING = Rule(
     "SN-09",
-    "A follower that is a little behind needs no snapshot",
+    "A slightly lagging follower needs no snapshot",
     "note",
-    "The log of a follower that is sent a snapshot ends more than 128 entries before the snapshot's last index; "
-    "every release keeps at least that many by default.",
+    "A follower is sent a snapshot only if it is more than 128 entries behind the snapshot's last index. Every "
+    "release retains at least that many by default.",
     "C-Raft's snapshot_trailing",
-    "InstallSnapshot, and a rejection of the follower in the same term before it.",
-    "The rejection's last_log_index may be too low, never too high; the end of the leader's log does not matter.",
-    "Server 2 is sent a snapshot up to 140 although it has all but the last 40 of these entries.",
-    "None to data. The whole database crosses the network where some entries would do.",
+    "InstallSnapshot, and an earlier rejection from the follower in the same term.",
+    "A rejection's last_log_index can be too low but never too high, so the lag is never underestimated.",
+    "Server 2 was sent a snapshot up to index 140, although it lacked only 40 of those entries.",
+    "No data loss. The whole database is transferred where a few entries would suffice.",
     fault="Unnecessary snapshot",
 )
 _TIMEOUT_NS = 30_000_000_000
@@ -138,8 +140,8 @@ class SnapshotSendingRules(Group):
         self.judge.find(
             AGAIN,
             step.place,
-            f"Leader {leader} sends server {follower} the snapshot up to {before.last_index} again {elapsed} after it "
-            f"(frame {before.place.frame}), before it was answered.",
+            f"Leader {leader} resent the snapshot up to index {before.last_index} to server {follower} after "
+            f"{elapsed}, without a response to the first copy (frame {before.place.frame}).",
             step.subject(before.last_index),
             severity="note" if asked_for else None,
             evidence=(before.place,),
@@ -156,8 +158,8 @@ class SnapshotSendingRules(Group):
         self.judge.find(
             BLIND,
             step.place,
-            f"Leader {leader} sends server {follower} a second snapshot (the first in frame {before.place.frame}), and "
-            f"has heard nothing of it since frame {since.frame}.",
+            f"Leader {leader} sent server {follower} a second snapshot (the first in frame {before.place.frame}), "
+            f"with no message from it since frame {since.frame}.",
             step.subject(before.last_index),
             evidence=(since, before.place),
             about=step.term,
@@ -205,7 +207,7 @@ class SnapshotSendingRules(Group):
         self.judge.find(
             TRAILING,
             step.place,
-            f"Server {follower} is sent a snapshot up to {last} although it "
-            + (f"has all but the last {behind} of these entries." if behind > 0 else f"has entries up to {hint.last}."),
+            f"Server {follower} was sent a snapshot up to index {last}, although it "
+            + (f"lacked only {behind} of those entries." if behind > 0 else f"had entries up to {hint.last}."),
             step.subject(last),
         )

@@ -20,41 +20,40 @@ if TYPE_CHECKING:
 
 TO_VOTER = Rule(
     "LT-01",
-    "TimeoutNow goes to another voter",
+    "The transfer target is another voter",
     "error",
-    "TimeoutNow goes to another server than the leader itself, which is a voter.",
+    "TimeoutNow goes to a voter other than the leader.",
     "thesis 3.10",
-    "TimeoutNow, and the voters.",
-    "The configuration counts that is in force at the end of the log which TimeoutNow names; where it is not known, "
-    "whom the leader asked for votes. That only the leader of a term sends it is for EL-01.",
-    "Leader 1 sends TimeoutNow in term 3 to server 4, which is no voter.",
-    "None to data. The transfer fails, and clients wait meanwhile.",
+    "TimeoutNow, and the configuration.",
+    "The configuration at TimeoutNow's last index is used or, if that is unknown, the recipients of the leader's vote "
+    "requests. EL-01 checks that the sender is the term's leader.",
+    "Leader 1 sent TimeoutNow in term 3 to server 4, which is not a voter.",
+    "No data loss. The transfer fails, and clients stall until then.",
     fault="Invalid target of a leadership transfer",
 )
 CAUGHT_UP = Rule(
     "LT-02",
-    "The target of a transfer has the whole log",
+    "The transfer target has caught up",
     "warning",
-    "The target of TimeoutNow acknowledges the last entry that it names in the leader's term.",
+    "The target acknowledges TimeoutNow's last index in the leader's term.",
     "thesis 3.10; releases since v0.18.0, cowsql since v0.22.0",
-    "TimeoutNow, and all results of its target to the leader.",
-    "Whether the acknowledgement comes before TimeoutNow or crosses it does not matter: a target that stands for "
-    "election before it has stored the entry never gives it. Not evaluated when results may be missing.",
-    "Leader 1 sends TimeoutNow in term 3 to server 2, which has not acknowledged entry 44.",
-    "None to data as long as voters refuse a shorter log. The transfer fails, and clients wait meanwhile.",
+    "TimeoutNow, and all responses from the target to the leader.",
+    "An acknowledgement that crosses TimeoutNow in flight is accepted, because a target that campaigns before "
+    "persisting the entry never sends one. Skipped if responses may be missing.",
+    "Leader 1 sent TimeoutNow in term 3 to server 2, which had not acknowledged entry 44.",
+    "No data loss as long as voters reject a shorter log. The transfer fails, and clients stall until then.",
     fault="Transfer target had not caught up",
 )
 FOLLOWED = Rule(
     "LT-03",
-    "The target of a transfer stands for election",
+    "The transfer target starts an election",
     "warning",
-    "After TimeoutNow its target sends the leader RequestVote of a higher term with disrupt_leader, which is no "
-    "pre-vote.",
+    "After TimeoutNow, the target sends the leader a real RequestVote with a higher term and disrupt_leader.",
     "thesis 3.10",
-    "TimeoutNow, and all that its target sends to the leader afterwards.",
-    "Messages are waited for as long as an election may take. Not evaluated when some may be missing.",
-    "Server 2 ignores TimeoutNow of leader 1 in term 3: it has acknowledged only up to entry 40 of 44.",
-    "None to data. The leader takes no writes until it gives the transfer up.",
+    "TimeoutNow, and all later messages from the target to the leader.",
+    "The verdict is deferred for the duration of an election. Skipped if messages may be missing.",
+    "Server 2 ignored TimeoutNow from leader 1 in term 3: it had acknowledged only up to entry 40 of 44.",
+    "No data loss. The leader accepts no writes until it abandons the transfer.",
     ("LT-02",),
     fault="Transfer target did not start a valid election",
 )
@@ -62,26 +61,27 @@ QUIET = Rule(
     "LT-04",
     "No new entries during a transfer",
     "warning",
-    "For three heartbeats after TimeoutNow the leader sends its target no entries behind the last one that it names.",
+    "For three heartbeat intervals after TimeoutNow, the leader sends the target no entries beyond TimeoutNow's last "
+    "index.",
     "thesis 3.10",
-    "TimeoutNow and AppendEntries behind it on the same connection.",
-    "A transfer is given up after an election timeout, which is longer than three heartbeats.",
-    "Leader 1 sends entry 45 to server 2 in term 3, 120 ms after TimeoutNow for a log up to 44 (frame 881).",
-    "None to data. The target's log is behind again, and the transfer may fail.",
+    "TimeoutNow, and later AppendEntries on the same connection.",
+    "A transfer is abandoned only after an election timeout, which is longer than three heartbeat intervals.",
+    "Leader 1 sent entry 45 to server 2 in term 3, 120 ms after TimeoutNow with last index 44 (frame 881).",
+    "No data loss. The target falls behind again, and the transfer can fail.",
     ("LT-02",),
     fault="New entries during a leadership transfer",
 )
 ONE_TARGET = Rule(
     "LT-05",
-    "One target at a time",
+    "One transfer target at a time",
     "error",
-    "A leader sends TimeoutNow to no two servers within one heartbeat.",
+    "A leader does not send TimeoutNow to two servers within one heartbeat interval.",
     "thesis 3.10",
-    "Two TimeoutNow of one leader in one term.",
-    "A transfer is given up after an election timeout, which is longer than three heartbeats. What TCP sent again "
-    "comes late, so the message before each TimeoutNow must have come within a heartbeat and a half.",
-    "Leader 1 sends TimeoutNow in term 3 to server 3, 10 ms after server 2 (frame 881).",
-    "None to data. Both targets may split the votes, and clients have to wait.",
+    "Two TimeoutNow messages from one leader in one term.",
+    "A transfer is abandoned only after an election timeout. Retransmissions distort the timing, so each TimeoutNow "
+    "must follow the previous message on its connection within 1.5 heartbeat intervals.",
+    "Leader 1 sent TimeoutNow in term 3 to server 3 only 10 ms after sending it to server 2 (frame 881).",
+    "No data loss. The two targets can split the vote, which stalls clients.",
     fault="Concurrent leadership transfers",
 )
 _MAX = 1024
@@ -163,12 +163,12 @@ class TransferRules(Group):
         elif elapsed > heartbeat:
             self.judge.hold(ONE_TARGET)
         else:
-            after = f"{elapsed / 1e6:.0f} ms after server {other.target} (frame {other.place.frame})"
-            self._sent_to(f"server {handover.target}, {after}", ONE_TARGET, handover, other)
+            after = f"only {elapsed / 1e6:.0f} ms after sending it to server {other.target} (frame {other.place.frame})"
+            self._sent_to(f"server {handover.target} {after}", ONE_TARGET, handover, other)
 
     def _sent_to(self, whom: str, rule: Rule, handover: Handover, other: Handover | None = None) -> None:
         """Tell to whom a leader may not send TimeoutNow, perhaps because of another one."""
-        text = f"Leader {handover.leader} sends TimeoutNow in term {handover.term} to {whom}."
+        text = f"Leader {handover.leader} sent TimeoutNow in term {handover.term} to {whom}."
         sure = handover.sure and (other is None or other.sure)
         evidence = () if other is None else (other.place,)
         subject = handover.subject()
@@ -182,7 +182,7 @@ class TransferRules(Group):
         elif not voters and handover.target != handover.leader:
             self.judge.skip(TO_VOTER, "unknown_voters")
         else:
-            what = "itself" if handover.target == handover.leader else f"server {handover.target}, which is no voter"
+            what = "itself" if handover.target == handover.leader else f"server {handover.target}, which is not a voter"
             self._sent_to(what, TO_VOTER, handover)
 
     def _quiet(self, handover: Handover, line: Coverage) -> None:
@@ -196,8 +196,8 @@ class TransferRules(Group):
             self.judge.find(
                 QUIET,
                 spoke[0],
-                f"Leader {handover.leader} sends entry {spoke[1]} to server {handover.target} in term {handover.term}, "
-                f"{elapsed / 1e6:.0f} ms after TimeoutNow for a log up to {handover.last[1]} (frame "
+                f"Leader {handover.leader} sent entry {spoke[1]} to server {handover.target} in term {handover.term}, "
+                f"{elapsed / 1e6:.0f} ms after TimeoutNow with last index {handover.last[1]} (frame "
                 f"{handover.place.frame}).",
                 Subject(handover.leader, handover.target, handover.term, spoke[1]),
                 evidence=(handover.place,),
@@ -237,7 +237,7 @@ class TransferRules(Group):
         reason = self.knowledge.lines.misses(handover.target, handover.leader, began.time_ns, place)
         if not lacked and self.judge.skips(CAUGHT_UP, reason):
             return
-        self._sent_to(f"server {handover.target}, which has not acknowledged entry {index}", CAUGHT_UP, handover)
+        self._sent_to(f"server {handover.target}, which had not acknowledged entry {index}", CAUGHT_UP, handover)
 
     def _stands(self, step: Step) -> None:
         if step.sender is None or step.term is None:
@@ -263,9 +263,9 @@ class TransferRules(Group):
         if self.judge.skips(FOLLOWED, reason):
             return
         if stood:
-            message = f"answers TimeoutNow of leader {handover.leader} in term {handover.term} with pre-votes only"
+            message = f"only requested pre-votes after TimeoutNow from leader {handover.leader} in term {handover.term}"
         else:
-            message = f"ignores TimeoutNow of leader {handover.leader} in term {handover.term}{self._why(handover)}"
+            message = f"ignored TimeoutNow from leader {handover.leader} in term {handover.term}{self._why(handover)}"
         self.judge.find(FOLLOWED, place, f"Server {target} {message}.", handover.subject(), about=handover.term)
 
     def _why(self, handover: Handover) -> str:
@@ -277,9 +277,9 @@ class TransferRules(Group):
         matched = max((each.log_index for each in before if each.term == handover.term), default=-1)
         voters = self.knowledge.configurations.voters(index)
         if voters and handover.target not in voters:
-            return ": it is no voter"
+            return ": it is not a voter"
         if -1 < matched < index:
-            return f": it has acknowledged only up to entry {matched} of {index}"
+            return f": it had acknowledged only up to entry {matched} of {index}"
         return ""
 
     def _appends(self, step: Step) -> None:

@@ -28,118 +28,117 @@ if TYPE_CHECKING:
 
 PROTOCOL = Rule(
     "HS-01",
-    "A connection begins with a handshake of version 1",
+    "The handshake has protocol version 1",
     "error",
-    "The first bytes of a connection that carries Raft are a handshake of Raft or of dqlite with protocol 1, or the "
-    "number that dqlite before v1.6.0 used.",
+    "A Raft connection starts with a Raft or dqlite handshake of protocol 1, or with the legacy number of dqlite "
+    "before v1.6.0.",
     "observed in every release: receivers close the connection otherwise",
-    "The begin of a connection on which a message follows the handshake.",
-    "What is no Raft at all on the same port (SQL clients, HTTP, junk) is not judged: it is taken for a handshake only "
-    "where a message stands right behind it.",
-    "Server 10.0.0.1:40112 begins its connection to server 2 with protocol 2, not 1.",
-    "The receiver closes the connection, and the two servers exchange nothing.",
+    "The start of a connection, with a message after the handshake.",
+    "Other traffic on the port, such as SQL clients or HTTP, is ignored. Bytes count as a handshake only if a Raft "
+    "message follows them.",
+    "Server 10.0.0.1:40112 sent an invalid handshake to server 2: protocol 2, not 1.",
+    "The receiver closes the connection, so the two servers cannot communicate.",
     fault="Unsupported handshake version",
 )
 INTRODUCTION = Rule(
     "HS-02",
-    "A handshake names a server and its address",
+    "The handshake has a valid id and address",
     "error",
-    "The id in a handshake is not 0, and its address is text that ends with a NUL within a length that is a multiple "
-    "of 8.",
-    "observed in every release: receivers abort for an id of 0, and read beyond the end of an address without a NUL",
-    "As HS-01.",
-    "As HS-01.",
-    "Server 0 connects to server 2: no server may have the id 0.",
-    "The receiver closes the connection, aborts, or answers to a wrong address.",
+    "The handshake's id is not 0. Its address is NUL-terminated text, padded to a multiple of 8 bytes.",
+    "observed in every release: receivers abort on id 0, and read past the end of an unterminated address",
+    "The start of a connection, with a message after the handshake.",
+    "Bytes count as a handshake only if a Raft message follows them.",
+    "A server connected to server 2 with the invalid id 0.",
+    "The receiver closes the connection, aborts, or responds to the wrong address.",
     fault="Invalid id or address in a handshake",
 )
 ADDRESS = Rule(
     "HS-03",
-    "A server has one address, and an address one server",
+    "Ids and addresses map one to one",
     "warning",
-    "A server advertises an address that a configuration gives it, and the one that it advertised before; no two "
-    "servers advertise the same.",
+    "A server advertises its configured address, or else the same one as before. No two servers advertise the same "
+    "address.",
     "Raft thesis 4",
     "Two handshakes, or a handshake and a configuration, with the same id or the same address.",
-    "Only what servers say of themselves is compared, not where packets come from. Servers may move: one that a "
-    "configuration names at its new address within 3 s is left in peace.",
-    "Server 2 calls itself 10.0.0.9:9001; it was 10.0.0.2:9001 before (frame 12).",
-    "Answers go to the wrong server, which may count as acknowledgements and votes of another one.",
+    "Advertised addresses are compared, not packet source addresses. A server can move if a configuration lists its "
+    "new address within 3 s.",
+    "Server 2 advertised 10.0.0.9:9001, but previously 10.0.0.2:9001 (frame 12).",
+    "Responses reach the wrong server, and acknowledgements and votes can be misattributed.",
     fault="Conflicting server addresses",
 )
 ONE_WAY = Rule(
     "HS-04",
-    "A connection carries Raft one way",
+    "Raft connections are unidirectional",
     "warning",
     "Only the side that opened a connection sends messages on it.",
-    "observed in every release: answers go over a connection of their own",
-    "A connection of which both directions were captured.",
-    "Proxies that use one connection for both ways do this; it is no more than a warning.",
-    "Server 2 and server 1 both send messages on one connection, 10.0.0.2:9001.",
-    "None: what comes this way is not read.",
+    "observed in every release: responses use a separate connection",
+    "A connection captured in both directions.",
+    "Only a warning, because some proxies use one connection for both directions.",
+    "Server 2 and server 1 both sent messages on one connection (10.0.0.2:9001).",
+    "None. Messages in the reverse direction are not read.",
     fault="Raft messages in both directions of a connection",
 )
 SINGLE = Rule(
     "HS-05",
-    "A server has one connection to another",
+    "A server has one connection to each peer",
     "note",
-    "A second after a server has opened a connection to another it sends nothing on one that it opened before.",
+    "One second after opening a new connection to a peer, a server no longer sends on the old one.",
     "observed in every release",
-    "Two connections between the same servers at the same time.",
-    "The old connection may still be closing, and capture points may have different clocks: hence the second.",
-    "Server 1 goes on using its older connection to server 2 after it has opened another one (frame 200).",
-    "None, unless both are used: then messages overtake each other.",
+    "Two concurrent connections between the same servers.",
+    "The one second allows for the old connection to close, and for clock differences between capture points.",
+    "Server 1 kept using its old connection to server 2 after opening a new one (frame 200).",
+    "None, unless both connections are used, which reorders messages.",
     fault="Superseded connection still in use",
 )
 CANDIDATE = Rule(
     "HS-06",
-    "A candidate asks for votes in its own name",
+    "A candidate requests votes under its own id",
     "error",
-    "candidate_id of RequestVote is the id in the handshake of its connection.",
+    "The candidate_id in RequestVote equals the id in the connection's handshake.",
     "Raft 5.2; observed in every release",
     "RequestVote on a connection whose handshake was captured.",
-    "The handshake of the same connection is used, and no inferred identity.",
-    "Server 2 asks server 3 for a vote in the name of server 7 in term 9.",
-    "A vote may be counted for the wrong server, so that two lead in one term and their entries replace each other.",
+    "Only the same connection's handshake is used, never an inferred identity.",
+    "Server 2 requested a vote from server 3 in term 9 with candidate_id 7.",
+    "A vote can be counted for the wrong server, so a term can have two leaders that overwrite each other's entries.",
     fault="Vote requested in another server's name",
 )
 MEMBER = Rule(
     "HS-07",
-    "Who connects is a member",
+    "Only members connect",
     "note",
-    "A server that connects to another is in the latest configuration, at the latest 3 s after.",
+    "A connecting server is in the latest configuration, or joins it within 3 s.",
     "Raft thesis 4",
-    "A handshake, and a configuration that was seen.",
-    "Configurations take their time: a server may be asked to join before the entry that names it is seen.",
-    "Server 4 connects to server 1 and is not in configuration 12 (frame 90).",
-    "None by itself: it cannot vote. It may be a member that was removed and still believes to be one.",
+    "A handshake, and a configuration.",
+    "A joining server can connect before its configuration entry is captured, hence the 3 s.",
+    "Server 4 connected to server 1, but is not in configuration 12 (frame 90).",
+    "None by itself, since a non-member cannot vote. It may be a removed member that is unaware of its removal.",
     fault="Connection from a non-member",
 )
 RECONNECTS = Rule(
     "HS-08",
-    "No reconnect storm",
+    "Servers reconnect at the normal rate",
     "warning",
-    "A server opens fewer than five connections to another within 2 s: it tries again at once when a connection "
-    "breaks, and then once a second. Storms of refused attempts are a note: clients on the same host may make them.",
-    "observed in every release: the retry delay of 1 s",
-    "Connections from one server to another, or attempts that were refused.",
-    "Connections are counted by the id in their handshakes; attempts that were refused have none, so they are counted "
-    "by host, and not at all between servers on one machine.",
-    "Server 1 opens 13 connections to server 2 within 2.0 s: 12 ended after 1 message at most, of which the last was "
+    "A server opens fewer than five connections to a peer within 2 s. Refused attempts are only a note, since clients "
+    "on the same host can cause them.",
+    "observed in every release: one immediate retry, then one per second",
+    "Connections or refused attempts from one server to another.",
+    "Connections are counted by handshake id. Refused attempts have no handshake, so they are counted by host, and "
+    "not at all between servers on one host.",
+    "Server 1 opened 13 connections to server 2 within 2.0 s: 12 closed after at most 1 message, usually after "
     "AppendEntries.",
-    "The two servers exchange little or nothing. The cluster has one copy of new data less.",
+    "The two servers can barely communicate, so new entries have one replica fewer.",
     fault="Reconnect storm",
 )
 COMPLETE = Rule(
     "TCP-01",
-    "The capture has all bytes of a stream",
+    "The capture has no gaps",
     "note",
-    "No bytes of a connection between servers are missing; where some are, reading goes on at the next message.",
-    "this is about the capture, not about the servers",
+    "No bytes of a Raft connection are missing from the capture. After a gap, decoding resumes at the next message.",
+    "a check of the capture, not of the servers",
     "Any connection that carried Raft.",
-    "Segments that the snaplen cut are not counted: the messages in them are partial, and nothing else is lost.",
+    "Snaplen truncation is not counted: it makes messages partial, but loses nothing else.",
     "1448 bytes from server 1 to server 2 are missing between frames 40 and 42, inside AppendEntries of term 3.",
-    "None: it is the capture that lacks something, and the audit may have missed a fault there.",
+    "None to the cluster, but the audit may have missed a fault in the gap.",
     fault="Bytes missing from the capture",
 )
 _MAX_STORMS = 100
@@ -174,7 +173,7 @@ class TransportRules(Group):
         if handshake.id:
             self.judge.hold(INTRODUCTION)
         else:
-            text = f"Server 0 connects to {receiver_of(line)}: no server may have the id 0."
+            text = f"A server connected to {receiver_of(line)} with the invalid id 0."
             self.judge.find(INTRODUCTION, place, text, Subject(0, line.receiver))
         if handshake.address:
             self._introduced(handshake.id, handshake.address, line, place)
@@ -206,8 +205,8 @@ class TransportRules(Group):
             self.judge.hold(CANDIDATE)
         else:
             text = (
-                f"Server {handshake.id} asks {receiver_of(step.line)} for a vote in the name of server {candidate} in "
-                f"term {step.term}."
+                f"Server {handshake.id} requested a vote from {receiver_of(step.line)} in term {step.term} with "
+                f"candidate_id {candidate}."
             )
             self.judge.find(CANDIDATE, step.place, text, step.subject(), about=candidate)
 
@@ -247,7 +246,7 @@ class TransportRules(Group):
         elif malformed is not None and malformed.part in ("protocol", "address"):
             rule = PROTOCOL if malformed.part == "protocol" else INTRODUCTION
             wrong = diagnostic.detail.removeprefix("handshake: ")
-            text = f"{capital(sender_of(line))} begins its connection to {receiver_of(line)} with {wrong}."
+            text = f"{capital(sender_of(line))} sent an invalid handshake to {receiver_of(line)}: {wrong}."
             self.judge.find(rule, diagnostic.place, text, Subject(line.sender, line.receiver))
 
     def end(self, facts: ClusterFacts) -> None:
@@ -281,15 +280,15 @@ class TransportRules(Group):
             return
         latest = known.latest
         configured = None if latest is None else {one.id: one.address for one in latest.servers}.get(server)
-        text = f"Server {server} calls itself {address}"
+        text = f"Server {server} advertised {address}"
         if configured is not None and latest is not None:
-            text += f"; configuration {latest.conf_index} has it at {configured} (frame {latest.place.frame})."
+            text += f", but configuration {latest.conf_index} lists it at {configured} (frame {latest.place.frame})."
             evidence = (latest.place,)
         elif before is not None and before[0] != address:
-            text += f"; it was {before[0]} before (frame {before[1].frame})."
+            text += f", but previously {before[0]} (frame {before[1].frame})."
             evidence = (before[1],)
         elif owner is not None and owner[0] != server:
-            text += f", as server {owner[0]} did before (frame {owner[1].frame})."
+            text += f", which server {owner[0]} advertised earlier (frame {owner[1].frame})."
             evidence = (owner[1],)
         elif before is not None:
             self.judge.hold(ADDRESS)
@@ -308,8 +307,8 @@ class TransportRules(Group):
             self.judge.hold(MEMBER)
         else:
             text = (
-                f"Server {line.sender} connects to {receiver_of(line)} and is not in configuration {known.conf_index} "
-                f"(frame {known.place.frame})."
+                f"Server {line.sender} connected to {receiver_of(line)}, but is not in configuration "
+                f"{known.conf_index} (frame {known.place.frame})."
             )
             self.judge.find(MEMBER, place, text, Subject(line.sender, line.receiver), evidence=(known.place,))
 
@@ -321,7 +320,7 @@ class TransportRules(Group):
         if speaking not in (number, _BOTH):
             self._speaking[number // 2] = _BOTH
             first, second = sender_of(line), receiver_of(line)
-            text = f"{capital(first)} and {second} both send messages on one connection, {line.stream.source}."
+            text = f"{capital(first)} and {second} both sent messages on one connection ({line.stream.source})."
             self.judge.find(ONE_WAY, place, text, Subject(line.sender, line.receiver))
 
     def _second(self, line: Coverage, place: Place) -> None:
@@ -342,8 +341,8 @@ class TransportRules(Group):
         if self.judge.holds(SINGLE, not used):
             return
         text = (
-            f"{capital(sender_of(line))} goes on using its older connection to {receiver_of(line)} after it has opened "
-            f"another one (frame {place.frame})."
+            f"{capital(sender_of(line))} kept using its old connection to {receiver_of(line)} after opening a new one "
+            f"(frame {place.frame})."
         )
         subject = Subject(line.sender, line.receiver)
         self.judge.find(SINGLE, used[0].last, text, subject, evidence=(place,))
@@ -404,7 +403,7 @@ class TransportRules(Group):
         receiver = self._listener(destination)
         who = "an unknown server" if sender is None else f"server {sender}"
         whom = f"server {destination if receiver is None else receiver}"
-        opens = f"The host of {who} tries to open" if refused else f"{capital(who)} opens"
+        opens = f"The host of {who} attempted" if refused else f"{capital(who)} opened"
         how = f"{opens} {storm.count} connections to {whom} within {storm.seconds:.1f} s"
         self.judge.find(
             RECONNECTS,
@@ -430,14 +429,14 @@ class TransportRules(Group):
 def _why(cause: Cause, destination: Endpoint) -> str:
     outcome, times, messages, last = cause
     if outcome == "refused":
-        return f"{times} were refused, since nothing listens at {destination}"
+        return f"{times} were refused because nothing was listening on {destination}"
     if outcome == "open":
         return "none of them was closed"
     if not messages:
-        return f"{times} ended before they carried a message"
+        return f"{times} closed before carrying a message"
     plural = "" if messages == 1 else "s"
-    return f"{times} ended after {messages} message{plural} at most, of which the last was {last}"
+    return f"{times} closed after at most {messages} message{plural}, usually after {last}"
 
 
 def _because(unreadable: Collection[str]) -> str:
-    return f"; the receiver's release cannot decode {' and '.join(unreadable)}" if unreadable else ""
+    return f". The receiver's release cannot decode {' and '.join(unreadable)}" if unreadable else ""

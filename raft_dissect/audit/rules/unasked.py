@@ -9,6 +9,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import MOST, kept
+from raft_dissect.util.units import counted
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -18,32 +19,33 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place, StreamEnd
 
 _ORDER = (
-    "All answers are counted, so requests without one may hide others. Requests that were seen a round trip after the "
-    "answer do not count, and what is answered in the first three seconds may have been asked before the capture."
+    "Only totals are compared, so an unanswered request can mask an extra response. Requests captured more than a "
+    "round trip after the response are not counted. Responses in the first three seconds may belong to requests from "
+    "before the capture."
 )
 VOTES = Rule(
     "EL-14",
-    "A voter answers each request for its vote once",
+    "A voter responds once per request",
     "warning",
-    "A server sends a candidate no more RequestVoteResult than the candidate has sent it RequestVote.",
+    "A server sends a candidate no more RequestVoteResult messages than it was sent RequestVote messages.",
     "all releases",
-    "All connections of the candidate to the voter, from their beginning.",
+    "All connections from the candidate to the voter, from their start.",
     _ORDER,
-    "Server 2 sends server 3 a fourth RequestVoteResult, where server 3 has sent it 3 requests.",
-    "A vote that was not asked for may be counted in another round, so that a minority elects a leader.",
+    "Server 2 sent 4 RequestVoteResult messages to server 3, but was sent only 3 requests.",
+    "An unsolicited vote can be counted in another round, so a minority can elect a leader.",
     fault="Unsolicited vote response",
 )
 RESULTS = Rule(
     "REPL-11",
-    "A follower answers each request once",
+    "A follower responds once per request",
     "warning",
-    "A server sends a leader no more AppendEntriesResult than the leader has sent it AppendEntries and "
-    "InstallSnapshot.",
+    "A server sends a leader no more AppendEntriesResult messages than it was sent AppendEntries and InstallSnapshot "
+    "messages.",
     "all releases",
-    "All connections of the leader to the follower, from their beginning.",
+    "All connections from the leader to the follower, from their start.",
     _ORDER,
-    "Server 2 sends server 1 AppendEntriesResult number 41, where server 1 has sent it 40 requests.",
-    "The leader may take what is said once more for something new, and count a copy that is not there.",
+    "Server 2 sent 41 AppendEntriesResult messages to server 1, but was sent only 40 requests.",
+    "The leader can mistake a duplicate for a new acknowledgement, and count a replica that does not exist.",
     fault="Unsolicited AppendEntries response",
 )
 _MOST_KEPT = 1024
@@ -205,10 +207,10 @@ class UnaskedRules(Group):
         requests = self._count(asking, _REQUESTS[step.type], until_ns)
         if self.judge.holds(rule, answers - requests <= before):
             return
+        responses = counted(answers, f"{step.message.name} message")
         self.judge.find(
             rule,
             place,
-            f"Server {sender} sends server {receiver} {step.message.name} number {answers}, where server {receiver} "
-            f"has sent it {requests} requests.",
+            f"Server {sender} sent {responses} to server {receiver}, but was sent only {counted(requests, 'request')}.",
             Subject(sender, receiver),
         )

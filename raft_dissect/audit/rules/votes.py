@@ -24,72 +24,71 @@ if TYPE_CHECKING:
 
 ONE_VOTE = Rule(
     "EL-02",
-    "One vote in each term",
+    "At most one vote per term",
     "error",
-    "A server grants its vote of one term to one candidate.",
+    "A server votes for at most one candidate per term.",
     "Raft 5.2",
-    "Two RequestVoteResult of one server and term that grant a real vote.",
-    "The order of packets does not matter. Pre-votes are no votes; results before v0.11.3 do not say which they answer "
-    "and count only where their place in the order of requests and results tells. A vote that nobody asked for is for "
-    "EL-06.",
-    "Server 2 granted its vote in term 9 to both 1 (frame 881) and 3 (frame 902).",
-    "Two servers can win the same term, and commit different data.",
+    "Two RequestVoteResult messages from one server in one term that grant a real vote.",
+    "Packet order does not matter, and pre-votes are not counted. Responses before v0.11.3 have no pre-vote flag, and "
+    "count only if their position matches them to a real request. EL-06 covers unrequested votes.",
+    "Server 2 voted for both server 1 (frame 881) and server 3 (frame 902) in term 9.",
+    "Two servers can win the same term and commit different data.",
     fault="Two votes in one term",
 )
 OWN_VOTE = Rule(
     "EL-03",
     "A candidate votes for itself",
     "error",
-    "A server that asks for votes in a term grants its vote of that term to nobody else.",
+    "A candidate votes for no other server in the term of its candidacy.",
     "Raft 5.2",
-    "RequestVote of a candidate, and the results that it sends.",
-    "As EL-02.",
-    "Server 2 asks for votes in term 9 (frame 881), and grants its vote of that term to server 3.",
-    "Two servers can win the same term, and commit different data.",
+    "A candidate's RequestVote, and the vote responses that it sends.",
+    "Packet order does not matter. Pre-votes, and responses that may belong to one, are not counted.",
+    "Server 2 was a candidate in term 9 (frame 881), but voted for server 3 in the same term (frame 902).",
+    "Two servers can win the same term and commit different data.",
     fault="Candidate voted for another server",
 )
 UP_TO_DATE = Rule(
     "EL-04",
-    "Votes are for logs that are up to date",
+    "Votes go only to up-to-date logs",
     "error",
-    "A voter grants its vote only if the last entry that RequestVote names is not before a committed entry that the "
-    "voter has acknowledged in a lower term.",
+    "A voter grants its vote only if the candidate's last entry is at least as recent as every committed entry that "
+    "the voter acknowledged in a lower term.",
     "Raft 5.4.1",
-    "RequestVote and its result, and an acknowledgement of a committed entry in a lower term.",
-    "Committed entries are never removed, and a server's messages of a lower term are older: no clock is needed. Only "
-    "that part of an acknowledgement counts which its leader is known to have sent. A candidate that "
-    "understates its own log is for MON-04.",
-    "Server 2 grants its vote in term 9 to server 3, whose log ends at 40 of term 7, though it has the committed entry "
-    "44 of term 8 (frame 881).",
-    "A server that lacks committed data can become leader, and delete that data everywhere.",
+    "RequestVote, its response, and the voter's acknowledgement of a committed entry in a lower term.",
+    "Committed entries are never truncated, and terms order a server's messages without a clock. An acknowledgement "
+    "counts only up to the index that the leader is known to have sent. MON-04 covers a candidate that understates "
+    "its own log.",
+    "Server 2 voted in term 9 for server 3, whose log ends at entry 40 of term 7. The voter has committed entry 44 of "
+    "term 8 (frame 881).",
+    "A server that lacks committed entries can become leader and delete them everywhere.",
     ("MON-04", "MON-01"),
     fault="Vote granted to an outdated log",
 )
 ANSWERS = Rule(
     "EL-06",
-    "Answers carry the term of their request",
+    "A vote response carries its request's term",
     "error",
-    "A real vote is granted in the term of its RequestVote; the answer to a pre-vote mirrors the request's term.",
+    "A granted vote, and any response to a pre-vote, has the term of its request.",
     "Raft 5.2; releases since v0.14.0",
-    "RequestVote and its result.",
-    "A refusal may carry any term. Before v0.14.0 the answer to a pre-vote carries the voter's own term: that is a "
-    "warning where a pre-vote is granted in vain, because the candidate takes the answer for one of long ago.",
-    "Server 2 grants its vote in term 9 to server 3, which has asked for none in that term.",
-    "A vote may be counted in a term in which it was given to another server: two leaders can win one term.",
+    "RequestVote and its response.",
+    "A refused vote can carry any term. Before v0.14.0 a pre-vote response carries the voter's own term, which is a "
+    "warning only if the candidate discards the grant as stale.",
+    "Server 2 voted in term 9 for server 3, which requested no vote in that term.",
+    "A vote can be counted in a term in which it went to another server, so the term can have two leaders.",
     fault="Vote response with the wrong term",
 )
 LOYAL = Rule(
     "EL-09",
-    "Who hears a leader grants no votes",
+    "A follower with an active leader grants no votes",
     "warning",
-    "A server that has just answered a leader twice, within three heartbeats, grants neither vote nor pre-vote, unless "
-    "disrupt_leader is set.",
+    "A server that responded to a leader twice within the last three heartbeat intervals grants no vote or pre-vote, "
+    "unless disrupt_leader is set.",
     "thesis 4.2.3",
-    "RequestVote and its result, and results that the voter sent to a leader.",
-    "An election timeout is longer than three heartbeats, which are measured. Two answers at different times are no "
-    "remains of long ago. Voters that were started anew, or were candidates, have forgotten their leader.",
-    "Server 2 grants server 3 a pre-vote in term 9, 40 ms after it answered leader 1 of term 8.",
-    "None to data. A healthy leader can be unseated, and clients have to wait.",
+    "RequestVote, its response, and the voter's responses to a leader.",
+    "An election timeout is longer than three measured heartbeat intervals. Requiring two separate responses excludes "
+    "a burst of queued ones. Voters that restarted or campaigned no longer have a leader, and are not reported.",
+    "Server 2 granted server 3 a pre-vote in term 9, only 40 ms after responding to leader 1 of term 8 (frame 881).",
+    "No data loss. A healthy leader can be disrupted, which stalls clients.",
     fault="Vote granted despite an active leader",
 )
 _MIRRORING = layouts_of(Versions(CANONICAL, "v0.14.0"), Versions(DQLITE), Versions(COWSQL))
@@ -182,8 +181,8 @@ class VoteRules(Group):
             self.judge.find(
                 OWN_VOTE,
                 max(answer.place, own.first),
-                f"Server {voter} asks for votes in term {term} (frame {own.first.frame}), and grants its vote of that "
-                f"term to server {candidate} (frame {answer.place.frame}).",
+                f"Server {voter} was a candidate in term {term} (frame {own.first.frame}), but voted for server "
+                f"{candidate} in the same term (frame {answer.place.frame}).",
                 Subject(voter, candidate, term),
                 sure=answer.sure and own.sure and asked.sure,
                 evidence=(own.first, answer.place),
@@ -198,8 +197,8 @@ class VoteRules(Group):
         self.judge.find(
             ONE_VOTE,
             answer.place,
-            f"Server {voter} granted its vote in term {term} to both {other.candidate} (frame {other.place.frame}) and "
-            f"{candidate} (frame {answer.place.frame}).",
+            f"Server {voter} voted for both server {other.candidate} (frame {other.place.frame}) and server "
+            f"{candidate} (frame {answer.place.frame}) in term {term}.",
             Subject(voter, candidate, term),
             sure=answer.sure and other.sure and asked.sure,
             evidence=(other.place,),
@@ -221,7 +220,7 @@ class VoteRules(Group):
         if own is not None and asked.last < own[0].position:
             return
         why = (
-            f"whose log ends at {asked.last[1]} of term {asked.last[0]}, though it has the committed entry "
+            f"whose log ends at entry {asked.last[1]} of term {asked.last[0]}. The voter has committed entry "
             f"{committed.log_index} of term {committed.term} (frame {acknowledged.place.frame})"
         )
         places = asked.place, acknowledged.place, committed.place
@@ -232,7 +231,7 @@ class VoteRules(Group):
         self, rule: Rule, answer: VoteAnswer, why: str, *evidence: Place, sure: bool = True, index: int | None = None
     ) -> None:
         voter, candidate, term = answer.voter, answer.candidate, answer.term
-        text = f"Server {voter} grants its vote in term {term} to server {candidate}, {why}."
+        text = f"Server {voter} voted in term {term} for server {candidate}, {why}."
         subject = Subject(voter, candidate, term, index)
         self.judge.find(rule, answer.place, text, subject, sure=sure and answer.sure, evidence=evidence, about=term)
 
@@ -250,7 +249,7 @@ class VoteRules(Group):
         if any(voter in seen.voters for seen in later) or not configurations.voters(end):
             self.judge.skip(VOTERS, "unknown_voters")
             return
-        why = "but is no voter in its own configuration"
+        why = "but is not a voter in its own configuration"
         self._may_not_grant(VOTERS, answer, why, known[1].place, sure=known[1].sure)
 
     def _mirrors(self, answer: VoteAnswer, pre_vote: bool) -> None:
@@ -262,7 +261,7 @@ class VoteRules(Group):
         elif (reason := self._may_have_asked(answer)) is not None:
             self.judge.skip(ANSWERS, reason)
         else:
-            self._may_not_grant(ANSWERS, answer, "which has asked for none in that term")
+            self._may_not_grant(ANSWERS, answer, "which requested no vote in that term")
 
     def _may_have_asked(self, answer: VoteAnswer) -> Reason | None:
         """Why a candidate may have asked for a vote in a term, though no such request is known."""
@@ -300,13 +299,13 @@ class VoteRules(Group):
         deaf = answer.granted and answer.term < asked.term - 1
         if self.judge.holds(ANSWERS, not newer and not deaf):
             return
-        granted = "grants" if answer.granted else "refuses"
-        effect = ": the candidate has left it behind, and does not count the answer" if deaf else ""
+        granted = "granted" if answer.granted else "refused"
+        effect = ". The candidate discards the response as stale" if deaf else ""
         self.judge.find(
             ANSWERS,
             answer.place,
-            f"Server {answer.voter} {granted} server {answer.candidate} a pre-vote of term {asked.term} (frame "
-            f"{asked.place.frame}) with its own term {answer.term}{effect}.",
+            f"Server {answer.voter} {granted} server {answer.candidate} a pre-vote for term {asked.term} (frame "
+            f"{asked.place.frame}), but responded with its own term {answer.term}{effect}.",
             Subject(answer.voter, answer.candidate, answer.term),
             sure=answer.sure,
             severity="error" if newer else "warning",
@@ -344,9 +343,9 @@ class VoteRules(Group):
         self.judge.find(
             LOYAL,
             answer.place,
-            f"Server {answer.voter} grants server {answer.candidate} a {'pre-' if asked.pre_vote else ''}vote in term "
-            f"{asked.term}, {(now - latest) / 1e6:.0f} ms after it answered leader {leader} of term {term} (frame "
-            f"{place.frame}).",
+            f"Server {answer.voter} granted server {answer.candidate} a {'pre-' if asked.pre_vote else ''}vote in "
+            f"term {asked.term}, only {(now - latest) / 1e6:.0f} ms after responding to leader {leader} of term "
+            f"{term} (frame {place.frame}).",
             Subject(answer.voter, answer.candidate, asked.term),
             evidence=(place,),
         )

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.defects import known_defects
-from raft_dissect.report.audit.words import GROUPS, group
+from raft_dissect.report.audit.words import GROUPS, group, rule_details
 from raft_dissect.report.text.terminal import table, wrapped
 
 if TYPE_CHECKING:
@@ -17,7 +16,7 @@ if TYPE_CHECKING:
 
 def rules_text(rules: Sequence[Rule], style: Style, width: int | None) -> Iterator[str]:
     rows = [(rule.id, rule.severity, rule.title) for rule in rules]
-    head, *lines = table(("rule", "severity", "what it demands"), rows, style, width=width, flexible=2)
+    head, *lines = table(("rule", "severity", "requirement"), rows, style, width=width, flexible=2)
     yield head
     last = ""
     for rule, line in zip(rules, lines, strict=True):
@@ -30,18 +29,7 @@ def rules_text(rules: Sequence[Rule], style: Style, width: int | None) -> Iterat
 
 def rule_text(rule: Rule, style: Style, width: int | None) -> Iterator[str]:
     yield from (style.paint(line, "bold") for line in wrapped(f"{rule.id} {rule.title}", width, ""))
-    parts = [
-        ("demands", rule.statement),
-        ("reported as", rule.fault),
-        ("harm", rule.harm),
-        ("severity", rule.severity),
-        ("source", rule.source),
-        ("needs", rule.needs),
-        ("no false alarm", rule.avoids),
-        ("a finding", rule.example),
-    ]
-    defects = known_defects(rule.id)
-    parts += [("known defect", f"{defect.id}: {defect.title}; {defect.told}.") for defect in defects]
+    parts = [(label.lower(), text) for label, text in rule_details(rule)]
     indent = max(len(name) for name, _ in parts) + 4
     for name, text in parts:
         first, *others = wrapped(text, width, f"  {name}".ljust(indent), " " * indent)

@@ -100,5 +100,5 @@ def _counts(tally: Tally) -> str:
 
 def _why(tally: Tally) -> str:
     if not tally.not_evaluated:
-        return "nothing in the capture to apply it to"
+        return "no applicable messages in the capture"
     return "; ".join(f"{REASONS[reason]} ({times:,})" for reason, times in tally.not_evaluated.items())

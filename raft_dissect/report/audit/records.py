@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report.audit.words import fingerprint
 from raft_dissect.report.records import place_record
+from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.results.model import SCHEMA
 
 if TYPE_CHECKING:
@@ -29,7 +30,7 @@ class AuditRecords:
 
     def finding(self, finding: AuditFinding) -> Record:
         last = finding.last or finding.place
-        return {
+        record = {
             "rule": finding.rule.id,
             "title": finding.rule.title,
             "fault": finding.rule.fault,
@@ -51,6 +52,7 @@ class AuditRecords:
             "defects": [{**_defect(known.defect), "certain": known.certain} for known in finding.defects],
             "fingerprint": fingerprint(finding),
         }
+        return with_id_strings(record, "server", "peer")
 
     def _place(self, place: Place) -> Record:
         return place_record(place, self._files, self._clock)

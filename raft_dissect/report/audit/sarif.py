@@ -11,8 +11,8 @@ from urllib.parse import quote
 
 from raft_dissect import __version__
 from raft_dissect.audit import REASONS, RULES
-from raft_dissect.audit.defects import known_defects
-from raft_dissect.report.audit.words import GROUPS, explained, fingerprint, group, level, sentence
+from raft_dissect.report.audit.words import GROUPS, explained, fingerprint, group, level, rule_details, sentence
+from raft_dissect.report.server_ids import with_id_strings
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -61,21 +61,11 @@ def audit_sarif(audited: Audited, clock: Clock) -> Record:
 
 
 def _rule(rule: Rule) -> Record:
-    parts = [
-        ("Harm", rule.harm),
-        ("Source", rule.source),
-        ("Needs", rule.needs),
-        ("How a false alarm is avoided", rule.avoids),
-        ("Example", rule.example),
-        *(("Known defect", f"{defect.id}: {defect.title}; {defect.told}.") for defect in known_defects(rule.id)),
-    ]
     return {
         "id": rule.id,
         "shortDescription": {"text": _plain(rule.title)},
         "fullDescription": {"text": _plain(rule.statement)},
-        "help": {
-            "text": _plain("\n\n".join(f"{name}: {text}" for name, text in [("Demands", rule.statement), *parts]))
-        },
+        "help": {"text": _plain("\n\n".join(f"{label}: {text}" for label, text in rule_details(rule)))},
         "defaultConfiguration": {"level": _DEFAULTS[rule.severity]},
         "properties": {"tags": ["raft", GROUPS.get(group(rule.id), group(rule.id))]},
     }
@@ -84,7 +74,7 @@ def _rule(rule: Rule) -> Record:
 def _result(finding: AuditFinding, numbers: dict[str, int], locator: _Locator, clusters: int) -> Record:
     text = " ".join((sentence(finding, clusters), *explained(finding)))
     last = finding.last or finding.place
-    result = {
+    result: Record = {
         "ruleId": finding.rule.id,
         "ruleIndex": numbers[finding.rule.id],
         "level": _LEVELS[level(finding)],
@@ -104,6 +94,7 @@ def _result(finding: AuditFinding, numbers: dict[str, int], locator: _Locator, c
             "defects": [known.defect.id for known in finding.defects],
         },
     }
+    with_id_strings(result["properties"], "server", "peer")
     others = [place for place in finding.evidence if place != finding.place]
     if others:
         result["relatedLocations"] = [

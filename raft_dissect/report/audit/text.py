@@ -37,7 +37,7 @@ _COLOURS: dict[Level, str] = {
 _LABEL = max(map(len, LEVELS)) + 4
 _NO_BREAK = "_"
 """Stands for a blank at which no line ends; neither rules nor reasons have it."""
-_NEVER = "nothing in the capture to apply it to"
+_NEVER = "no applicable messages in the capture"
 
 
 def audit_text(
@@ -100,7 +100,7 @@ class FindingText:
         for finding in findings[:_MAX_FINDINGS]:
             yield from self._finding(finding, clusters)
         if len(findings) > _MAX_FINDINGS:
-            more = f"and {counted(len(findings) - _MAX_FINDINGS, 'more finding')} of this rule; --json has them all"
+            more = f"and {counted(len(findings) - _MAX_FINDINGS, 'more finding')} of this rule; --json lists them all"
             yield from self._indented(more)
         told = dict.fromkeys(text for finding in findings for text in explained(finding))
         for text in told:
@@ -136,7 +136,7 @@ class FindingText:
         text = f"at {page.time(finding.place)}, {'frame' if len(finding.evidence) == 1 else 'frames'} {frames}"
         text += f" and {more:,} more" if more > 0 else ""
         if finding.last is not None:
-            text += f"; {finding.times:,} times, the last time at {self._moment(finding.last)}"
+            text += f"; {finding.times:,} times, last at {self._moment(finding.last)}"
         return text
 
     def again(self, findings: Iterable[AuditFinding]) -> Iterator[str]:
@@ -144,7 +144,7 @@ class FindingText:
         for finding in findings:
             if finding.last is not None:
                 first = self._moment(finding.place)
-                text = f"{finding.rule.id} at {first} came {finding.times:,} times, the last time at "
+                text = f"{finding.rule.id} at {first} occurred {finding.times:,} times, last at "
                 yield from wrapped(text + self._moment(finding.last), self._page.width, "")
 
     def _moment(self, place: Place) -> str:
@@ -161,17 +161,17 @@ def _rules(tallies: Sequence[Tally], width: int | None) -> Iterator[str]:
     held = [tally for tally in checked if tally.held == evaluations(tally)]
     failed = [tally for tally in checked if tally.held != evaluations(tally)]
     if failed:
-        yield "  did not always hold:"
+        yield "  with findings:"
     for tally in failed:
         yield from wrapped(_failed(tally), width, "    ", "      ")
     if held:
-        yield "  held, with how often:"
+        yield "  passed (number of checks):"
     for _, of_group in groupby(held, key=lambda tally: group(tally.rule.id)):
         yield from _items("", "  ", ((tally.rule.id, tally.held) for tally in of_group), width)
     if measured:
         yield "  measured:"
         yield from _items("", "  ", ((tally.rule.id, evaluations(tally)) for tally in measured), width)
-    yield from _unevaluated("not evaluated every time", [tally for tally in evaluated if tally.not_evaluated], width)
+    yield from _unevaluated("sometimes skipped", [tally for tally in evaluated if tally.not_evaluated], width)
     yield from _unevaluated("never evaluated", [tally for tally in tallies if not evaluations(tally)], width)
 
 
@@ -182,7 +182,7 @@ def _failed(tally: Tally) -> str:
         (tally.observations, "observation"),
     )
     found = ", ".join(counted(count, noun) for count, noun in counts if count)
-    return f"{tally.rule.id}: {found}, held {counted(tally.held, 'time')}"
+    return f"{tally.rule.id}: {found}, passed {counted(tally.held, 'time')}"
 
 
 def _unevaluated(title: str, tallies: Sequence[Tally], width: int | None) -> Iterator[str]:

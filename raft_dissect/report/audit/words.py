@@ -4,12 +4,13 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.audit.defects import known_defects
 from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
-    from raft_dissect.audit import AuditFinding, Tally, Verdicts
+    from raft_dissect.audit import AuditFinding, Rule, Tally, Verdicts
 
 Level = Literal["violation", "suspect", "warning", "note", "chat"]
 """What a finding is: the verdict of a rule of level error, or else the finding's own severity."""
@@ -29,7 +30,7 @@ GROUPS: dict[str, str] = {
     "ENC": "Encoding",
     "HS": "Handshakes and connections",
     "TCP": "Transport",
-    "MON": "What may only grow",
+    "MON": "Monotonicity",
     "EL": "Elections",
     "LM": "Log matching",
     "REPL": "Replication",
@@ -79,9 +80,25 @@ def sentence(finding: AuditFinding, clusters: int = 1) -> str:
 def explained(finding: AuditFinding) -> list[str]:
     return [
         f"Known defect {known.defect.id}: {known.defect.title}; {known.defect.told}."
-        + ("" if known.certain else " The server may run a release without it.")
+        + ("" if known.certain else " The server may be running an unaffected release.")
         for known in finding.defects
     ]
+
+
+def rule_details(rule: Rule) -> list[tuple[str, str]]:
+    """Return the documentation of a rule as (label, text) pairs, without empty ones."""
+    details = [
+        ("Requirement", rule.statement),
+        ("Reported as", rule.fault),
+        ("Impact", rule.harm),
+        ("Severity", rule.severity),
+        ("Source", rule.source),
+        ("Needs", rule.needs),
+        ("Safeguards", rule.avoids),
+        ("Example", rule.example),
+        *(("Known defect", f"{defect.id}: {defect.title}; {defect.told}.") for defect in known_defects(rule.id)),
+    ]
+    return [(label, text) for label, text in details if text]
 
 
 def evaluations(tally: Tally) -> int:

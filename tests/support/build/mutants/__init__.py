@@ -24,7 +24,7 @@ for _module in pkgutil.iter_modules(__path__, f"{__name__}."):
 MUTANTS: tuple[Mutant, ...] = tuple(declared())
 """In the order of the catalogue."""
 WITHOUT: dict[str, str] = {
-    "LIVE-11": "It is about the clocks of capture points, not about what servers say: `tests/audit/test_liveness.py` "
-    "takes a capture apart into two files, of which one has a clock that is 50 ms slow.",
+    "LIVE-11": "It checks capture clocks, not messages. `tests/audit/test_liveness.py` splits a capture into two files "
+    "whose clocks are 50 ms apart.",
 }
 """Rules of which no capture can be changed so that they find something, and why."""
