@@ -115,8 +115,8 @@ def health_row(
 ) -> Checked:
     """Check the health of one capture, and describe its worst cluster. `reading` are arguments of `Dissection`."""
     from raft_dissect.report.health import health_lines, worst  # `audit` does not need it
+    from raft_dissect.report.names import names_in
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import names_in
     from raft_dissect.results.builder import ReportBuilder
     from raft_dissect.results.condition import conditions
 

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any, NoReturn
 from raft_dissect import __version__
 from raft_dissect.commands import meanings
 from raft_dissect.commands.exits import usage
+from raft_dissect.commands.members import add_members
 from raft_dissect.values.selection import Moment, Selection
 from raft_dissect.wire import LAYOUTS
 
@@ -124,19 +125,15 @@ def add_reading(command: argparse.ArgumentParser) -> None:
         metavar="ZONE",
         help="time zone of all times, such as Europe/Rome or +01:00; UTC by default",
     )
-    add_names(command)
-
-
-def add_names(command: argparse.ArgumentParser) -> None:
-    """Add the option that names servers."""
     command.add_argument(
         "--name",
         action="extend",
         type=meanings.named_servers,
         default=[],
         metavar="ID=NAME[,...]",
-        help="call the server with this id or address so; several with commas",
+        help="name the server with this id, host or address; comma-separated, repeatable",
     )
+    add_members(command)
 
 
 def add_json(command: Options) -> None:

@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.commands.arguments import AUDIT_EPILOG, add_command, add_json
 from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import FAILED, FINE, for_whoever_reads, usage
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of, whole_file
 from raft_dissect.commands.run import Run, screen
 
@@ -71,9 +72,15 @@ def run(options: argparse.Namespace) -> int:
         usage("audit needs a FILE; only --rules and --explain RULE work without one")
     off = _rules_off(options)
     outputs = _audit_outputs(options)
+    load_members(options)
     run = Run(options, digest_data=True, analyzes=True)
     printer = _AuditPrinter(options, run, printed=all(path is not None for path in _audit_paths(options)))
-    builder = AuditBuilder(off, printer.told if options.follow else None)
+
+    def print_now(finding: AuditFinding) -> None:
+        run.names.learn_from(builder.present())
+        printer.told(finding)
+
+    builder = AuditBuilder(off, print_now if options.follow else None)
     with _state_trace(options, run) as trace:
         for batch in run.batches():
             builder.feed(batch)
@@ -83,6 +90,7 @@ def run(options: argparse.Namespace) -> int:
     audited = Audited(
         builder.verdicts(run.dissection), tuple(run.files), statistics.packets, statistics.first_ns, statistics.last_ns
     )
+    run.names.learn_from(builder.present())
     with for_whoever_reads():
         printer.finish(audited)
     for output in outputs:
@@ -198,7 +206,7 @@ class _AuditPrinter:
         self._printed = printed
         self._run = run
         self._records = AuditRecords(run.files, run.clock)
-        self._text = FindingText(run.clock, run.style, run.width, len(run.files) > 1)
+        self._text = FindingText(run.clock, run.style, run.width, len(run.files) > 1, run.names)
 
     def told(self, finding: AuditFinding) -> None:
         if self._printed and self._json:
@@ -231,6 +239,6 @@ class _AuditPrinter:
                 self._text.again(audited.verdicts.findings), closing(audited, run.style, run.width, full=self._full)
             )
         else:
-            lines = audit_text(audited, run.clock, run.style, run.width, full=self._full)
+            lines = audit_text(audited, run.clock, run.style, run.width, full=self._full, names=run.names)
         for line in lines:
             print(line)

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, moment_of
 from raft_dissect.commands.exits import MISSING, complain
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.outputs import write_private
 from raft_dissect.commands.run import Run
 
@@ -35,6 +36,7 @@ def run(options: argparse.Namespace) -> int:
     from raft_dissect.content import ContentBuilder  # start-up counts: each command imports what it needs
     from raft_dissect.report.databases import database_records, databases_text
 
+    load_members(options)
     at = moment_of(options.at, options) if options.at else None
     if options.extract is not None and not os.path.isdir(options.extract):
         os.mkdir(options.extract)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_period, add_server, period_of
-from raft_dissect.commands.members import add_members, load_members
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_table_formats, export_table, prepare_parquet
 from raft_dissect.util.units import counted
@@ -30,7 +30,6 @@ _CERTAIN_NS = 10_000_000_000
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "events", "one line for each cluster event", run)
-    add_members(command)
     add_table_formats(command, "events")
     looking = command.add_argument_group("which events")
     add_period(looking)
@@ -82,7 +81,10 @@ def _looks(
     following = Following(clusters, watch, run.dissection, folding)
     for batch, beat_ns in run.beats(BEAT_NS, together=True):
         for now_ns, events in following.take(batch, beat_ns):
+            if events:
+                run.names.learn_from(clusters.present())
             yield events, now_ns, False
+    run.names.learn_from(clusters.present())
     yield watch.look(run.end_ns, is_last=True), run.end_ns, True
 
 

@@ -18,7 +18,7 @@ from raft_dissect.commands.capturing import (
 )
 from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import HEALTH, for_whoever_reads, usage
-from raft_dissect.commands.members import add_members, load_members
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import leader_to_ask, referred_to_leader
 
 if TYPE_CHECKING:
@@ -59,6 +59,7 @@ _IMPORTED_LATER = (
     "raft_dissect.results.condition",
     "raft_dissect.report.health",
     "raft_dissect.report.nagios",
+    "raft_dissect.report.names",
     "raft_dissect.cluster.estimated.analysis",
     "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.estimates",
@@ -84,7 +85,6 @@ def add(commands: Commands) -> None:
         commands, "health", "the leader, the quorum and the next step, in one line", run, needs_files=False
     )
     command.epilog = _EPILOG
-    add_members(command)
     formats = command.add_mutually_exclusive_group()
     add_json(formats)
     formats.add_argument(
@@ -220,7 +220,7 @@ def _print(report: Report, options: argparse.Namespace, clock: Clock, detected: 
     """Print how the clusters are, and give the exit code that says it."""
     from raft_dissect.report.health import health_lines, health_record, worst
     from raft_dissect.report.nagios import plugin_lines
-    from raft_dissect.report.words import names_in
+    from raft_dissect.report.names import names_in
 
     found = _conditions(report, options)
     if detected is not None:

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.commands.arguments import add_command, add_selection, selection_of
 from raft_dissect.commands.choice import Choice
 from raft_dissect.commands.meanings import count
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import Run
 
 if TYPE_CHECKING:
@@ -43,6 +44,7 @@ def run(options: argparse.Namespace) -> int:
     from raft_dissect.report.records import MessageRecords
     from raft_dissect.report.text.ladder import Ladder, ladder_mermaid, ladder_text
 
+    load_members(options)
     selection = selection_of(options)
     run = Run(options)
     records = MessageRecords(run.files, run.clock)

@@ -21,7 +21,7 @@ from raft_dissect.commands.capturing import (
     warn_of_silence,
 )
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, unavailable, usage
-from raft_dissect.commands.members import add_members, load_members
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import screen
 from raft_dissect.report.times import Clock
 from raft_dissect.values.capture_time import RunningTime
@@ -79,7 +79,6 @@ def add(commands: Commands) -> None:
     command.set_defaults(run=run)
     add_sources(command)
     add_reading(command)
-    add_members(command)
     showing = command.add_mutually_exclusive_group()
     showing.add_argument("--json", action="store_true", help="print JSON instead of text")
     showing.add_argument("--screen", action="store_true", help="show it on a full screen; ? lists its keys")

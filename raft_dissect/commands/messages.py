@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_selection, selection_of
 from raft_dissect.commands.choice import Choice, Printer
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_table_formats, export_batches, export_table, prepare_parquet
 
@@ -31,6 +32,7 @@ def run(options: argparse.Namespace) -> int:
     from raft_dissect.report.records import MessageRecords
     from raft_dissect.report.text.lines import MessageLines  # start-up counts: each command imports its own output
 
+    load_members(options)
     selection = selection_of(options)
     prepare_parquet(options, ["messages"])
     run = Run(options, hash_payload=options.hash and options.json, prints_lines=options.parquet is None)

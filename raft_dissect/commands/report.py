@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, add_period, add_server, moment_of, period_of
 from raft_dissect.commands.exits import for_whoever_reads, usage
-from raft_dissect.commands.members import add_members, load_members
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_parquet, export_table, prepare_parquet
@@ -33,7 +33,6 @@ _PIECES = 10_000
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "report", "findings, leaders, elections and replication", run)
-    add_members(command)
     add_json(command)
     looking = command.add_argument_group("what of the capture")
     add_period(looking)
@@ -158,7 +157,7 @@ def _outputs(options: argparse.Namespace, watcher: Watcher | None) -> list[Outpu
     """What is to be written where; wrong usage ends the run before the capture is read."""
     outputs = []
     if options.trace is not None:
-        outputs.append(Output(_write_trace, path_of(options.trace)))
+        outputs.append(Output(partial(_write_trace, options), path_of(options.trace)))
     if options.csv is not None:
         outputs += _tables(options.csv)
     if watcher is not None:
@@ -191,8 +190,8 @@ def _write_page(watcher: Watcher, options: argparse.Namespace, report: Report, c
     file.writelines(html_page(report, clock, watcher.watched(report), dict(options.name), options.port or ()))
 
 
-def _write_trace(report: Report, clock: Clock, file: TextIO) -> None:
+def _write_trace(options: argparse.Namespace, report: Report, clock: Clock, file: TextIO) -> None:
     from raft_dissect.report.as_trace import trace_json
 
-    file.writelines(trace_json(report, clock))
+    file.writelines(trace_json(report, clock, dict(options.name)))
     file.write("\n")

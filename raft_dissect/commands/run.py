@@ -13,9 +13,10 @@ from typing import TYPE_CHECKING, Any
 from raft_dissect.capture import CaptureError
 from raft_dissect.commands.exits import DAMAGED, FINE, MISSING, complain, usage
 from raft_dissect.dissection import Dissection
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.terminal import Style, can_write_blocks
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import ServerNames, about_wrappers, other_connections
+from raft_dissect.report.words import about_wrappers, other_connections
 from raft_dissect.util.units import counted
 from raft_dissect.values import Diagnostic
 from raft_dissect.values.capture_time import RunningTime

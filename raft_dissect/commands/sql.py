@@ -9,6 +9,7 @@ from raft_dissect.commands.arguments import add_command, add_statement_selection
 from raft_dissect.commands.choice import Printer
 from raft_dissect.commands.exits import usage
 from raft_dissect.commands.meanings import count
+from raft_dissect.commands.members import load_members
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_table_formats, export_table, prepare_parquet
 
@@ -52,6 +53,7 @@ def run(options: argparse.Namespace) -> int:
 
     if options.top and options.parquet is not None:
         usage("--parquet writes single statements, and cannot be combined with --top")
+    load_members(options)
     prepare_parquet(options, ["statements"])
     run = Run(options, prints_lines=not (options.top or options.parquet), clients=True)
     statements = Statements(run, selection_of(options), _KEPT_ROWS if options.values else 0)

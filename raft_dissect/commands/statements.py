@@ -41,6 +41,7 @@ class Statements:
                 self._records.learn(event)  # which servers there are, so that they can be asked for
                 if isinstance(event, Diagnostic) and event.kind == "limit":
                     self._report_limit(event)
+            run.names.learn_identities(self._records.identities)
             yield from filter(self._wants, clients.feed(batch, run.dissection.take_clients(), run.end_ns))
         yield from filter(self._wants, clients.close(run.dissection.take_clients()))
 

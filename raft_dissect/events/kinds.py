@@ -4,10 +4,20 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
+from raft_dissect.util.addresses import is_place
+
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-    from raft_dissect.cluster.facts import Absence, CatchUp, PathEvent, ServerFact, ServerName, TermChange
+    from raft_dissect.cluster.facts import (
+        Absence,
+        AddressChange,
+        CatchUp,
+        PathEvent,
+        ServerFact,
+        ServerName,
+        TermChange,
+    )
     from raft_dissect.values import Diagnostic, Place
 
 
@@ -32,8 +42,15 @@ class Kind(NamedTuple):
 
 
 def _server(fact: ServerFact) -> str:
-    where = "is seen; its id is not known yet" if fact.id is None else "is at {addresses}"
-    return "{name:server} " + where
+    if fact.id is None:
+        return "{name:server} first seen (id unknown)"
+    return "{name:server} " + ("is at {addresses}" if any(map(is_place, fact.addresses)) else "first seen")
+
+
+def _address_changed(fact: AddressChange) -> str:
+    old = " from {old}" if is_place(fact.old) else ""
+    new = " to {new}" if is_place(fact.new) else " to LXD's placeholder"
+    return "the address of {server} changed" + old + new + " at index {conf_index}"
 
 
 def _term_change(fact: TermChange) -> str:
@@ -197,7 +214,7 @@ KINDS: dict[str, Kind] = {
     ),
     "address_changed": Kind(
         "a configuration gives a server another address",
-        "{server} moves from {old} to {new} with the configuration at index {conf_index}",
+        _address_changed,
         "warning",
     ),
     "finding_begun": Kind(

@@ -15,9 +15,10 @@ from raft_dissect.report.audit.words import level
 from raft_dissect.report.events.records import EventRecords
 from raft_dissect.report.events.text import EventText
 from raft_dissect.report.health import health_lines, health_record
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.text.terminal import wrapped
-from raft_dissect.report.words import ServerNames, about_tls
+from raft_dissect.report.words import about_tls
 from raft_dissect.util.units import counted, duration
 
 if TYPE_CHECKING:
@@ -84,8 +85,9 @@ class TextLines(LiveLines):
     def __init__(self, clock: Clock, style: Style, width: int | None, given: Mapping[str, str] | None = None) -> None:
         """`given` are the user's names for servers, by id, host or address."""
         super().__init__()
-        self._events = EventText(clock, style, width, names=ServerNames(given))
-        self._findings = FindingText(clock, style, width, several=False)
+        self.names = ServerNames(given)
+        self._events = EventText(clock, style, width, names=self.names)
+        self._findings = FindingText(clock, style, width, several=False, names=self.names)
         self._clock = clock
         self._given = given
         self._width = width

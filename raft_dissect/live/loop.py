@@ -110,12 +110,18 @@ class Loop:
         self._happened.update(event.kind for event in events)
         for view in self._views:
             if events:
+                self._update_names(view)
                 view.happened(events)
 
     def _found(self, finding: AuditFinding) -> None:
         self._findings[finding.rule.id, finding.verdict] += 1
         for view in self._views:
+            self._update_names(view)
             view.found(finding)
+
+    def _update_names(self, view: View) -> None:
+        if view.names is not None:
+            view.names.learn_from(self._audit.present())
 
     def _snapshot(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> LiveState:
         clusters, conditions = self._poller.poll(now_ns, is_last=is_last) if self._wants_state or is_last else ((), {})

@@ -16,6 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Snapshot as Facts
     from raft_dissect.cluster.state.server_states import ClusterState
     from raft_dissect.events import ClusterEvent
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.results.condition import Condition
     from raft_dissect.values import Stream
     from raft_dissect.values.batches import MessageBatch
@@ -81,6 +82,8 @@ class View:
     """Whether `executed` and `missed` are to be called."""
     wants_state = True
     """Whether snapshots need their clusters at each beat; without it they have them in the end."""
+    names: ServerNames | None = None
+    """The view's names of servers, which the loop updates before `happened` and `found`."""
 
     def begin(self, whereabouts: Callable[[Stream], Whereabouts | None]) -> None:
         """Packets are about to come; `whereabouts` says between whom a stream is, to whoever is called here."""

@@ -13,11 +13,12 @@ from itertools import chain, islice
 from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
+from raft_dissect.report.names import ServerNames, names_in
 from raft_dissect.report.words import LEADERLESS_CAUSES, REASONS, REJECTIONS, SNAPSHOT_OUTCOMES, TERM_CAUSES
 from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Iterator, Mapping, Sequence
 
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import ServerName
@@ -37,11 +38,14 @@ class Slice(NamedTuple):
     arguments: Event
 
 
-def trace_json(report: Report, clock: Clock) -> Iterator[str]:
+def trace_json(report: Report, clock: Clock, given: Mapping[str, str] | None = None) -> Iterator[str]:
     """The whole report as the pieces of one JSON object; its times are microseconds from the begin of the capture."""
     begin_ns = report.capture.first_ns or 0
     several = len(report.capture.files) > 1
-    processes = (_Process(facts, number, begin_ns, several) for number, facts in enumerate(report.clusters, start=1))
+    names = names_in(report.clusters, given)
+    processes = (
+        _Process(facts, number, begin_ns, several, names) for number, facts in enumerate(report.clusters, start=1)
+    )
     yield '{"traceEvents": ['  # without displayTimeUnit, which Perfetto took for the unit of the times until 2022
     for number, event in enumerate(event for process in processes for event in process.events()):
         yield (", " if number else "") + json.dumps(event)
@@ -61,7 +65,8 @@ def _by_time(events: Iterator[Event]) -> Iterator[Event]:
 class _Process:
     """The events of one cluster, which is a process with a thread for each server."""
 
-    def __init__(self, facts: ClusterFacts, number: int, begin_ns: int, several: bool) -> None:
+    def __init__(self, facts: ClusterFacts, number: int, begin_ns: int, several: bool, names: ServerNames) -> None:
+        self._server_names = names
         self._facts = facts
         self._number = number
         self._begin_ns = begin_ns
@@ -69,7 +74,7 @@ class _Process:
         self._threads: dict[ServerName, int] = {}
         self._names: list[str] = []
         for server in facts.servers:
-            self._threads[server.name] = self._thread(f"server {_name(server.name)}")
+            self._threads[server.name] = self._thread(f"server {self._name(server.name)}")
 
     def events(self) -> Iterator[Event]:
         events = _by_time(chain(self._roles(), self._tracks(), self._instants(), self._counters()))
@@ -79,6 +84,12 @@ class _Process:
             yield self._metadata("thread_sort_index", thread, {"sort_index": thread})
         yield from events
 
+    def _name(self, server: ServerName) -> str:
+        return visible(self._server_names.short(server))
+
+    def _all(self, servers: Sequence[ServerName]) -> str:
+        return ", ".join(map(self._name, servers))
+
     def _thread(self, name: str) -> int:
         self._names.append(name)
         return len(self._names)
@@ -86,7 +97,7 @@ class _Process:
     def _server(self, name: ServerName) -> int:
         """The thread of a server, also of one that is in no list of servers."""
         if name not in self._threads:
-            self._threads[name] = self._thread(f"server {_name(name)}")
+            self._threads[name] = self._thread(f"server {self._name(name)}")
         return self._threads[name]
 
     def _metadata(self, name: str, thread: int, arguments: Event) -> Event:
@@ -192,16 +203,16 @@ class _Process:
             kind = "pre-vote" if election.pre_vote else "vote"
             arguments = {
                 "outcome": election.outcome,
-                "asked": _all(election.requests),
-                "granted": _all(election.granted),
+                "asked": self._all(election.requests),
+                "granted": self._all(election.granted),
                 "refused": ", ".join(
-                    dict.fromkeys(f"{_name(no.voter)}: {REASONS[no.reason]}" for no in election.refused)
+                    dict.fromkeys(f"{self._name(no.voter)}: {REASONS[no.reason]}" for no in election.refused)
                 ),
                 "cause": election.cause,
                 "frame": self._frame(election.place),
             }
             begin = election.place.time_ns
-            name = f"{kind} for {_name(election.candidate)}, term {election.term}: {election.outcome}"
+            name = f"{kind} for {self._name(election.candidate)}, term {election.term}: {election.outcome}"
             yield Slice(begin, begin + round(election.seconds * 1e9), name, arguments)
 
     def _snapshots(self) -> Iterator[Slice]:
@@ -214,7 +225,7 @@ class _Process:
                 "frame": self._frame(snapshot.started),
                 "last_frame": self._frame(end),
             }
-            name = f"snapshot {_name(snapshot.leader)} > {_name(snapshot.follower)}"
+            name = f"snapshot {self._name(snapshot.leader)} > {self._name(snapshot.follower)}"
             yield Slice(snapshot.started.time_ns, end.time_ns, name, arguments)
 
     def _catch_ups(self) -> Iterator[Slice]:
@@ -227,7 +238,7 @@ class _Process:
                 "frame": self._frame(fact.place),
                 "last_frame": self._frame(end),
             }
-            name = f"catch-up {_name(fact.leader)} > {_name(fact.follower)}"
+            name = f"catch-up {self._name(fact.leader)} > {self._name(fact.follower)}"
             yield Slice(fact.place.time_ns, end.time_ns, name, arguments)
 
     # Instants, and counters
@@ -239,11 +250,11 @@ class _Process:
             cause = {"cause": TERM_CAUSES[change.cause]}
             yield self._instant(f"term {old} > {change.new}", change.place, change.server, cause)
         for rejection in facts.rejections:
-            name = f"rejects {REJECTIONS[rejection.kind]} of {_name(rejection.of)}: {REASONS[rejection.reason]}"
+            name = f"rejects {REJECTIONS[rejection.kind]} of {self._name(rejection.of)}: {REASONS[rejection.reason]}"
             refused = {"term": rejection.term, "rejected": rejection.rejected}
             yield self._instant(name, rejection.place, rejection.by, refused)
         for transfer in facts.transfers:
-            name = f"transfer to {_name(transfer.target)}: {transfer.outcome}"
+            name = f"transfer to {self._name(transfer.target)}: {transfer.outcome}"
             yield self._instant(name, transfer.place, transfer.leader, {"term": transfer.term})
         for fact in facts.truncations:
             replaced = {"term": fact.term, "first_index": fact.first_index, "entries": fact.entries}
@@ -261,17 +272,9 @@ class _Process:
     def _counters(self) -> Iterator[Event]:
         """The lag of each follower. A counter's arguments are its curves, so that there is no place for a frame."""
         for fact in self._facts.replication:
-            name = f"lag {_name(fact.leader)} > {_name(fact.follower)}"
+            name = f"lag {self._name(fact.leader)} > {self._name(fact.follower)}"
             for lag in fact.lag:
                 yield self._event("C", name, lag.place.time_ns, 0, {"entries": lag.entries})
-
-
-def _name(server: ServerName) -> str:
-    return visible(str(server))
-
-
-def _all(servers: Sequence[ServerName]) -> str:
-    return ", ".join(map(_name, servers))
 
 
 def _one_at_a_time(spans: Sequence[Slice]) -> list[Slice]:

@@ -16,8 +16,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.report.fact_records import Record
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
     from raft_dissect.results.condition import Condition
 
 _WORST_FIRST: tuple[HealthState, ...] = ("no_leader", "unknown", "degraded", "healthy")

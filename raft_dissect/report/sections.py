@@ -21,6 +21,7 @@ from raft_dissect.report.cells import (
     time,
     worded,
 )
+from raft_dissect.report.names import addresses_of
 from raft_dissect.report.rates import data_unknown, leading_seconds, per_second, rate
 from raft_dissect.report.tables import FACTS
 from raft_dissect.report.words import (
@@ -39,6 +40,7 @@ from raft_dissect.report.words import (
     UNREACHED,
 )
 from raft_dissect.util import units
+from raft_dissect.util.addresses import is_place
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Sequence
@@ -238,6 +240,10 @@ def _lasted(fact: Any, page: Page, _: object) -> str:
     return f"~{page.between(fact.first, fact.last)}"
 
 
+def _real_address(address: str) -> str:
+    return address if is_place(address) else "(placeholder)"
+
+
 def _endpoint(name: str) -> Cell:
     """A server inside TLS: the user's name for its host, or else its address; `all` where there is none."""
 
@@ -284,9 +290,9 @@ SECTIONS: dict[str, Section] = {
         "Servers",
         "servers",
         *_columns(server, name="id|"),
-        column("~address|", lambda fact, *_: " ".join(fact.addresses)),
+        column("~address|", lambda fact, *_: " ".join(addresses_of(fact))),
         column("|id", lambda fact, context, _: context.titled_server(fact.name)),
-        column("|addresses", lambda fact, context, _: " ".join(fact.addresses) or context.nothing),
+        column("|addresses", lambda fact, context, _: " ".join(addresses_of(fact)) or context.nothing),
         column("role", _role),
         *_columns(text, family="family"),
         column("sent messages|", _seen),
@@ -521,7 +527,8 @@ SECTIONS: dict[str, Section] = {
         "address_changes",
         _TIME,
         *_columns(server, server="server"),
-        *_columns(text, old="from", new="~to", conf_index="#index"),
+        *_columns(lambda name: text(name, _real_address), old="from", new="~to"),
+        *_columns(text, conf_index="#index"),
         _FRAME,
     ),
     "terms": _section(

@@ -2,17 +2,13 @@
 
 from __future__ import annotations
 
-import re
-from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.util.addresses import split
 from raft_dissect.values import STREAM_KINDS
 
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping, Sequence
+    from collections.abc import Mapping, Sequence
 
-    from raft_dissect.cluster.facts import ClusterFacts, ServerName
 
 TERM_CAUSES: dict[str, str] = {
     "election": "started an election",
@@ -135,78 +131,6 @@ SKIPPED: dict[str, str] = {
     "IP protocol 58": "ICMPv6",
 }
 _MOST_PORTS = 3
-_LONG_ID = 6
-"""Digits from which on an id is shortened to its end."""
-_SHORT_ID = 4
-_LONGEST = 21
-"""Characters of a host or an address that stand for an id: those of any IPv4 address with its port."""
-
-
-_NAMED = re.compile(r"\b(?:servers?|leader) (?!\(?server)[^ ,]+(?:(?:,| and| or) (?!server)[^ ,]+)*", re.IGNORECASE)
-_ONE = re.compile(r"[\w.:\[\]-]*\w\]?")
-"""A name in a sentence: a number, a host or an address, without what ends the sentence behind it."""
-
-
-class ServerNames:
-    """What servers are called: by the user, else by their id, and with a long id by where they are."""
-
-    def __init__(self, given: Mapping[str, str] | None = None) -> None:
-        """`given` are names by id, host or address."""
-        self._given = given or {}
-        self._known: dict[ServerName, str] = {}
-        self._hosts: Counter[str] = Counter()
-        """Servers by host: those that share one are called by their addresses."""
-
-    def learn(self, servers: Iterable[tuple[ServerName, Iterable[str]]]) -> ServerNames:
-        """Know where servers are; each has the addresses that it advertises."""
-        known = [(name, tuple(addresses)) for name, addresses in servers]
-        self._hosts.update(host for _, addresses in known for host in {_host_of(address) for address in addresses})
-        for name, addresses in known:
-            called = self._called(name, addresses)
-            if called is not None:
-                self._known[name] = called
-        return self
-
-    def short(self, name: ServerName, addresses: Iterable[str] = ()) -> str:
-        """The same short name every time, and for no other server; `addresses` count when it is asked for first."""
-        if name not in self._known:
-            self._known[name] = self._called(name, tuple(addresses)) or self._shorten(str(name))
-        return self._known[name]
-
-    def shortened(self, sentence: str, names: Iterable[ServerName]) -> str:
-        """A sentence about some servers with their short names: behind the words "server", "servers" and "leader"."""
-        short = {str(name): self.short(name) for name in names if self.short(name) != str(name)}
-        return _NAMED.sub(lambda found: _ONE.sub(lambda name: short.get(name[0], name[0]), found[0]), sentence)
-
-    def _called(self, name: ServerName, addresses: Sequence[str]) -> str | None:
-        """Its name as far as that can be told; None of a long id without a host of its own."""
-        hosts = [_host_of(address) for address in addresses]
-        given = next((self._given[key] for key in (str(name), *addresses, *hosts) if key in self._given), None)
-        if given is not None:
-            return given
-        if isinstance(name, str):
-            return name
-        if len(str(name)) < _LONG_ID:
-            return str(name)
-        own = [host for host in reversed(hosts) if self._hosts[host] < 2]
-        taken = {called for other, called in self._known.items() if other != name}
-        return next((text for text in (*own, *addresses) if 0 < len(text) <= _LONGEST and text not in taken), None)
-
-    def _shorten(self, digits: str) -> str:
-        size = _SHORT_ID
-        while f"~{digits[-size:]}" in self._known.values() and size < len(digits):
-            size += 1
-        return f"~{digits[-size:]}"
-
-
-def _host_of(address: str) -> str:
-    """The host of an address; empty without a port, because LXD's placeholder `1` is no host."""
-    return split(address)[0] if ":" in address else ""
-
-
-def names_in(clusters: Iterable[ClusterFacts], given: Mapping[str, str] | None = None) -> ServerNames:
-    """The names of all servers of some clusters; `given` are those that the user chose."""
-    return ServerNames(given).learn((one.name, one.addresses) for facts in clusters for one in facts.servers)
 
 
 def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -> str:

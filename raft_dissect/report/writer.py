@@ -10,8 +10,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterable
 
     from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
     from raft_dissect.values import Place
 
 

@@ -186,6 +186,6 @@ def _any(wanted: Collection[str], names: set[str]) -> bool:
 
 def is_called(name: str, names: set[str]) -> bool:
     """Whether `name` matches one of `names`. As in the output, `~` and its last digits abbreviate a long id."""
-    if name.startswith("~"):
-        return any(known.isdigit() and known.endswith(name[1:]) for known in names)
+    if "~" in name:
+        return any(known.isdigit() and known.endswith(name.partition("~")[2]) for known in names)
     return spelled(name) in names

@@ -14,10 +14,10 @@ from raft_dissect.report.as_csv import write_table
 from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.markup import serialized
 from raft_dissect.report.html.tables import Tables
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import ServerNames
 from raft_dissect.values import Message
 from tests.support.build.elections import beat, elect, milliseconds
 from tests.support.build.packets import MILLISECOND, SECOND

@@ -10,8 +10,8 @@ from raft_dissect import analyze
 from raft_dissect.capture import open_capture
 from raft_dissect.cluster.state.health import health
 from raft_dissect.report.health import health_lines, health_record
+from raft_dissect.report.names import names_in
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import names_in
 from raft_dissect.results.condition import conditions
 from raft_dissect.values import Packet
 from tests.support import captures

@@ -31,7 +31,7 @@ WORK = {
 """,
     "health": """
     from raft_dissect.report.health import health_lines
-    from raft_dissect.report.words import ServerNames
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.results import builder, condition
     building = builder.ReportBuilder()
     for batch, _ in dissection.beats(10**9):

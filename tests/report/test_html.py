@@ -31,8 +31,8 @@ from raft_dissect.report.html.context import Context
 from raft_dissect.report.html.excerpt import Excerpt, Sighting
 from raft_dissect.report.html.lanes import lanes
 from raft_dissect.report.html.scale import TimeScale
+from raft_dissect.report.names import names_in
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import names_in
 from raft_dissect.results.model import CaptureFacts, Report
 from raft_dissect.util.percentiles import Spread
 from raft_dissect.values import Diagnostic, Endpoint, Place, Stream

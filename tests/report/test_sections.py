@@ -6,11 +6,11 @@ from raft_dissect.cluster.facts import AddressChange, ClusterFacts
 from raft_dissect.report import Report
 from raft_dissect.report.html.context import NOTHING, Context
 from raft_dissect.report.html.tables import Tables
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.sections import SECTIONS, TOPICS
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import ServerNames
 from tests.support.build import facts as made
 
 FACTS = made.NOTHING._replace(

@@ -12,10 +12,10 @@ import pytest
 from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leadership, LeaderUnknown, Rejection
 from raft_dissect.diagnosis.findings import SEVERITIES, Finding
 from raft_dissect.report import CaptureFacts, Report
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style, can_write_blocks, cut, table, wrapped
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import ServerNames
 from raft_dissect.util.percentiles import Spread
 from tests.support.build.facts import (
     CAPTURE,
@@ -122,6 +122,23 @@ def test_servers_on_one_host_are_told_apart() -> None:
     first, second = 3297041220608546238, 3297041220608546239
     names = ServerNames().learn([(first, ["127.0.0.1:9001"]), (second, ["127.0.0.1:9002"])])
     assert (names.short(first), names.short(second)) == ("127.0.0.1:9001", "127.0.0.1:9002")
+
+
+def test_a_name_does_not_change_when_the_id_becomes_known() -> None:
+    names = ServerNames().learn([("10.0.0.1", ["10.0.0.1"])])
+    assert names.short("10.0.0.1") == "10.0.0.1"
+    assert names.learn([(3297041220608546238, ["10.0.0.1:9000"])]).short(3297041220608546238) == "10.0.0.1"
+
+
+def test_two_ids_at_one_address_keep_the_host_in_their_names() -> None:
+    old, new = 3297041220608546238, 7373976292989955376
+    names = ServerNames().learn([(old, ["10.0.0.1:9000"]), (new, ["10.0.0.1:9000"])])
+    assert (names.short(old), names.short(new)) == ("10.0.0.1~6238", "10.0.0.1~5376")
+
+
+def test_a_long_id_is_replaced_anywhere_in_a_sentence() -> None:
+    names = ServerNames().learn([(3297041220608546238, ["10.0.0.1:9000"])])
+    assert names.shortened("The voters are 2 and 3297041220608546238.") == "The voters are 2 and 10.0.0.1."
 
 
 def test_many_findings_are_counted() -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
+from raft_dissect.util.addresses import is_place
+
 if TYPE_CHECKING:
     from collections.abc import Iterable
 
@@ -138,7 +140,9 @@ class Present:
         last, seen, tried = self._trackers.logs.last(server), server.last_seen, self._trackers.paths.tried_ns(server)
         return ServerState(
             server.name,
-            server.addresses[0] if server.addresses else server.host,
+            next(
+                filter(is_place, server.addresses), server.host if is_place(server.host) else server.speaks_from or ""
+            ),
             "unknown",
             None,
             self._trackers.terms.current(server) or None,

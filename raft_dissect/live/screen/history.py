@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import AbsenceKind, ServerName
     from raft_dissect.cluster.state.server_states import ClusterState, ServerState
-    from raft_dissect.report.words import ServerNames
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Histogram
 
@@ -145,7 +145,7 @@ class History:
     def _row(self, server: ServerState, absence: AbsenceKind | None) -> ServerRow:
         return ServerRow(
             server.name,
-            self._names.short(server.name, [server.address] * isinstance(server.name, str)),
+            self._names.short(server.name),
             server.address,
             server.state,
             None if server.role is None else str(server.role),

@@ -14,9 +14,9 @@ from raft_dissect.live.screen.sampling import Sampler
 from raft_dissect.live.view import View
 from raft_dissect.report.audit.words import level
 from raft_dissect.report.events.text import EventText, severity
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style
 from raft_dissect.report.times import Clock
-from raft_dissect.report.words import ServerNames
 from raft_dissect.wire import MESSAGE_NAMES, table
 
 if TYPE_CHECKING:
@@ -63,7 +63,7 @@ class ScreenView(View):
         self.several = several
         self.picture = Picture()
         """The latest; it is a value, which is replaced and never changed."""
-        names = ServerNames(given)
+        self.names = names = ServerNames(given)
         self._text = EventText(self.clock, Style(), None, several, names)
         self._sampler = Sampler()
         self._histories = Histories(lambda key: History(key, names))

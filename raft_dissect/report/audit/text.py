@@ -9,9 +9,10 @@ from raft_dissect.audit import REASONS
 from raft_dissect.audit.rules.leaks import UNUSED
 from raft_dissect.report.audit.chains import chains
 from raft_dissect.report.audit.words import LEVELS, evaluations, explained, group, level, sentence
+from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.terminal import wrapped
-from raft_dissect.report.words import ServerNames
+from raft_dissect.util.escape import visible
 from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
@@ -41,11 +42,17 @@ _NEVER = "no applicable messages in the capture"
 
 
 def audit_text(
-    audited: Audited, clock: Clock, style: Style, width: int | None = None, *, full: bool = True
+    audited: Audited,
+    clock: Clock,
+    style: Style,
+    width: int | None = None,
+    *,
+    full: bool = True,
+    names: ServerNames | None = None,
 ) -> Iterator[str]:
     """Yield the findings and the summary; with `full`, also how often each rule was evaluated."""
     verdicts = audited.verdicts
-    writer = FindingText(clock, style, width, len(audited.files) > 1)
+    writer = FindingText(clock, style, width, len(audited.files) > 1, names)
     sections: dict[str, list[AuditFinding]] = {"Findings": [], "Measurements": [], "Unused bytes": []}
     for finding in verdicts.findings:
         title = "Measurements" if level(finding) == "chat" else "Findings"
@@ -69,9 +76,12 @@ def closing(audited: Audited, style: Style, width: int | None, *, full: bool) ->
 
 
 class FindingText:
-    def __init__(self, clock: Clock, style: Style, width: int | None, several: bool) -> None:
+    def __init__(
+        self, clock: Clock, style: Style, width: int | None, several: bool, names: ServerNames | None = None
+    ) -> None:
         """With `several` files the number of a frame has that of its file before it."""
-        self._page = Page(clock, style, ServerNames(), width, several)
+        self._names = names or ServerNames()
+        self._page = Page(clock, style, self._names, width, several)
         self._clusters = 1
 
     def findings(self, title: str, findings: Sequence[AuditFinding], clusters: int) -> Iterator[str]:
@@ -151,7 +161,7 @@ class FindingText:
         return f"{self._page.time(place)}, frame {self._page.frame(place)}"
 
     def _indented(self, text: str) -> list[str]:
-        return self._page.note(text, " " * _LABEL)
+        return self._page.note(visible(self._names.shortened(text)), " " * _LABEL)
 
 
 def _rules(tallies: Sequence[Tally], width: int | None) -> Iterator[str]:

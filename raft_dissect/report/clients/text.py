@@ -14,9 +14,9 @@ if TYPE_CHECKING:
 
     from raft_dissect.clients.groups import Group, Groups
     from raft_dissect.clients.statements import Statement, Waits
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
     from raft_dissect.values import Endpoint, Place, Stream
     from raft_dissect.values.clients import ClientGap
     from raft_dissect.wire.client_codec import Value

@@ -13,6 +13,7 @@ from string import Formatter
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report import words
+from raft_dissect.util.addresses import is_place
 from raft_dissect.util.escape import visible
 from raft_dissect.util.units import counted, duration, size
 
@@ -21,6 +22,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import Refusal, ServerName
     from raft_dissect.events.kinds import Kind
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.wire import ConfigurationServer
 
 _SERVERS = ("server", "sender", "receiver", "leader", "follower", "candidate", "target", "by", "of")
@@ -40,13 +42,13 @@ _WORDS: dict[str, Mapping[Any, str]] = {
 class Sentences:
     """Makes sentences in which each server has the same short name every time."""
 
-    def __init__(self, names: words.ServerNames) -> None:
+    def __init__(self, names: ServerNames) -> None:
         self._names = names
         self._formats: dict[str, Callable[[Any], str]] = {
             **dict.fromkeys(_SERVERS, self._server),
             **dict.fromkeys(("requests", "granted"), lambda voters: str(len(voters))),
             **{name: known.__getitem__ for name, known in _WORDS.items()},
-            "addresses": " ".join,
+            "addresses": lambda addresses: " ".join(filter(is_place, addresses)),
             "bytes": size,
             "entries": lambda count: counted(count, "entry"),
             "refused": self._refusals,
@@ -77,8 +79,7 @@ class Sentences:
         return said
 
     def _server(self, name: ServerName) -> str:
-        short = self._names.short(name)
-        return f"server {short}" if isinstance(name, int) else short
+        return f"server {self._names.short(name)}"
 
     def _members(self, servers: Iterable[ConfigurationServer]) -> str:
         return ", ".join(f"{self._names.short(server.id)} {server.role_name}" for server in servers)

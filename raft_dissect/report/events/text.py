@@ -9,9 +9,9 @@ from raft_dissect.diagnosis import Finding
 from raft_dissect.events import KINDS
 from raft_dissect.events.folding import Folding, Repetitions
 from raft_dissect.report.events.sentences import Sentences
+from raft_dissect.report.names import ServerNames, addresses_of
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, wrapped
-from raft_dissect.report.words import ServerNames
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -83,11 +83,11 @@ class EventText:
         self._clusters = max(self._clusters, event.cluster + 1)
         cluster = f"cluster {event.cluster + 1}: " if self._clusters > 1 else ""
         frame = f" (frame {self._page.frame(event.place)})" if event.place.frame else ""
+        if isinstance(event.fact, ServerFact):
+            self._names.learn([(event.fact.name, addresses_of(event.fact))])
         sentence = cluster + self._sentences.sentence(KINDS[event.kind], event.fact) + frame
         if isinstance(event.fact, Finding):
             sentence = self._page.shortened(sentence, event.fact.servers)
-        if isinstance(event.fact, ServerFact):
-            self._names.learn([(event.fact.name, event.fact.addresses)])  # it was told where it is
         return sentence
 
     def at(self, time_ns: int, kind: Kind, fact: object) -> list[str]:

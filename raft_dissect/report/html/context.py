@@ -15,8 +15,8 @@ if TYPE_CHECKING:
     from xml.etree.ElementTree import Element
 
     from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
     from raft_dissect.values import Place
 
 NOTHING = "\N{EN DASH}"

@@ -16,8 +16,9 @@ from raft_dissect.report.html.scale import TimeScale
 from raft_dissect.report.html.style import SCRIPT, STYLE
 from raft_dissect.report.html.tables import TablePart, Tables, missing, table
 from raft_dissect.report.html.timeline import LEFT, RIGHT, Timeline, definitions
+from raft_dissect.report.names import addresses_of, names_in
 from raft_dissect.report.text.status import status
-from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
+from raft_dissect.report.words import SKIPPED, about_wrappers, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.util.units import counted, duration, size
 
@@ -171,8 +172,8 @@ class _Page:
         """Which cluster it is, in one line that leads to it."""
         link = element("a", f"Cluster {cluster.number}", href=f"#cluster-{cluster.number}")
         names = (
-            f"{self._context.server(server.name)} ({server.addresses[-1]})"
-            if server.addresses
+            f"{self._context.server(server.name)} ({addresses_of(server)[-1]})"
+            if addresses_of(server)
             else self._context.server(server.name)
             for server in cluster.facts.servers
         )

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.report.html.crowd import bars, crowds, short_count
 from raft_dissect.report.html.lanes import Mark, Stretch, finding_stretches, lanes, links
 from raft_dissect.report.html.markup import WIDTH, append, element, figure
+from raft_dissect.report.names import addresses_of
 from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
@@ -281,7 +282,7 @@ class Timeline:
 
     def _server_label(self, server: ServerName, name: str, band: float) -> Iterator[Element]:
         fact = self._facts.server(server)
-        address = fact.addresses[-1] if fact is not None and fact.addresses else ""
+        address = "" if fact is None else "".join(addresses_of(fact)[-1:])
         lines = [f"server {name}" if isinstance(server, int) else name, address]
         for number, line in enumerate(lines):
             shown = line if len(line) <= 18 else line[:17] + "\N{HORIZONTAL ELLIPSIS}"

@@ -15,9 +15,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Sequence
 
     from raft_dissect.events import ClusterEvent
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.tabular.schema import Row, Schema
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
 
 _SERVERS = ("server", "leader", "follower", "candidate", "target", "sender", "receiver")
 EVENTS: Schema = {

@@ -5,12 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.diagnosis.kinds import explain_command
+from raft_dissect.report.names import names_in
 from raft_dissect.report.sections import ESTIMATED, SEALED, SECTIONS
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.section_text import section_lines
 from raft_dissect.report.text.status import status
 from raft_dissect.report.text.terminal import SEVERITY_COLOURS, Style, wrapped
-from raft_dissect.report.words import SKIPPED, about_wrappers, names_in, other_connections
+from raft_dissect.report.words import SKIPPED, about_wrappers, other_connections
 from raft_dissect.results.condition import conditions
 from raft_dissect.results.model import MAX_DIAGNOSTICS
 from raft_dissect.util.units import counted, duration, size

@@ -12,13 +12,13 @@ from raft_dissect.values import Message
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator, Sequence
+    from collections.abc import Callable, Iterator, Sequence
 
     from raft_dissect.cluster import Identities
     from raft_dissect.cluster.facts import ServerName
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
     from raft_dissect.values import Diagnostic, Endpoint, Place, Stream
 
 _LONGEST_NAME = 9
@@ -65,8 +65,8 @@ class Ladder:
 
     def name(self, server: ServerName) -> str:
         """What a server is called."""
-        known = self._identities.addresses
-        return self._names.short(server, (known.get(server, ""),) if isinstance(server, int) else ())
+        self._names.learn_identities(self._identities)
+        return self._names.short(server)
 
     def add(self, event: Message | Diagnostic) -> None:
         if self._limit and len(self.steps) >= self._limit:
@@ -93,12 +93,18 @@ class Ladder:
         return said == known and not (message.partial or fields.get("n_entries") or fields.get("rejected"))
 
     def _message(self, message: Message) -> LadderStep:
-        return LadderStep(message.place, message.stream, message.name, _told(message), colour(message), self.folded)
+        return LadderStep(
+            message.place, message.stream, message.name, _told(message, self.name), colour(message), self.folded
+        )
 
     def ends(self, stream: Stream) -> tuple[ServerName, ServerName]:
         """Sender and receiver of a stream, by all that is known of them at the end."""
         source, destination = stream.source, stream.destination
         sender, receiver = self._identities.sender(stream).id, self._identities.receiver(stream).id
+        self._names.learn_identities(self._identities)
+        for id_, end in ((sender, source), (receiver, destination)):
+            if id_ is not None:
+                self._names.short(id_, end.host)
         return _name(sender, source, destination), _name(receiver, destination, source)
 
 
@@ -109,9 +115,9 @@ def _name(id_: int | None, end: Endpoint, other: Endpoint) -> ServerName:
     return str(end) if end.host == other.host else end.host
 
 
-def _told(message: Message) -> str:
+def _told(message: Message, name_of: Callable[[int], str]) -> str:
     term = message.fields.get("term")
-    said = details(message)
+    said = details(message, name_of)
     if term is None:
         return said
     return f"term {term}, {said}" if said else f"term {term}"
@@ -136,8 +142,6 @@ class _Columns:
                 letter = _LETTERS[number % 26] * (number // 26 + 1)
                 self.legend.append(f"{letter} is {short}")
                 short = letter
-            elif isinstance(server, int) and short != str(server):
-                self.legend.append(f"{short} is {server}")
             self.heads.append(short)
 
 
@@ -217,7 +221,7 @@ def ladder_mermaid(ladder: Ladder, clock: Clock, several: bool = False) -> Itera
     columns = _Columns(ladder)
     yield "sequenceDiagram"
     for number, server in enumerate(columns.servers):
-        yield f"    participant S{number} as {mermaid_text(str(server))}"
+        yield f"    participant S{number} as {mermaid_text(ladder.name(server))}"
     if not columns.servers:
         yield "    participant S0 as Raft"
     over = f"S0,S{len(columns.servers) - 1}" if len(columns.servers) > 1 else "S0"

@@ -5,16 +5,15 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.report.text.terminal import cut
-from raft_dissect.report.words import ServerNames
 from raft_dissect.util.units import size
 from raft_dissect.values import Message
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Sequence
+    from collections.abc import Callable
 
-    from raft_dissect import wire
     from raft_dissect.cluster import Identities
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
     from raft_dissect.values import Diagnostic, Endpoint, Place
@@ -58,7 +57,8 @@ class MessageLines:
 
     def head(self) -> str:
         """The line above all others, to be asked for when the first of them is known."""
-        names = (self._names.short(id_, (address,)) for id_, address in self._identities.addresses.items())
+        self._names.learn_identities(self._identities)
+        names = map(self._names.short, self._identities.addresses)
         self._server_width = max(map(len, names), default=1)
         name = "message".ljust(_NAME_WIDTH)
         who = "who".ljust(2 * self._server_width + 3)
@@ -71,13 +71,14 @@ class MessageLines:
 
     def message(self, message: Message) -> str:
         stream = message.stream
+        self._names.learn_identities(self._identities)
         sender = self._name(self._identities.sender(stream).id, stream.source)
         receiver = self._name(self._identities.receiver(stream).id, stream.destination)
         self._server_width = max(self._server_width, len(sender), len(receiver))
         fields = message.fields
         who = f"{sender:>{self._server_width}} > {receiver:<{self._server_width}}"
         start = self._start(message.place) + who + self._gap
-        rest = self._gap + self._gap.join((f"{fields.get('term', '?'):>5}", details(message)))
+        rest = self._gap + self._gap.join((f"{fields.get('term', '?'):>5}", details(message, self._names.short)))
         name = cut(message.name.ljust(_NAME_WIDTH), self._left(start))
         return start + self._style.paint(name, colour(message)) + cut(rest, self._left(start + name)).rstrip()
 
@@ -102,9 +103,7 @@ class MessageLines:
         return None if self._width is None else max(self._width - len(written), 0)
 
     def _name(self, id_: int | None, end: Endpoint) -> str:
-        if id_ is None:
-            return self._names.short(end.host)
-        return self._names.short(id_, (self._identities.addresses.get(id_, ""),))
+        return self._names.short(end.host) if id_ is None else self._names.short(id_, end.host)
 
 
 def colour(message: Message) -> str:
@@ -115,10 +114,14 @@ def colour(message: Message) -> str:
     return _COLOURS.get(message.type, "dim" if fields.get("n_entries") == 0 else "green")
 
 
-def details(message: Message) -> str:
-    """What a message says, in a few words."""
+def details(message: Message, name_of: Callable[[int], str] | None = None) -> str:
+    """Summarize the fields of a message; with `name_of`, also list the servers in a snapshot's configuration."""
     fields = message.fields
     words = _WORDERS[message.type](message) if message.type in _WORDERS and "term" in fields else []
+    if words and name_of is not None and message.configuration is not None:
+        words.append(
+            "servers " + " ".join(f"{name_of(server.id)}:{server.role_name}" for server in message.configuration)
+        )
     if message.partial:
         words.append("PARTIAL" if message.missing is None else f"PARTIAL, {size(message.missing)} missing")
     return ", ".join(words)
@@ -170,14 +173,7 @@ def _install_snapshot(message: Message) -> list[str]:
     words = _position("up to", message.fields, "last_index", "last_term")
     if message.payload_length is not None:
         words.append(size(message.payload_length))
-    if message.configuration is not None:
-        words.append(_servers(message.configuration))
     return words
-
-
-def _servers(configuration: Sequence[wire.ConfigurationServer]) -> str:
-    names = ServerNames()
-    return "servers " + " ".join(f"{names.short(server.id)}:{server.role_name}" for server in configuration)
 
 
 _WORDERS: dict[int, Callable[[Message], list[str]]] = {

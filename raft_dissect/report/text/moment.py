@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
+from raft_dissect.report.names import names_in
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.text.page import Page
 from raft_dissect.report.text.status import ESTIMATED
 from raft_dissect.report.text.terminal import Style
-from raft_dissect.report.words import names_in
 
 if TYPE_CHECKING:
     from collections.abc import Mapping

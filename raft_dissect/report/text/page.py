@@ -10,9 +10,9 @@ from raft_dissect.report.writer import Writer
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from raft_dissect.report.names import ServerNames
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
-    from raft_dissect.report.words import ServerNames
 
 
 class Page(Writer):

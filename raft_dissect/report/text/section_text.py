@@ -146,7 +146,7 @@ def _about_servers(lines: list[str], facts: ClusterFacts, page: Page) -> list[st
     for server in facts.servers:
         short = page.server(server.name)
         if isinstance(server.name, int) and short != str(server.name):
-            lines.append(f"  {short} is {server.name}")
+            lines.append(f"  {short} has id {server.name}")
         if server.restarts:
             when = ", ".join(f"{page.time(place)} (frame {page.frame(place)})" for place in server.restarts)
             lines += page.note(f"{short} was started anew at {when}", "  ")

@@ -1,0 +1,161 @@
+"""The name under which a server appears in all text for people."""
+
+from __future__ import annotations
+
+import re
+from collections import Counter
+from typing import TYPE_CHECKING
+
+from raft_dissect.util.addresses import is_loopback, is_place, split
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Mapping
+
+    from raft_dissect.cluster import Analysis, Identities
+    from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName
+
+_LONG_ID = 6
+"""Ids with at least this many digits are not used as names."""
+_UNMISTAKABLE_ID = 13
+"""No index, term or count has this many digits, so such an id is recognized anywhere in a sentence."""
+_SUFFIX = 4
+"""Trailing digits that abbreviate a long id."""
+_MAX_LENGTH = 21
+"""Longest host or address that is used as a name: any IPv4 address with its port."""
+_MENTION = re.compile(
+    r"\b(?:servers?|leader|follower|candidate) (?!\(?server)[^ ,]+(?:(?:,| and| or) (?!server|leader)[^ ,]+)*"
+    rf"|\b\d{{{_UNMISTAKABLE_ID},}}\b",
+    re.IGNORECASE,
+)
+_TOKEN = re.compile(r"[\w.:\[\]-]*\w\]?")
+"""An id, host or address, without the punctuation that follows it."""
+
+
+class ServerNames:
+    """Names servers. The first of these that exists and is unambiguous is used:
+
+    1. the name from `--name` or `--members`
+    2. the id, if it is short
+    3. the host
+    4. the address with its port
+    5. `~` and the last digits of the id, after the host if that is known
+
+    A name depends only on the latest addresses, not on the order of calls, so all commands agree. Commands that print
+    while they read must call `learn`, `learn_from` or `learn_identities` before they name a server.
+    """
+
+    def __init__(self, given: Mapping[str, str] | None = None) -> None:
+        """`given` maps ids, hosts and addresses to the user's names."""
+        self._given = given or {}
+        self._addresses: dict[ServerName, tuple[str, ...]] = {}
+        self._occupants: Counter[str] = Counter()
+        """Number of ids whose latest address or host this is."""
+        self._suffixes: dict[str, int] = {}
+        self._cache: dict[ServerName, str] = {}
+        self._identity_changes = 0
+
+    def learn(self, servers: Iterable[tuple[ServerName, Iterable[str]]]) -> ServerNames:
+        """Record the addresses or hosts of servers, oldest first, and return `self`."""
+        for name, addresses in servers:
+            old, new = self._addresses.get(name, ()), tuple(filter(_is_address, addresses))
+            if new and new != old:
+                self._addresses[name] = new
+                self._cache.clear()
+                if isinstance(name, int):
+                    self._occupants.subtract(_location(old))
+                    self._occupants.update(_location(new))
+        return self
+
+    def learn_from(self, analyses: Iterable[Analysis]) -> ServerNames:
+        """Record the servers that running analyses have found so far, and return `self`."""
+        return self.learn(
+            (server.name, _or_host(server.addresses or [server.host], server.speaks_from))
+            for analysis in analyses
+            for server in analysis.servers.all()
+        )
+
+    def learn_identities(self, identities: Identities) -> None:
+        """Like `learn_from`, for commands that run no analysis. Cheap enough to call for each message."""
+        if identities.changes != self._identity_changes:
+            self._identity_changes = identities.changes
+            self.learn((id_, [address]) for id_, address in identities.addresses.items())
+
+    def short(self, name: ServerName, host: str | None = None) -> str:
+        """Return the name of a server. `host` is where its packets come from, and is used if no address is known."""
+        if host is not None and name not in self._addresses:
+            self.learn([(name, [host])])
+        if name not in self._cache:
+            self._cache[name] = self._given_name(name) or self._default_name(name)
+        return self._cache[name]
+
+    def shortened(self, sentence: str, servers: Iterable[ServerName] | None = None) -> str:
+        """Replace the ids and hosts of `servers` (default: all that were learned) by their names.
+
+        A short id or a host is replaced only after "server", "servers", "leader", "follower" or "candidate".
+        """
+        names = {str(server): self.short(server) for server in (self._addresses if servers is None else servers)}
+
+        def replace(token: re.Match[str]) -> str:
+            is_learned_id = (
+                len(token[0]) >= _UNMISTAKABLE_ID and token[0].isdecimal() and int(token[0]) in self._addresses
+            )
+            return self.short(int(token[0])) if is_learned_id else names.get(token[0], token[0])
+
+        return _MENTION.sub(lambda mention: _TOKEN.sub(replace, mention[0]), sentence)
+
+    def _given_name(self, name: ServerName) -> str | None:
+        if not self._given:
+            return None
+        addresses = self._addresses.get(name, ())[::-1]
+        keys = [str(name), *addresses, *map(_host, addresses)]
+        if isinstance(name, str) and self._occupants[name] == 1:  # the host of a server that is named by id
+            keys += (str(id_) for id_, known in self._addresses.items() if name in _location(known))
+        return next((self._given[key] for key in keys if key in self._given), None)
+
+    def _default_name(self, name: ServerName) -> str:
+        if isinstance(name, str) or len(str(name)) < _LONG_ID:
+            return str(name)
+        location = [text for text in _location(self._addresses.get(name, ())) if len(text) <= _MAX_LENGTH]
+        # More servers usually follow on a loopback host, and the first one should not change its name then.
+        unique = [text for text in location if self._occupants[text] == 1 and not _is_loopback_host(text)]
+        return unique[0] if unique else "".join(location[:1]) + self._abbreviation(name)
+
+    def _abbreviation(self, id_: int) -> str:
+        digits, length = str(id_), _SUFFIX
+        while self._suffixes.setdefault(digits[-length:], id_) != id_ and length < len(digits):
+            length += 1
+        return f"~{digits[-length:]}"
+
+
+def names_in(clusters: Iterable[ClusterFacts], given: Mapping[str, str] | None = None) -> ServerNames:
+    """Return the names of the servers in finished results; `given` is as for `ServerNames`."""
+    return ServerNames(given).learn(
+        (server.name, addresses_of(server)) for facts in clusters for server in facts.servers
+    )
+
+
+def addresses_of(server: ServerFact) -> list[str]:
+    """Return the addresses to show for a server: never LXD's placeholder, and its host if there is no other."""
+    return _or_host(server.addresses, server.host)
+
+
+def _or_host(addresses: Iterable[str], host: str | None) -> list[str]:
+    return [*filter(_is_address, addresses)] or ([host] if host else [])
+
+
+def _is_address(address: str) -> bool:
+    return bool(address) and is_place(address)
+
+
+def _host(address: str) -> str:
+    is_bare_ipv6 = address.count(":") > 1 and not address.startswith("[")
+    return address if is_bare_ipv6 else split(address)[0]
+
+
+def _is_loopback_host(text: str) -> bool:
+    return text == _host(text) and (is_loopback(text) or text == "localhost")
+
+
+def _location(addresses: tuple[str, ...]) -> list[str]:
+    """Return the host of the latest address, and that address if it has a port."""
+    return list(dict.fromkeys((_host(addresses[-1]), addresses[-1]))) if addresses else []
