@@ -50,7 +50,7 @@ from tests.support.captures import CLEAR, packets  # noqa: E402 (as above)
 from tests.support.paths import chdir  # noqa: E402 (as above)
 
 if TYPE_CHECKING:
-    from collections.abc import Callable, Iterable, Mapping
+    from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.report.clients.keys import Key
     from raft_dissect.report.tables import Keys
@@ -77,74 +77,99 @@ def layouts() -> str:
         (f"`{layout.label}`", "; ".join(map(str, layout.releases)), layout.dialect, layout.change)
         for layout in table.LAYOUTS
     )
-    return _table(("layout", "written by", "preamble", "against the one before"), rows)
+    return _table(("layout", "releases", "dialect", "change"), rows)
+
+
+def _field_row(field: table.Field) -> tuple[object, str, str]:
+    meaning = field.meaning
+    for number, name in enumerate(field.bits):
+        meaning = meaning.replace(f"{name}:", f"bit {number} `{name}`:")
+    return field.size or "variable", f"`{field.name}`", meaning
 
 
 def _fields(fields: Iterable[table.Field]) -> str:
-    rows = []
-    offset: int | None = 0
-    for field in fields:
-        bits = ", ".join(f"bit {number} `{name}`" for number, name in enumerate(field.bits))
-        meaning = f"{bits}: {field.meaning}" if bits else field.meaning
-        place = "" if offset is None else offset
-        rows.append((place, field.size or "variable", f"`{field.name}`", field.kind, meaning))
-        offset = None if offset is None or not field.size else offset + field.size
-    return _table(("offset", "bytes", "field", "kind", "meaning"), rows)
+    return _table(("bytes", "field", "meaning"), map(_field_row, fields))
 
 
 def structures() -> str:
     """Handshakes, preamble, entries and configurations."""
     parts = (
-        ("Handshake of raft's own TCP transport", table.RAFT_HANDSHAKE),
-        ("Handshake of dqlite and cowsql", table.DQLITE_HANDSHAKE),
-        ("Preamble of every message", table.PREAMBLE),
-        ("Header of an entry", table.ENTRY),
+        ("Raft handshake", table.RAFT_HANDSHAKE),
+        ("dqlite and cowsql handshake", table.DQLITE_HANDSHAKE),
+        ("Preamble", table.PREAMBLE),
+        ("Entry header", table.ENTRY),
         ("Configuration", table.CONFIGURATION),
-        ("Server of a configuration", table.SERVER),
+        ("Server in a configuration", table.SERVER),
     )
     return "\n".join(f"### {title}\n\n{_fields(fields)}" for title, fields in parts)
 
 
+def _layout_names(form: table.Form) -> str:
+    labels = [layout.label for layout in table.LAYOUTS]
+    first, last = form.layouts[0], form.layouts[-1]
+    skipped = [f"`{label}`" for label in labels[labels.index(first) : labels.index(last)] if label not in form.layouts]
+    names = f"`{first}`" if first == last else f"`{first}` to `{last}`"
+    names += f", except {', '.join(skipped)}" if skipped else ""
+    return f"{names} (version {form.version})" if form.version else names
+
+
+def _message(message: table.MessageType) -> Iterator[str]:
+    """The fields of a message's first form, then those that each later form appends to it."""
+    base, *others = message.forms
+    payload = f" Payload: {message.payload}." if message.payload else ""
+    yield f"### {message.name} (type {message.number})\n\n{message.meaning[0].upper()}{message.meaning[1:]}.{payload}\n"
+    yield _fields(base.fields)
+    described = set()
+    lines = []
+    for form in others:
+        assert form.fields[: len(base.fields)] == base.fields
+        added = []
+        for field in form.fields[len(base.fields) :]:
+            size, name, meaning = _field_row(field)
+            added.append(f"{name} ({size})" if meaning in described else f"{name} ({size}; {meaning})")
+            described.add(meaning)
+        lines.append(f"- {_layout_names(form)}: {', '.join(added)}.\n")
+    if lines:
+        yield "Appended fields:\n\n" + "".join(lines)
+
+
 def messages() -> str:
     """The messages with all their forms."""
-    parts = []
-    for message in table.MESSAGES:
-        if not message.forms:
-            continue
-        meaning = message.meaning[0].upper() + message.meaning[1:]
-        parts.append(f"### {message.name} (type {message.number})\n\n{meaning}.\n")
-        if message.payload:
-            parts.append(f"Payload: {message.payload}.\n")
-        for form in message.forms:
-            labels = ", ".join(f"`{label}`" for label in form.layouts)
-            parts.append(f"Layouts {labels}; version byte {form.version}:\n")
-            parts.append(_fields(form.fields))
+    parts = [part for message in table.MESSAGES if message.forms for part in _message(message)]
     reserved = ", ".join(f"{number} {table.MESSAGE_NAMES[number]}" for number in sorted(table.RESERVED))
-    parts.append(f"### Reserved types\n\nNamed in dqlite main, encoded by no release, layout unknown: {reserved}.\n")
+    parts.append(f"### Reserved types\n\nNamed in dqlite main, but sent by no release: {reserved}.\n")
     return "\n".join(parts)
 
 
+def _client_field(field: table.Field) -> str:
+    items = f" of {', '.join(map(_client_field, field.items))}" if field.items else ""
+    type_ = "" if field.size == 8 else f" ({field.size or field.kind}{items})"
+    return f"`{field.name}`{type_}"
+
+
 def _body(form: ClientForm) -> str:
-    """The fields of a body: the size of each in bytes, or its kind."""
-    parts = []
-    for field in form.fields:
-        items = f" of {', '.join(f'`{item.name}`' for item in field.items)}" if field.items else ""
-        parts.append(f"`{field.name}` {field.size or field.kind}{items}")
     schema = f"schema {form.schema}: " if form.schema else ""
-    return f"{schema}{', '.join(parts)}{' (legacy)' if form.legacy else ''}"
+    return f"{schema}{', '.join(map(_client_field, form.fields))}{' (legacy)' if form.legacy else ''}"
+
+
+def _bodies(forms: Sequence[ClientForm]) -> str:
+    """The page explains the variants of `parameters` once, so only their first form is listed."""
+    has_parameters = forms[0].fields[-1].kind == "parameters"
+    return "<br>".join(map(_body, forms[:1] if has_parameters else forms))
 
 
 def client_messages() -> str:
     """The requests and responses of dqlite's client protocol."""
     requests = (
-        (one.number, f"`{one.name}`", one.meaning, "<br>".join(map(_body, one.forms)), one.answer)
-        for one in client_table.REQUESTS
+        (f"{request.number} `{request.name}`", request.meaning, _bodies(request.forms), request.answer)
+        for request in client_table.REQUESTS
     )
     responses = (
-        (one.number, f"`{one.name}`", one.meaning, "<br>".join(map(_body, one.forms))) for one in client_table.RESPONSES
+        (f"{response.number} `{response.name}`", response.meaning, _bodies(response.forms))
+        for response in client_table.RESPONSES
     )
-    head = ("type", "request", "meaning", "body", "response")
-    return f"{_table(head, requests)}\n{_table(('type', 'response', *head[2:4]), responses)}"
+    head = ("request", "meaning", "body", "response")
+    return f"{_table(head, requests)}\n{_table(('response', 'meaning', 'body'), responses)}"
 
 
 def _key_table(keys: Mapping[str, Key]) -> str:

@@ -291,7 +291,7 @@ def records(
 
         dissection = Dissection(source, clients=True, **reading)
         return Records(statement_table(_statements(dissection, Heard()), dissection.files, Clock()), dissection.close)
-    raise ValueError(f"there is no table {table!r}; choose one of messages, events, statements, {', '.join(TABLES)}")
+    raise ValueError(f"unknown table {table!r}; choose one of messages, events, statements, {', '.join(TABLES)}")
 
 
 def _message_records(dissection: Dissection) -> Records:

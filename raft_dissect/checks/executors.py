@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     Check = Callable[[str], Checked]
     Results = Generator[tuple[int, Checked], None, None]
 
-_KILLED = Checked(problem=Problem("internal", "its worker process died repeatedly; check for a lack of memory"))
+_KILLED = Checked(problem=Problem("internal", "its worker process died repeatedly; it may have run out of memory"))
 _CONNECT_SECONDS = 10
 
 

@@ -159,7 +159,7 @@ def _frames(size: int, pool: PagePool) -> Reader[bytes | dqlite.Command]:
 def _snapshot(pool: PagePool) -> Reader[list[SnapshotFile]]:
     format_, count = dqlite.SNAPSHOT.unpack((yield dqlite.SNAPSHOT.size))
     if format_ != dqlite.FORMAT or count > MAX_DATABASES:
-        raise MalformedError("not a snapshot of dqlite")
+        raise MalformedError("not a dqlite snapshot")
     files = []
     for _ in range(count):
         name, _ = yield from _name()
@@ -217,7 +217,7 @@ def _name() -> Reader[tuple[str, int]]:
     text = bytearray((yield _WORD))
     while 0 not in text[-_WORD:]:
         if len(text) > MAX_NAME:
-            raise MalformedError("a name has no end")
+            raise MalformedError("unterminated database name")
         text += yield _WORD
     return text_of(bytes(text[: text.index(0)])), len(text)
 

@@ -46,7 +46,7 @@ def checked(*ports: int) -> tuple[int, ...]:
     """Return the ports unchanged. Raises ValueError for an invalid port."""
     for port in ports:
         if not isinstance(port, int):
-            raise ValueError(f"a TCP port is a number, not {port!r}")
+            raise ValueError(f"a TCP port must be an integer, not {port!r}")
         if not 0 < port < 1 << 16:
-            raise ValueError(f"{port} is no TCP port")
+            raise ValueError(f"{port} is not a valid TCP port")
     return ports

@@ -26,12 +26,12 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
-    "one_sender": ("the capture has the messages of one server alone", "capture both directions"),
+    "one_sender": ("the capture has messages from only one server", "capture both directions"),
     "unseen_leader": ("followers respond to a leader that is not in the capture", "capture both directions"),
     "begun_midway": ("the capture shows no leader and no election", "capture for longer"),
     "one_place": ("no leader is visible from this server, but the others may have one", "capture on another server"),
-    "voter_has_leader": ("a voter says that it has a leader, which the capture lacks", "capture at that voter"),
-    "unreadable": ("what the last leader sent could not be read", "capture without gaps"),
+    "voter_has_leader": ("a voter reports a leader that is not in the capture", "capture at that voter"),
+    "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
 """For each reason why the leader is unknown: its description, and how to get a capture that shows the leader."""
 _ISOLATING = ("peers_down", "handshakes_aborted")
@@ -107,7 +107,7 @@ def _without_cluster(capture: CaptureFacts) -> Condition:
         reason, step = f"packets are inside {' and '.join(capture.wrappers)}", "install tshark, and add --via-tshark"
     else:
         reason = f"there is no Raft in {counted(capture.packets, 'packet')}"
-        step = "capture where the packets of the servers pass"
+        step = "capture on an interface that carries the servers' traffic"
     return Condition("unknown", None, reason=reason, next_step=step)
 
 

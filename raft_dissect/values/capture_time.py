@@ -100,7 +100,7 @@ class RunningTime:
     def _problem(self, changed: int) -> CaptureProblem:
         frame, file = self._last
         which = "back" if changed > 0 else "forward again"
-        detail = f"the clock of the capture was set {which} by {duration(abs(changed) / 1e9)}"
+        detail = f"the capture clock was set {which} by {duration(abs(changed) / 1e9)}"
         return CaptureProblem("clock_set", file, frame, 0, detail)
 
 

@@ -234,7 +234,7 @@ STREAM_KINDS: dict[str, str] = {
     "http": "HTTP",
     "upgrade": "HTTP",
     "tls": "TLS",
-    "unknown": "something that is not Raft",
+    "unknown": "an unknown protocol",
     "empty": "no data",
 }
 """The protocols that a connection can carry, each with its description for output."""

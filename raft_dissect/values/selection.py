@@ -50,14 +50,14 @@ class Moment:
         elif found := re.fullmatch(_CLOCK, text):
             hours, minutes, seconds = int(found[1]), int(found[2]), int(found[3] or 0)
             if hours > 23 or minutes > 59 or seconds > 59:
-                raise ValueError(f"no time of day: {text}")
+                raise ValueError(f"invalid time of day: {text}")
             self._time_of_day = (hours * 3600 + minutes * 60 + seconds) * SECOND_NS + _nanoseconds(found[4])
         elif found := re.fullmatch(_ISO, text):
             moment = _in_zone(found[1], found[3], zone)
             self._time_ns = round(moment.timestamp()) * SECOND_NS + _nanoseconds(found[2])
         else:
             raise ValueError(
-                f"no time: {text} (give 2026-11-23T04:46:26.2, 04:46:26.2, or seconds since the beginning or the epoch)"
+                f"invalid time: {text} (use 2026-11-23T04:46:26.2, 04:46:26.2, or seconds since the start or the epoch)"
             )
 
     def _number(self, whole: int, fraction_ns: int) -> None:
@@ -108,7 +108,7 @@ def _in_zone(text: str, suffix: str | None, zone: tzinfo) -> datetime:
         return datetime.fromisoformat(f"{text}{suffix[:3]}:{suffix[-2:]}")  # Python 3.10 requires the colon
     moment = moment.replace(tzinfo=zone)
     if suffix is not None and suffix != moment.tzname():
-        raise ValueError(f"no time: in the zone {moment.tzname()} there is no {suffix}; --tz chooses another one")
+        raise ValueError(f"invalid time: {suffix} does not match the time zone {moment.tzname()}; set it with --tz")
     return moment
 
 

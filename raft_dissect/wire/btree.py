@@ -57,13 +57,13 @@ class Btree:
         self._page = page
         at = _FILE_HEAD if number == 1 else 0
         if len(page) < at + _HEAD.size:
-            raise MalformedError(f"{len(page)} bytes are no page")
+            raise MalformedError(f"{len(page)} bytes are too few for a page")
         self.kind, self._cells, content, fragmented = _HEAD.unpack_from(page, at)
         self._content = content or 65536
         self._head = at + (12 if self.is_interior else 8)
         end = self._head + 2 * self._cells
         if self.kind not in _KINDS or fragmented > _MAX_FRAGMENTED or not end <= self._content <= len(page):
-            raise MalformedError("no page of a b-tree", at)
+            raise MalformedError("not a b-tree page", at)
 
     @property
     def is_interior(self) -> bool:
@@ -86,7 +86,7 @@ class Btree:
         try:
             return [unpack(page, at)[0] for at in (*self._cell_offsets(), self._head - _CHILD.size)]
         except struct.error:
-            raise MalformedError("a cell begins behind its page") from None
+            raise MalformedError("a cell starts beyond the end of its page") from None
 
     def cells(self) -> Iterator[Cell]:
         """Iterate over the cells in key order. Raises MalformedError if one exceeds the page, or they overlap."""
@@ -127,11 +127,11 @@ class Btree:
             if self.kind == LEAF_TABLE:
                 key, at = _varint(page, at)
         except IndexError:
-            raise MalformedError("a cell begins behind its page", at) from None
+            raise MalformedError("a cell starts beyond the end of its page", at) from None
         stop = at + self._local(size)
         end = stop + (_CHILD.size if stop < at + size else 0)
         if end > len(page):
-            raise MalformedError("a cell ends behind its page", at)
+            raise MalformedError("a cell ends beyond the end of its page", at)
         return Span(key, begin, at, stop, end)
 
     def _local(self, size: int) -> int:
@@ -160,7 +160,7 @@ def columns(record: bytes) -> Iterator[tuple[int, int, int]]:
             yield type_, at, at + _size(type_)
             at += _size(type_)
     except IndexError:
-        raise MalformedError("a record ends in its head") from None
+        raise MalformedError("truncated record header") from None
 
 
 def is_integer(type_: int) -> bool:

@@ -85,7 +85,7 @@ def _decode(*, is_request: bool, type_: int, schema: int, body: bytes) -> Fields
         if end == len(body):
             return fields
     what = "request" if is_request else "response"
-    raise MalformedError(f"no {what} of type {type_} and schema {schema} has this body of {len(body)} bytes")
+    raise MalformedError(f"invalid {len(body)}-byte body for a {what} of type {type_} and schema {schema}")
 
 
 def decode_cut(is_request: bool, type_: int, schema: int, body: bytes) -> Fields:
@@ -112,7 +112,7 @@ def decode_start(type_: int, schema: int, body: bytes, n_fields: int) -> Fields:
     try:
         _read(next(form for form in _FORMS[True, type_] if form.schema == schema).fields[:n_fields], body, 0, fields)
     except (KeyError, StopIteration, ValueError, struct.error):
-        raise MalformedError(f"no request of type {type_} and schema {schema} begins like this") from None
+        raise MalformedError(f"invalid start for a request of type {type_} and schema {schema}") from None
     return fields
 
 
@@ -157,7 +157,7 @@ def _read_blob(body: bytes, at: int, _: Fields) -> tuple[bytes, int]:
     (size,) = _U64.unpack_from(body, at)
     at += _WORD
     if size > len(body) - at:
-        raise ValueError("a blob ends behind its message")
+        raise ValueError("a blob exceeds its message")
     return body[at : at + size], at + -(-size // _WORD) * _WORD
 
 
@@ -188,7 +188,7 @@ def _read_parameters(body: bytes, at: int, count_size: int) -> tuple[tuple[Value
     _check_count(count)
     types = body[at + count_size : at + count_size + count]
     if len(types) < count or not VALUE_TYPES.keys() >= set(types):
-        raise ValueError("no types of parameters")
+        raise ValueError("invalid parameter types")
     at += -(-(count_size + count) // _WORD) * _WORD
     values = []
     for type_ in types:

@@ -26,7 +26,7 @@ def rows_in(body: bytes) -> tuple[int, bool]:
     """
     rows, end = _count(body)
     if end not in ROWS_ENDS:
-        raise MalformedError(f"{len(body)} bytes are no rows")
+        raise MalformedError(f"invalid ROWS body of {len(body)} bytes")
     return rows, end == ROWS_GO_ON
 
 
@@ -70,7 +70,7 @@ def column_types(head: bytes, n_columns: int) -> tuple[int, ...]:
         raise ValueError("too many columns")
     types = tuple(head[column // 2] >> 4 * (column % 2) & 15 for column in range(n_columns))
     if not types or not VALUE_TYPES.keys() >= set(types):
-        raise ValueError("no types of columns")
+        raise ValueError("invalid column types")
     return types
 
 
@@ -96,5 +96,5 @@ def _skip_blob(body: bytes, at: int) -> int:
     """Return the offset of the word after a size-prefixed blob."""
     size = _word(body, at)
     if size > len(body):
-        raise ValueError("a blob ends behind its message")
+        raise ValueError("a blob exceeds its message")
     return at + _WORD + (size + _WORD - 1) // _WORD * _WORD

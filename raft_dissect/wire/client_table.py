@@ -46,9 +46,9 @@ class ClientMessageType(NamedTuple):
 
 
 CLIENT_HEAD: tuple[Field, ...] = (
-    Field("words", 4, "size of the body in words of 8 bytes", "length"),
-    Field("type", 1, "the request or the response"),
-    Field("schema", 1, "which of its forms the body has"),
+    Field("words", 4, "body size in 8-byte words", "length"),
+    Field("type", 1, "request or response type"),
+    Field("schema", 1, "version of the body's format"),
     Field("extra", 2, "always 0", "unused"),
 )
 
@@ -96,16 +96,16 @@ def primary_code(code: int) -> int:
     return code if code in _OWN_CODES else code & 0xFF
 
 
-_DATABASE = Field("database", 8, "number of the database on this connection, from DB")
+_DATABASE = Field("database", 8, "database id on this connection, from DB")
 _OF_STATEMENT = (
-    Field("database", 4, "number of the database on this connection, from DB"),
-    Field("statement", 4, "number of the prepared statement, from STMT"),
+    Field("database", 4, "database id on this connection, from DB"),
+    Field("statement", 4, "prepared statement id, from STMT"),
 )
-_SQL = Field("sql", 0, "the text of the statement, or of several", "text")
-_PARAMETERS = Field("parameters", 0, "the values for its parameters; missing where there are none", "parameters")
+_SQL = Field("sql", 0, "SQL text of one or more statements", "text")
+_PARAMETERS = Field("parameters", 0, "parameter values; omitted if there are none", "parameters")
 _PARAMETERS32 = _PARAMETERS._replace(kind="parameters32")
 _ID = Field("id", 8, "the server's id")
-_ADDRESS = Field("address", 0, "where it listens", "text")
+_ADDRESS = Field("address", 0, "the server's address", "text")
 _ROLE = Field("role", 8, ", ".join(f"{number} {name}" for number, name in ROLES.items()))
 
 
@@ -123,15 +123,15 @@ def _request(number: int, meaning: str, answer: str, *forms: ClientForm) -> Clie
 
 
 REQUESTS: tuple[ClientMessageType, ...] = (
-    _request(0, "asks who leads", "SERVER", ClientForm((Field("unused", 8, "any value", "unused"),))),
-    _request(1, "says who the client is", "WELCOME", ClientForm((Field("id", 8, "what the client calls itself"),))),
+    _request(0, "gets the leader", "SERVER", ClientForm((Field("unused", 8, "any value", "unused"),))),
+    _request(1, "registers the client", "WELCOME", ClientForm((Field("id", 8, "the client's id"),))),
     _request(
         3,
-        "opens a database, which is made if there is none",
+        "opens or creates a database",
         "DB",
         ClientForm(
             (
-                Field("filename", 0, "the database", "text"),
+                Field("filename", 0, "database name", "text"),
                 Field("flags", 8, "flags of SQLite's sqlite3_open_v2; not used"),
                 Field("vfs", 0, "not used", "text"),
             )
@@ -139,40 +139,36 @@ REQUESTS: tuple[ClientMessageType, ...] = (
     ),
     _request(4, "prepares a statement", "STMT", ClientForm((_DATABASE, _SQL)), ClientForm((_DATABASE, _SQL), schema=1)),
     _request(5, "executes a prepared statement", "RESULT", *_with_parameters(*_OF_STATEMENT)),
-    _request(6, "executes a prepared statement for its rows", "ROWS", *_with_parameters(*_OF_STATEMENT)),
-    _request(7, "forgets a prepared statement", "EMPTY", ClientForm(_OF_STATEMENT)),
-    _request(8, "executes one statement or several", "RESULT", *_with_parameters(_DATABASE, _SQL)),
-    _request(9, "executes a statement for its rows", "ROWS", *_with_parameters(_DATABASE, _SQL)),
-    _request(
-        10, "ends the query that is being answered, in whose place it is answered", "EMPTY", ClientForm((_DATABASE,))
-    ),
-    _request(12, "adds a server to the cluster, as a spare", "EMPTY", ClientForm((_ID, _ADDRESS))),
+    _request(6, "runs a prepared query", "ROWS", *_with_parameters(*_OF_STATEMENT)),
+    _request(7, "frees a prepared statement", "EMPTY", ClientForm(_OF_STATEMENT)),
+    _request(8, "executes SQL statements", "RESULT", *_with_parameters(_DATABASE, _SQL)),
+    _request(9, "runs a query", "ROWS", *_with_parameters(_DATABASE, _SQL)),
+    _request(10, "aborts the current query; one response answers both", "EMPTY", ClientForm((_DATABASE,))),
+    _request(12, "adds a spare server", "EMPTY", ClientForm((_ID, _ADDRESS))),
     _request(
         13,
-        "gives a server another role; without one, before dqlite 1.3, that of a voter",
+        "assigns a role; always voter before dqlite 1.3",
         "EMPTY",
         ClientForm((_ID, _ROLE)),
         ClientForm((_ID,)),
     ),
-    _request(14, "removes a server from the cluster", "EMPTY", ClientForm((_ID,))),
-    _request(
-        15, "asks for the files of a database", "FILES", ClientForm((Field("filename", 0, "the database", "text"),))
-    ),
+    _request(14, "removes a server", "EMPTY", ClientForm((_ID,))),
+    _request(15, "gets a database's files", "FILES", ClientForm((Field("filename", 0, "database name", "text"),))),
     _request(
         16,
-        "asks for the servers of the cluster",
+        "lists the servers",
         "SERVERS",
         ClientForm((Field("format", 8, "0 without roles, 1 with them"),)),
     ),
-    _request(17, "hands the leadership to a server", "EMPTY", ClientForm((_ID,))),
-    _request(18, "asks what the server says of itself", "METADATA", ClientForm((Field("format", 8, "always 0"),))),
-    _request(19, "gives the server a weight", "EMPTY", ClientForm((Field("weight", 8, "the weight"),))),
+    _request(17, "transfers leadership", "EMPTY", ClientForm((_ID,))),
+    _request(18, "gets the server's metadata", "METADATA", ClientForm((Field("format", 8, "always 0"),))),
+    _request(19, "sets the server's weight", "EMPTY", ClientForm((Field("weight", 8, "the server's weight"),))),
 )
 
 _CODE = Field("code", 8, "SQLite's code, or dqlite's own from 1001 on")
-_MESSAGE = Field("message", 0, "what is wrong", "text")
+_MESSAGE = Field("message", 0, "error message", "text")
 _SERVER_ITEMS = (_ID, _ADDRESS)
-_COLUMNS = Field("columns", 0, "the name of each", "list", items=(Field("column", 0, "name of a column", "text"),))
+_COLUMNS = Field("columns", 0, "column names", "list", items=(Field("column", 0, "name of a column", "text"),))
 
 RESPONSES: tuple[ClientMessageType, ...] = (
     ClientMessageType(
@@ -181,50 +177,48 @@ RESPONSES: tuple[ClientMessageType, ...] = (
         "the request failed",
         (
             ClientForm((_CODE, _MESSAGE)),
-            ClientForm((Field("stray", 8, "left from an answer that was begun (dqlite 1.11.1)"), _CODE, _MESSAGE)),
+            ClientForm((Field("stray", 8, "remnant of an aborted response (dqlite 1.11.1)"), _CODE, _MESSAGE)),
             # If a query fails midway, dqlite appends the error to the response that it has already started.
-            ClientForm((_COLUMNS, Field("rows", 0, "those before the error", "rows_before_error"), _CODE, _MESSAGE)),
+            ClientForm((_COLUMNS, Field("rows", 0, "rows before the error", "rows_before_error"), _CODE, _MESSAGE)),
         ),
     ),
     ClientMessageType(
         1,
         "SERVER",
-        "the leader; id 0 and no address when none is known",
+        "the leader; id 0 if unknown",
         (ClientForm((_ID, _ADDRESS)), ClientForm((_ADDRESS,), legacy=True)),
     ),
     ClientMessageType(
-        2, "WELCOME", "the client is known", (ClientForm((Field("heartbeat_timeout", 8, "milliseconds"),)),)
+        2, "WELCOME", "the client is registered", (ClientForm((Field("heartbeat_timeout", 8, "milliseconds"),)),)
     ),
     ClientMessageType(
         3,
         "SERVERS",
-        "the servers of the cluster",
+        "the cluster's members",
         (
-            ClientForm((Field("servers", 0, "id, address and role of each", "list", items=(*_SERVER_ITEMS, _ROLE)),)),
-            ClientForm((Field("servers", 0, "id and address of each", "list", items=_SERVER_ITEMS),)),
+            ClientForm(
+                (Field("servers", 0, "id, address and role of each server", "list", items=(*_SERVER_ITEMS, _ROLE)),)
+            ),
+            ClientForm((Field("servers", 0, "id and address of each server", "list", items=_SERVER_ITEMS),)),
         ),
     ),
     ClientMessageType(
         4,
         "DB",
         "the database is open",
-        (
-            ClientForm(
-                (Field("database", 4, "its number on this connection"), Field("unused", 4, "always 0", "unused"))
-            ),
-        ),
+        (ClientForm((Field("database", 4, "the new database id"), Field("unused", 4, "always 0", "unused"))),),
     ),
     ClientMessageType(
         5,
         "STMT",
         "the statement is prepared",
         (
-            ClientForm((*_OF_STATEMENT, Field("n_parameters", 8, "number of its parameters"))),
+            ClientForm((*_OF_STATEMENT, Field("n_parameters", 8, "number of parameters"))),
             ClientForm(
                 (
                     *_OF_STATEMENT,
-                    Field("n_parameters", 8, "number of its parameters"),
-                    Field("rest", 8, "where in the text the next statement begins"),
+                    Field("n_parameters", 8, "number of parameters"),
+                    Field("rest", 8, "offset of the next statement in the SQL text"),
                 ),
                 schema=1,
             ),
@@ -233,19 +227,19 @@ RESPONSES: tuple[ClientMessageType, ...] = (
     ClientMessageType(
         6,
         "RESULT",
-        "the statement was executed; both numbers are those of the connection's last change, which may be older",
+        "success; the numbers describe the connection's last write",
         (ClientForm((Field("last_insert_id", 8, "rowid"), Field("rows_affected", 8, "number of changed rows"))),),
     ),
     ClientMessageType(
         7,
         "ROWS",
-        "rows of a query",
+        "query results",
         (
             ClientForm(
                 (
                     _COLUMNS,
-                    Field("rows", 0, "their values", "rows"),
-                    Field("end", 8, "0xff in all bytes: that was all; 0xee: another response with rows follows"),
+                    Field("rows", 0, "row values", "rows"),
+                    Field("end", 8, "all bytes 0xff if done, 0xee if more rows follow"),
                 )
             ),
         ),
@@ -254,16 +248,16 @@ RESPONSES: tuple[ClientMessageType, ...] = (
     ClientMessageType(
         9,
         "FILES",
-        "the files of a database",
+        "a database's files",
         (
             ClientForm(
                 (
                     Field(
                         "files",
                         0,
-                        "name and content of each",
+                        "name and content of each file",
                         "list",
-                        items=(Field("filename", 0, "its name", "text"), Field("content", 0, "its bytes", "blob")),
+                        items=(Field("filename", 0, "file name", "text"), Field("content", 0, "file content", "blob")),
                     ),
                 )
             ),
@@ -272,8 +266,12 @@ RESPONSES: tuple[ClientMessageType, ...] = (
     ClientMessageType(
         10,
         "METADATA",
-        "what the server says of itself",
-        (ClientForm((Field("failure_domain", 8, "its number"), Field("weight", 8, "the weight"))),),
+        "the server's metadata",
+        (
+            ClientForm(
+                (Field("failure_domain", 8, "the server's failure domain"), Field("weight", 8, "the server's weight"))
+            ),
+        ),
     ),
 )
 

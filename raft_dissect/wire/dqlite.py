@@ -52,7 +52,7 @@ class Database(NamedTuple):
 def _text(data: bytes, offset: int) -> tuple[str, int]:
     end = data.find(b"\0", offset)
     if end < 0:
-        raise MalformedError("a text has no end", offset)
+        raise MalformedError("unterminated text", offset)
     return text_of(data[offset:end]), offset + (end - offset + 8) // 8 * 8
 
 
@@ -66,7 +66,7 @@ def decode_command(data: bytes) -> Command:
         raise MalformedError(f"{len(data)} bytes are too short for a dqlite command")
     format_, type_ = HEAD.unpack_from(data)
     if format_ != FORMAT or type_ not in COMMANDS:
-        raise MalformedError(f"no dqlite command: format {format_}, type {type_}")
+        raise MalformedError(f"not a dqlite command: format {format_}, type {type_}")
     if COMMANDS[type_] == "UNDO":
         _need(data, HEAD.size + _COUNT.size)
         return Command(type_, tx_id=_COUNT.unpack_from(data, HEAD.size)[0])
@@ -85,7 +85,7 @@ def decode_command(data: bytes) -> Command:
 
 def _need(data: bytes, size: int) -> None:
     if len(data) < size:
-        raise MalformedError(f"{len(data)} bytes of {size}", len(data))
+        raise MalformedError(f"truncated: {len(data)} of {size} bytes", len(data))
 
 
 def encode_command(command: Command) -> bytes:

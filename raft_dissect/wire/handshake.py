@@ -210,12 +210,12 @@ def _wrong_address(data: bytes) -> str:
     """Describe why `recognise` rejects these bytes as an address."""
     address, nul, _ = data.partition(b"\0")
     if not nul:
-        return f"an address of {len(data)} bytes without a NUL at its end"
+        return f"an address of {len(data)} bytes without a terminating NUL"
     if len(data) % 8:
-        return f"an address of {len(data)} bytes, no multiple of 8"
+        return f"an address of {len(data)} bytes, which is not a multiple of 8"
     if not address:
-        return "an address without a character"
-    return f"an address of {len(address)} characters in {len(data)} bytes, or one that is no text"
+        return "an empty address"
+    return f"an address of {len(address)} characters in {len(data)} bytes, or one that is not text"
 
 
 def encode_handshake(kind: HandshakeKind, id_: int, address: str, protocol: int = 1) -> bytes:

@@ -101,24 +101,24 @@ _C, _W, _D = "canonical/raft", "cowsql/raft", "dqlite"
 NOT_RELEASED = "after v1.18.6"
 """Placeholder for dqlite's next release, which hardens message decoding and has no version number yet."""
 LAYOUTS: tuple[Layout, ...] = (
-    Layout("c-0.9.0", "canonical", (Releases(_C, "v0.9.0", "v0.9.14"),), "the first; no TimeoutNow"),
+    Layout("c-0.9.0", "canonical", (Releases(_C, "v0.9.0", "v0.9.14"),), "the first layout; no TimeoutNow"),
     Layout(
         "c-0.9.15",
         "canonical",
         (Releases(_C, "v0.9.15", "v0.9.20"),),
-        "TimeoutNow; RequestVote gains a word that holds disrupt_leader",
+        "adds TimeoutNow, and disrupt_leader in RequestVote",
     ),
     Layout(
         "c-0.9.21",
         "canonical",
         (Releases(_C, "v0.9.21", "v0.11.2"),),
-        "that word of RequestVote becomes bits: disrupt_leader and pre_vote",
+        "RequestVote has flags: disrupt_leader, pre_vote",
     ),
     Layout(
         "c-0.11.3",
         "canonical",
         (Releases(_C, "v0.11.3", "v0.17.1"),),
-        "RequestVoteResult gains flags: pre_vote",
+        "RequestVoteResult has flags: pre_vote",
     ),
     Layout(
         "c-0.18.0",
@@ -128,13 +128,13 @@ LAYOUTS: tuple[Layout, ...] = (
             Releases(_D, "v1.16.3", "v1.18.6"),
             Releases(_W, "v0.17.2", "v0.17.3"),
         ),
-        "AppendEntriesResult gains features",
+        "AppendEntriesResult has features",
     ),
     Layout(
         "c-main",
         "canonical",
         (Releases(_D, NOT_RELEASED, "main"),),
-        "InstallSnapshot loses its unused trailer; also in what follows dqlite v1.17.3",
+        "InstallSnapshot has no trailer; also in 1.17 releases after v1.17.3",
     ),
     Layout(
         "w-0.17.4",
@@ -147,7 +147,7 @@ LAYOUTS: tuple[Layout, ...] = (
         "w-0.20.0",
         "cowsql",
         (Releases(_W, "v0.20.0", "v0.22.0"),),
-        "version byte in the preamble; 16-bit features and capacity in both results",
+        "version byte; 16-bit features and capacity in both results",
         "trailers",
     ),
     Layout("w-0.22.1", "cowsql", (Releases(_W, "v0.22.1", "main"),), "all unused bytes are zero", "all"),
@@ -156,26 +156,26 @@ LAYOUTS: tuple[Layout, ...] = (
 PREAMBLE: tuple[Field, ...] = (
     Field("type", 1, "message type"),
     Field("reserved1", 1, "always 0", "unused"),
-    Field("version", 1, "version of the header; 0 in the canonical dialect, which writes type as a 64-bit word"),
+    Field("version", 1, "header version; 0 in the canonical dialect, whose type has 64 bits"),
     Field("reserved2", 5, "always 0", "unused"),
-    Field("header_length", 8, "size in bytes of the header that follows", "length"),
+    Field("header_length", 8, "header size in bytes", "length"),
 )
 
 ENTRY: tuple[Field, ...] = (
     Field("term", 8, "term in which the leader created the entry"),
-    Field("type", 1, "1 command, 2 barrier, 3 change (a new configuration)"),
-    Field("unused", 3, "stale memory before cowsql/raft v0.22.1", "unused"),
-    Field("size", 4, "size in bytes of the entry's data in the payload", "length"),
+    Field("type", 1, "1 command, 2 barrier, 3 configuration change"),
+    Field("unused", 3, "uninitialized before cowsql/raft v0.22.1", "unused"),
+    Field("size", 4, "size of the entry's data in bytes", "length"),
 )
 
 CONFIGURATION: tuple[Field, ...] = (
     Field("format", 1, "always 1"),
-    Field("n_servers", 8, "number of servers that follow; not aligned", "count"),
+    Field("n_servers", 8, "number of servers", "count"),
 )
 
 SERVER: tuple[Field, ...] = (
-    Field("id", 8, "the server's id, never 0; not aligned"),
-    Field("address", 0, "text that ends with a NUL byte", "address"),
+    Field("id", 8, "server id, never 0"),
+    Field("address", 0, "NUL-terminated text", "address"),
     Field("role", 1, "0 standby (replicates, no vote), 1 voter, 2 spare (neither)"),
 )
 
@@ -185,28 +185,28 @@ RAFT_HANDSHAKE: tuple[Field, ...] = (
     Field(
         "address_length",
         8,
-        "size in bytes of the address with its NUL and padding, a multiple of 8",
+        "padded address size in bytes, a multiple of 8",
         "length",
     ),
     Field(
         "address",
         0,
-        "the connecting server's own address, NUL, padding (stale before cowsql/raft v0.22.1)",
+        "advertised address, NUL, padding (uninitialized before cowsql/raft v0.22.1)",
         "address",
     ),
 )
 
 DQLITE_HANDSHAKE: tuple[Field, ...] = (
     Field("protocol", 8, "1, or 0x86104dd760433fe5 from dqlite v1.0.0..v1.5.0"),
-    Field("words", 4, "size of what follows type, schema and extra, in words of 8 bytes", "length"),
+    Field("words", 4, "size of id and address in 8-byte words", "length"),
     Field("type", 1, "11, CONNECT"),
-    Field("schema", 1, "0; stale before dqlite v1.12.0"),
-    Field("extra", 2, "0; stale before dqlite v1.12.0"),
+    Field("schema", 1, "0; uninitialized before dqlite v1.12.0"),
+    Field("extra", 2, "0; uninitialized before dqlite v1.12.0"),
     Field("id", 8, "the connecting server's id"),
     Field(
         "address",
         0,
-        "the connecting server's own address, NUL, padded with zeros to a multiple of 8",
+        "advertised address, NUL, zero padding to a multiple of 8",
         "address",
     ),
 )
@@ -257,39 +257,37 @@ def _layouts(first: str, last: str) -> tuple[str, ...]:
 
 
 _TERM = Field("term", 8, "the sender's current term")
-_UNUSED_TRAILER = Field(
-    "trailer", 8, "never written by canonical releases, so stale memory; receivers ignore it", "unused"
-)
+_UNUSED_TRAILER = Field("trailer", 8, "ignored; uninitialized in canonical releases", "unused")
 
 _REQUEST_VOTE = (
-    Field("term", 8, "the candidate's term; in a pre-vote its current term + 1, which changes no term"),
-    Field("candidate_id", 8, "id of the server that asks for the vote"),
-    Field("last_log_index", 8, "index of the candidate's last log entry (the last persisted one since v0.18.0)"),
+    Field("term", 8, "the candidate's term; in a pre-vote, its current term + 1"),
+    Field("candidate_id", 8, "the candidate's id"),
+    Field("last_log_index", 8, "the candidate's last log index (last persisted, since v0.18.0)"),
     Field("last_log_term", 8, "term of that entry"),
 )
 _REQUEST_VOTE_FLAGS = Field(
     "flags",
     8,
-    "disrupt_leader: the vote is asked for in a leadership transfer, voters answer although they know a leader; "
-    "pre_vote: only a question whether a vote would be granted",
+    "disrupt_leader: a leadership transfer, so voters respond even if they have a leader; "
+    "pre_vote: a trial vote that changes no term",
     "bits",
     ("disrupt_leader", "pre_vote"),
 )
 _REQUEST_VOTE_RESULT = (
-    Field("term", 8, "the voter's current term; in a pre-vote since v0.14.0 the term of the request"),
+    Field("term", 8, "the voter's term; in a pre-vote since v0.14.0, the request's term"),
     Field("vote_granted", 8, "1 if the vote is granted", "boolean"),
 )
-_VOTE_RESULT_FLAGS = "pre_vote: the answer to a pre-vote"
+_VOTE_RESULT_FLAGS = "pre_vote: the result of a pre-vote"
 _APPEND_RESULT = (
     _TERM,
-    Field("rejected", 8, "0 on success, otherwise the index that is refused"),
-    Field("last_log_index", 8, "on success the last index that the follower stored; on rejection a hint"),
+    Field("rejected", 8, "0 on success, otherwise the rejected index"),
+    Field("last_log_index", 8, "the follower's last stored index; on rejection, a hint"),
 )
-_FEATURES = "bit 0: capacity is meaningful; canonical releases always send 0"
-_CAPACITY = "free preallocated log space on disk in KiB, modulo 65536"
+_FEATURES = "bit 0: capacity is valid; 0 in canonical releases"
+_CAPACITY = "free preallocated log space in KiB, modulo 65536"
 _APPEND_ENTRIES = (
     Field("term", 8, "the leader's term"),
-    Field("prev_log_index", 8, "index of the entry just before the ones that are sent"),
+    Field("prev_log_index", 8, "index of the entry preceding the new ones"),
     Field("prev_log_term", 8, "term of that entry"),
     Field("leader_commit", 8, "the leader's commit index"),
     Field("n_entries", 8, "number of entries; 0 in a heartbeat", "count"),
@@ -298,26 +296,26 @@ _APPEND_ENTRIES = (
 )
 _INSTALL_SNAPSHOT = (
     Field("term", 8, "the leader's term"),
-    Field("last_index", 8, "index of the last log entry that the snapshot covers"),
+    Field("last_index", 8, "last log index in the snapshot"),
     Field("last_term", 8, "term of that entry"),
-    Field("conf_index", 8, "index of the log entry that holds the configuration"),
-    Field("conf_length", 8, "size of the configuration in bytes, with its padding", "length"),
+    Field("conf_index", 8, "log index of the configuration"),
+    Field("conf_length", 8, "padded configuration size in bytes", "length"),
     Field("configuration", 0, "conf_length bytes", "configuration"),
-    Field("data_length", 8, "size of the whole snapshot in bytes", "length"),
+    Field("data_length", 8, "snapshot size in bytes", "length"),
 )
 
 MESSAGES: tuple[MessageType, ...] = (
     MessageType(
         1,
         "AppendEntries",
-        "the leader replicates entries, or says that it is alive",
+        "the leader replicates entries or sends a heartbeat",
         (Form(_ALL, 0, _APPEND_ENTRIES),),
-        "the data of each entry, one after the other without padding",
+        "the entries' data, concatenated without padding",
     ),
     MessageType(
         2,
         "AppendEntriesResult",
-        "the answer to AppendEntries and to InstallSnapshot",
+        "the response to AppendEntries and InstallSnapshot",
         (
             Form(_layouts("c-0.9.0", "c-0.11.3"), 0, _APPEND_RESULT),
             Form(_layouts("c-0.18.0", "w-0.17.4"), 0, (*_APPEND_RESULT, Field("features", 8, _FEATURES))),
@@ -336,7 +334,7 @@ MESSAGES: tuple[MessageType, ...] = (
     MessageType(
         3,
         "RequestVote",
-        "a candidate asks for a vote",
+        "a candidate requests a vote",
         (
             Form(("c-0.9.0",), 0, _REQUEST_VOTE),
             Form(
@@ -351,7 +349,7 @@ MESSAGES: tuple[MessageType, ...] = (
     MessageType(
         4,
         "RequestVoteResult",
-        "the answer to RequestVote",
+        "the response to RequestVote",
         (
             Form(_layouts("c-0.9.0", "c-0.9.21"), 0, _REQUEST_VOTE_RESULT),
             Form(
@@ -381,19 +379,19 @@ MESSAGES: tuple[MessageType, ...] = (
             Form(("c-main",), 0, _INSTALL_SNAPSHOT),
             Form(tuple(label for label in _ALL if label != "c-main"), 0, (*_INSTALL_SNAPSHOT, _UNUSED_TRAILER)),
         ),
-        "the snapshot's bytes, never compressed",
+        "the uncompressed snapshot",
     ),
     MessageType(
         6,
         "TimeoutNow",
-        "the leader hands its leadership to the receiver, which starts an election at once",
+        "a leadership transfer: the receiver starts an election immediately",
         (
             Form(
                 _layouts("c-0.9.15", "w-0.22.1"),
                 0,
                 (
                     Field("term", 8, "the leader's term"),
-                    Field("last_log_index", 8, "index of the leader's last log entry"),
+                    Field("last_log_index", 8, "the leader's last log index"),
                     Field("last_log_term", 8, "term of that entry"),
                 ),
             ),

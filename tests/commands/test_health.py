@@ -68,7 +68,7 @@ LINES = {
     "server 1 is down: start it",
     "cable-pulled": "unknown: server 3 leads, but only server 2 is seen to follow; capture on the leader "
     "(server 3), or for 2 minutes if this capture is from there",
-    "member-moved.moved": "unknown: a voter says that it has a leader, which the capture lacks; server 2 seems to "
+    "member-moved.moved": "unknown: a voter reports a leader that is not in the capture; server 2 seems to "
     "have moved: restore the old address of server 2, or reconfigure the cluster with the new one",
 }
 

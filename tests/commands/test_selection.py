@@ -310,7 +310,7 @@ def test_a_time_of_day_is_the_first_one_in_the_capture(text: str, begin: int, la
     "text", ["", "noon", "24:00", "12:60", "12:30:61", "-5", "1.5.5", "2026-13-01T00:00", "2026-11-23"]
 )
 def test_what_is_no_time_is_refused(text: str) -> None:
-    with pytest.raises(ValueError, match=r"no time|month"):
+    with pytest.raises(ValueError, match=r"invalid time|month"):
         Moment(text, timezone.utc)
 
 

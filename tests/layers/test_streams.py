@@ -112,14 +112,14 @@ def test_a_bound_port_is_raft_even_where_scapy_expects_something_else() -> None:
 
 @pytest.mark.parametrize("port", [0, 65536, -1])
 def test_what_is_no_port_is_refused(port: int) -> None:
-    with pytest.raises(ValueError, match=f"{port} is no TCP port"):
+    with pytest.raises(ValueError, match=f"{port} is not a valid TCP port"):
         raft_dissect.bind(PORT, port)
     assert Raft not in on_wire(bytes(RequestVote()))
 
 
 def test_a_port_as_text_is_refused_with_what_is_wrong() -> None:
     port: Any = "9001"
-    with pytest.raises(ValueError, match="a TCP port is a number, not '9001'"):
+    with pytest.raises(ValueError, match="a TCP port must be an integer, not '9001'"):
         raft_dissect.bind(port)
 
 
@@ -373,7 +373,7 @@ def test_only_the_ports_that_were_asked_for() -> None:
 )
 def test_a_session_refuses_what_is_wrong_before_it_sees_a_packet(wrong: dict[str, Any]) -> None:
     # Scapy turns whatever is raised while it sniffs into a warning.
-    with pytest.raises(ValueError, match=r"9001|0 is no TCP port|c-0\.8"):
+    with pytest.raises(ValueError, match=r"9001|0 is not a valid TCP port|c-0\.8"):
         RaftSession(**wrong)
 
 

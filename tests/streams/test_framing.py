@@ -357,10 +357,13 @@ def test_a_message_is_complete_with_the_last_packet_that_it_needs_whatever_their
         (b"\x02" + HANDSHAKE.data[1:], "handshake: protocol 2, not 1"),
         (
             struct.pack("<QQQ", 1, 1, 16) + b"10.77.77.10:9001",
-            "handshake: an address of 16 bytes without a NUL at its end",
+            "handshake: an address of 16 bytes without a terminating NUL",
         ),
-        (struct.pack("<QQQ", 1, 7, 15) + b"10.77.77.1:900\0", "handshake: an address of 15 bytes, no multiple of 8"),
-        (struct.pack("<QQQ", 1, 7, 8) + bytes(8), "handshake: an address without a character"),
+        (
+            struct.pack("<QQQ", 1, 7, 15) + b"10.77.77.1:900\0",
+            "handshake: an address of 15 bytes, which is not a multiple of 8",
+        ),
+        (struct.pack("<QQQ", 1, 7, 8) + bytes(8), "handshake: an empty address"),
         (wire.encode_handshake("dqlite", 7, "10.77.77.1:9001", 2), "handshake: protocol 2, not 1"),
     ],
 )

@@ -147,7 +147,7 @@ def test_http_and_junk_on_a_raft_port_are_not_raft() -> None:
     assert on_port.statistics.streams == {"raft": 4, "http": 1, "unknown": 1, "empty": 1}
     assert sorted(diagnostic.detail for diagnostic in on_port.of_kind("not_raft")) == [
         "a connection on a Raft port carries HTTP",
-        "a connection on a Raft port carries something that is not Raft",
+        "a connection on a Raft port carries an unknown protocol",
     ]
 
 

@@ -159,8 +159,8 @@ def test_other_streams_with_lost_packets_give_no_message(data: bytes, sizes: lis
         (OTHERS["http get"], "http", "HTTP"),
         (OTHERS["http answer"], "upgrade", "HTTP"),
         (OTHERS["tls"], "tls", "TLS"),
-        (OTHERS["ssh"], "unknown", "something that is not Raft"),
-        (b"\1", "unknown", "something that is not Raft"),
+        (OTHERS["ssh"], "unknown", "an unknown protocol"),
+        (b"\1", "unknown", "an unknown protocol"),
     ],
 )
 def test_what_is_on_a_raft_port_and_is_not_raft_is_said(data: bytes, kind: str, words_: str) -> None:

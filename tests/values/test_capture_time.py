@@ -80,9 +80,7 @@ def shown(clocks: list[int]) -> tuple[list[int], list[str], list[int]]:
     items = list(time.run(packet(number, FIRST + clock * SECOND) for number, clock in enumerate(clocks, 1)))
     packets = [item for item in items if isinstance(item, Packet)]
     said = [
-        item.detail.removeprefix("the clock of the capture was set ")
-        for item in items
-        if isinstance(item, CaptureProblem)
+        item.detail.removeprefix("the capture clock was set ") for item in items if isinstance(item, CaptureProblem)
     ]
     return (
         [(one.time_ns - FIRST) // SECOND for one in packets],

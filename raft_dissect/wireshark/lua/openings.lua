@@ -93,10 +93,10 @@ end
 
 local function wrong_address(s)
   local nul = find(s, "\0", 1, true)
-  if not nul then return "an address of " .. #s .. " bytes without a NUL at its end" end
-  if #s % 8 ~= 0 then return "an address of " .. #s .. " bytes, no multiple of 8" end
-  if nul == 1 then return "an address without a character" end
-  return "an address of " .. nul - 1 .. " characters in " .. #s .. " bytes, or one that is no text"
+  if not nul then return "an address of " .. #s .. " bytes without a terminating NUL" end
+  if #s % 8 ~= 0 then return "an address of " .. #s .. " bytes, which is not a multiple of 8" end
+  if nul == 1 then return "an empty address" end
+  return "an address of " .. nul - 1 .. " characters in " .. #s .. " bytes, or one that is not text"
 end
 
 -- What is wrong with a handshake that is not recognised, and its kind and length; nil if it is none at all, "more" when
