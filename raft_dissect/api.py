@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Mapping
 
     from raft_dissect.audit import Verdicts
-    from raft_dissect.clients import Heard, Statement
+    from raft_dissect.clients import Statement, StatementTracker
     from raft_dissect.cluster.state.health import HealthState
     from raft_dissect.content import Content
     from raft_dissect.dissection import Path, Source
@@ -157,20 +157,20 @@ def statements(
     Statements contain private data; `understood.normal` is the SQL with its literals removed. The first `keep_rows`
     rows of each query are kept. Other arguments and errors are as for `messages`.
     """
-    from raft_dissect.clients import Heard
+    from raft_dissect.clients import StatementTracker
 
     dissection = Dissection(source, ports=ports, follow=follow, tls_keys=tls_keys, via_tshark=via_tshark, clients=True)
-    return _statements(dissection, Heard(keep_rows, at_once=follow))
+    return _statements(dissection, StatementTracker(keep_rows, at_once=follow))
 
 
-def _statements(dissection: Dissection, heard: Heard) -> Iterator[Statement]:
+def _statements(dissection: Dissection, tracker: StatementTracker) -> Iterator[Statement]:
     from raft_dissect.clients import Statement
 
     for batch in dissection.batches():
-        for item in heard.feed(batch, dissection.take_clients(), dissection.statistics.last_ns):
+        for item in tracker.feed(batch, dissection.take_clients(), dissection.statistics.last_ns):
             if isinstance(item, Statement):
                 yield item
-    yield from (item for item in heard.close(dissection.take_clients()) if isinstance(item, Statement))
+    yield from (item for item in tracker.close(dissection.take_clients()) if isinstance(item, Statement))
 
 
 def databases(
@@ -286,11 +286,13 @@ def records(
         dissection = Dissection(source, watch_sealed=True, members=_read_members(members), time=time, **reading)
         return Records(event_table(_events(dissection), dissection.files, clock), dissection.close)
     if table == "statements":
-        from raft_dissect.clients import Heard
+        from raft_dissect.clients import StatementTracker
         from raft_dissect.report.tabular.statements import statement_table
 
         dissection = Dissection(source, clients=True, **reading)
-        return Records(statement_table(_statements(dissection, Heard()), dissection.files, Clock()), dissection.close)
+        return Records(
+            statement_table(_statements(dissection, StatementTracker()), dissection.files, Clock()), dissection.close
+        )
     raise ValueError(f"unknown table {table!r}; choose one of messages, events, statements, {', '.join(TABLES)}")
 
 

@@ -4,7 +4,9 @@ Client traffic goes through the same stages as Raft: framing in `streams/`, valu
 here, and output in `report/clients/`.
 """
 
-from raft_dissect.clients.heard import Heard
 from raft_dissect.clients.statements import Failure, Statement, Transaction, Waits
+from raft_dissect.clients.tracker import StatementTracker
 
-__all__ = ["Failure", "Heard", "Statement", "Transaction", "Waits"]
+Heard = StatementTracker  # its released name
+
+__all__ = ["Failure", "Heard", "Statement", "StatementTracker", "Transaction", "Waits"]

@@ -5,8 +5,8 @@ from __future__ import annotations
 from itertools import count
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.clients.asked import asked
 from raft_dissect.clients.normal import understand
+from raft_dissect.clients.requests import decode_target
 from raft_dissect.clients.statements import Failure, Statement
 from raft_dissect.clients.transactions import TransactionTracker
 from raft_dissect.values.clients import ClientClosed, ClientGap
@@ -128,7 +128,7 @@ class _Session:
     def _statement(
         self, request: ClientMessage, response: ClientMessage | None, rows: int, kept: tuple[tuple[Value, ...], ...]
     ) -> Statement:
-        database, number, sql, understood = asked(request)
+        database, number, sql, understood = decode_target(request)
         if request.type in _PREPARED:
             sql, understood = self._prepared.get((database, number), _UNKNOWN)
         failure, changes = None, None

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.clients import Heard, Statement
+from raft_dissect.clients import Statement, StatementTracker
 from raft_dissect.commands.choice import listed, times
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.words import other_connections
@@ -27,7 +27,7 @@ class Statements:
         self._selection = selection
         self._is_selective = any(selection)
         self._records = MessageRecords(run.files, run.clock)
-        self._clients = Heard(keep_rows, at_once=not run.reads_files)
+        self._clients = StatementTracker(keep_rows, at_once=not run.reads_files)
         self._heard = 0
         self._chosen = 0
         self._passed: dict[Stream, None] = {}

@@ -85,15 +85,15 @@ class LongWaits:
 
 def _statements(blocks: Sequence[PacketBlock], ports: Collection[int] | None) -> Iterator[Statement]:
     """All that clients had executed in some packets."""
-    from raft_dissect.clients import Heard, Statement  # start-up counts: few captures have long waits
+    from raft_dissect.clients import Statement, StatementTracker  # start-up counts: few captures have long waits
     from raft_dissect.streams import Engine
 
-    engine, heard = Engine(ports, clients=True), Heard()
+    engine, tracker = Engine(ports, clients=True), StatementTracker()
     for block in blocks:
         batch = engine.feed_block(block)
-        yield from (item for item in heard.feed(batch, engine.take_clients(), 0) if isinstance(item, Statement))
+        yield from (item for item in tracker.feed(batch, engine.take_clients(), 0) if isinstance(item, Statement))
     engine.close()
-    yield from (item for item in heard.close(engine.take_clients()) if isinstance(item, Statement))
+    yield from (item for item in tracker.close(engine.take_clients()) if isinstance(item, Statement))
 
 
 def _waited_for(wait: ClientWait, statements: Iterable[Statement]) -> Iterator[Statement]:

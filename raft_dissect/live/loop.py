@@ -6,7 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.builder import AuditBuilder
-from raft_dissect.clients import Heard, Statement
+from raft_dissect.clients import Statement, StatementTracker
 from raft_dissect.events import Watch
 from raft_dissect.events.certain import begun_snapshot
 from raft_dissect.events.watch import BEAT_NS
@@ -55,7 +55,7 @@ class Loop:
         self._findings: Counter[tuple[str, str]] = Counter()
         self._tls_ports: Sequence[int] = ()
         self._looked_ns = 0
-        self._clients = Heard() if any(view.wants_statements for view in views) else None
+        self._clients = StatementTracker() if any(view.wants_statements for view in views) else None
         self._poller = ClusterPoller(self._audit, self._watch, ports)
         self._wants_state = any(view.wants_state for view in views)
 

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 import pytest
 
-from raft_dissect.clients import Heard, Statement
+from raft_dissect.clients import Statement, StatementTracker
 from raft_dissect.dissection import Dissection
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request, encode_response
@@ -24,9 +24,9 @@ if TYPE_CHECKING:
 
 
 def _heard(packets: list[Packet]) -> list[Statement]:
-    dissection, heard = Dissection(packets, clients=True), Heard()
-    found = [item for batch in dissection.batches() for item in heard.feed(batch, dissection.take_clients(), None)]
-    found += heard.close(dissection.take_clients())
+    dissection, tracker = Dissection(packets, clients=True), StatementTracker()
+    found = [item for batch in dissection.batches() for item in tracker.feed(batch, dissection.take_clients(), None)]
+    found += tracker.close(dissection.take_clients())
     return [item for item in found if isinstance(item, Statement)]
 
 

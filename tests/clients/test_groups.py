@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import json
 
-from raft_dissect.clients import Heard, Statement
+from raft_dissect.clients import Statement, StatementTracker
 from raft_dissect.clients.groups import Groups
 from tests.support.build.clients import CLIENTS, Talk, heard
 from tests.support.drive.command import run
@@ -16,7 +16,7 @@ def test_what_takes_most_time_is_kept_however_many_others_there_are() -> None:
     for number in range(10):
         talk.execute("UPDATE busy SET a = 1").execute(f"INSERT INTO t{number} VALUES (1)")
     groups = Groups(most=4)
-    for statement in Heard().close(heard(talk.packets())):
+    for statement in StatementTracker().close(heard(talk.packets())):
         assert isinstance(statement, Statement)
         groups.add(statement)
     first, *others = groups.by_time()

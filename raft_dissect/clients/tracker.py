@@ -21,7 +21,7 @@ _ANSWERED_NS = 2_000_000_000
 _ASKED_NS = 2 * _ANSWERED_NS
 
 
-class Heard:
+class StatementTracker:
     """Consumes the output of a `Dissection` with `clients=True`, and yields statements with their causes.
 
     The first `keep_rows` rows of each query are kept. Streams are processed with different delays, so a statement is

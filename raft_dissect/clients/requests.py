@@ -20,7 +20,9 @@ _LONGEST = 4096
 """Maximum size in bytes of a cached request."""
 
 
-class Asked(NamedTuple):
+class Target(NamedTuple):
+    """The database and the statement that a request refers to."""
+
     database: int = 0
     """The database's id on this connection."""
     statement: int = 0
@@ -30,31 +32,31 @@ class Asked(NamedTuple):
     understood: Sql | None = None
 
 
-def asked(request: ClientMessage) -> Asked:
+def decode_target(request: ClientMessage) -> Target:
     """Decode a request up to its parameter values, which are decoded separately on demand."""
     if request.missing:
         try:
-            return _asked(request.fields)
+            return _target(request.fields)
         except MalformedError:
-            return Asked()
+            return Target()
     body = request.body
     start = body[: _WORD if request.type in _WITH_NUMBER else body.find(0, _WORD) + 1]
-    remembered = _remembered if len(start) <= _LONGEST else _decoded
-    return remembered(request.type, request.schema, start)
+    decode = _cached if len(start) <= _LONGEST else _decoded
+    return decode(request.type, request.schema, start)
 
 
-def _decoded(type_: int, schema: int, start: bytes) -> Asked:
+def _decoded(type_: int, schema: int, start: bytes) -> Target:
     try:
-        return _asked(decode_start(type_, schema, start, 2))
+        return _target(decode_start(type_, schema, start, 2))
     except MalformedError:
-        return Asked()
+        return Target()
 
 
-_remembered = lru_cache(maxsize=2048)(_decoded)
+_cached = lru_cache(maxsize=2048)(_decoded)
 
 
-def _asked(fields: dict[str, int | str]) -> Asked:
+def _target(fields: dict[str, int | str]) -> Target:
     sql = fields.get("sql")
     text = sql if isinstance(sql, str) else None
     understood = None if text is None else understand(text)
-    return Asked(int(fields.get("database", 0)), int(fields.get("statement", 0)), text, understood)
+    return Target(int(fields.get("database", 0)), int(fields.get("statement", 0)), text, understood)
