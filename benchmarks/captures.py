@@ -2,7 +2,7 @@
 
     python benchmarks/captures.py [--scale N] DIRECTORY [NAME...]
 
-Every capture is classic pcap with microseconds, Ethernet and IPv4: a leader, server 1, and two followers, each pair
+Most captures are classic pcap with microseconds, Ethernet and IPv4: a leader, server 1, and two followers, each pair
 with one connection per direction from its SYN on. What each capture holds is printed as a line of JSON, so that a
 benchmark can say how many of the messages were found. No capture is ever in memory as a whole.
 """
@@ -18,11 +18,16 @@ from pathlib import Path
 from typing import TYPE_CHECKING, NamedTuple
 
 import hostile
+import production
 import shapes
 from traffic import FOLLOWERS, LEADER, MSS, OFFLOAD, Cluster, small_messages, snapshot
 
+from raft_dissect.capture.packet_files import pcapng_file
+from raft_dissect.capture.records import OF_PROCESS
+from raft_dissect.values import Packet
+
 if TYPE_CHECKING:
-    from collections.abc import Callable
+    from collections.abc import Callable, Iterator
 
     from shapes import Timed
     from traffic import Packets
@@ -31,7 +36,7 @@ _BEGIN = 1_700_000_000
 _STEP_MICROS = 50
 _CALM_MICROS = 12_500
 """Between packets of a cluster that is not busy: each follower is sent something every 100 ms."""
-_FILE_HEADER = struct.pack("<IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, 262144, 1)
+_ETHERNET = 1
 _RECORD = struct.Struct("<IIII")
 _OPENING = 20
 """Packets at the begin of a capture that nothing happens to."""
@@ -106,19 +111,38 @@ def messy(packets: Packets) -> Packets:
 
 def _write(path: Path, packets: Packets, step: int = _STEP_MICROS) -> Made:
     """`step` is how many microseconds one packet comes after the other."""
-    return _write_timed(path, ((number * step, *packet) for number, packet in enumerate(packets)))
+    return _write_timed(path, _timed(packets, step))
 
 
-def _write_timed(path: Path, packets: Timed) -> Made:
+def _timed(packets: Packets, step: int = _STEP_MICROS) -> Timed:
+    return ((number * step, *packet) for number, packet in enumerate(packets))
+
+
+def _write_timed(path: Path, packets: Timed, link_type: int = _ETHERNET) -> Made:
     count = messages = 0
     with path.open("wb", buffering=1 << 20) as file:
-        file.write(_FILE_HEADER)
+        file.write(struct.pack("<IHHiIII", 0xA1B2C3D4, 2, 4, 0, 0, 262144, link_type))
         for time, packet, completed in packets:
             seconds, micros = divmod(time, 1_000_000)
             file.write(_RECORD.pack(_BEGIN + seconds, micros, len(packet), len(packet)))
             file.write(packet)
             count += 1
             messages += completed
+    return Made(count, messages, messages)
+
+
+def _write_process(path: Path, packets: Timed) -> Made:
+    """Write pcapng with the interface of a process."""
+    count = messages = 0
+
+    def numbered() -> Iterator[Packet]:
+        nonlocal count, messages
+        for time, packet, completed in production.from_process(packets):
+            count, messages = count + 1, messages + completed
+            yield Packet(packet, (_BEGIN * 1_000_000 + time) * 1000, _ETHERNET | OF_PROCESS, len(packet), count, 0)
+
+    with path.open("wb", buffering=1 << 20) as file:
+        file.writelines(pcapng_file(numbered()))
     return Made(count, messages, messages)
 
 
@@ -168,6 +192,16 @@ CAPTURES: dict[str, Callable[[Path, float], Made]] = {
     "roles": lambda path, scale: _write_timed(path, shapes.roles(int(1000 * scale / 3))),
     "entries": lambda path, scale: _write_timed(path, shapes.entries(int(10_000 * scale / 3))),
     "servers": lambda path, scale: _write_timed(path, shapes.servers(max(3, int(10 * scale)))),
+    "tls-days": lambda path, scale: _write_timed(path, production.in_tls(shapes.days(scale / 3))),
+    "tls-appends": lambda path, scale: _write_timed(
+        path, production.in_tls(_timed(appends(int(100 * _MEGABYTE * scale), MSS, 3)))
+    ),
+    "tls-clients": lambda path, scale: _write_timed(path, production.tls_clients(int(10_000 * scale / 3))),
+    "vxlan-days": lambda path, scale: _write_timed(path, production.in_vxlan(shapes.days(scale / 3))),
+    "any-days": lambda path, scale: _write_timed(
+        path, production.on_any_interface(shapes.days(scale / 3)), production.LINUX_SLL2
+    ),
+    "process-days": lambda path, scale: _write_process(path, shapes.days(scale / 3)),
     **{name: partial(_write_hostile, kind) for name, kind in hostile.KINDS.items()},
 }
 """Each capture by name; at scale 3 `small` and `appends` have 300,000 packets.

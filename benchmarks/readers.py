@@ -106,16 +106,13 @@ def _json(output: Path) -> int:
 
 def ours(forms: Sequence[Ours]) -> list[Reader]:
     """Our commands, in each form."""
-    return [
-        Reader(
-            command,
-            partial(_command, form, ["-m", "raft_dissect", *shlex.split(command), *_OPTIONS.get(command, ())]),
-            _json if command == LINES else _nothing,
-            ours=form,
-        )
-        for form in forms
-        for command in COMMANDS
-    ]
+    return [our_command(form, command) for form in forms for command in COMMANDS]
+
+
+def our_command(form: Ours, command: str) -> Reader:
+    """One of our commands."""
+    words = ["-m", "raft_dissect", *shlex.split(command), *_OPTIONS.get(command, ())]
+    return Reader(command, partial(_command, form, words), _json if command == LINES else _nothing, ours=form)
 
 
 def _command(form: Ours, words: Sequence[str], path: Path) -> list[str]:

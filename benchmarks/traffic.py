@@ -25,7 +25,7 @@ LEADER = 1
 FOLLOWERS = (2, 3)
 LAYOUT = "c-0.18.0"
 TERM = 2
-_SYN, _PUSH_ACK, _ACK, _SYN_ACK = 2, 24, 16, 18
+SYN, PUSH_ACK, ACK, SYN_ACK, FIN_ACK = 2, 24, 16, 18, 17
 _IP = struct.Struct(">BBHHHBBH4s4s")
 _TCP = struct.Struct(">HHIIBBHHH")
 
@@ -45,28 +45,29 @@ class Flow:
 
     def syn(self) -> bytes:
         """The packet that opens the connection."""
-        return self.packet(b"", _SYN)
+        return self.packet(b"", SYN)
 
     def syn_ack(self) -> bytes:
         """The receiver's answer to it."""
-        return _packet(*self._back, 0, self._sequence, _SYN_ACK, b"")
+        return tcp_packet(*self._back, 0, self._sequence, SYN_ACK, b"")
 
-    def packet(self, data: bytes, flags: int = _PUSH_ACK) -> bytes:
+    def packet(self, data: bytes, flags: int = PUSH_ACK) -> bytes:
         """A packet with the next bytes of the stream."""
         sequence = self._sequence
-        self._sequence = (sequence + (len(data) or (flags == _SYN))) & 0xFFFFFFFF
-        return _packet(*self._out, sequence, 1, flags, data)
+        self._sequence = (sequence + (len(data) or (flags == SYN))) & 0xFFFFFFFF
+        return tcp_packet(*self._out, sequence, 1, flags, data)
 
     def at(self, offset: int, data: bytes) -> bytes:
         """A packet whose bytes stand this far behind the next ones of the stream, which stay the next ones."""
-        return _packet(*self._out, (self._sequence + offset) & 0xFFFFFFFF, 1, _PUSH_ACK, data)
+        return tcp_packet(*self._out, (self._sequence + offset) & 0xFFFFFFFF, 1, PUSH_ACK, data)
 
     def acknowledgement(self) -> bytes:
         """The receiver's acknowledgement of all that was sent."""
-        return _packet(*self._back, 1, self._sequence, _ACK, b"")
+        return tcp_packet(*self._back, 1, self._sequence, ACK, b"")
 
 
-def _packet(ends: bytes, source: int, destination: int, sequence: int, ack: int, flags: int, data: bytes) -> bytes:
+def tcp_packet(ends: bytes, source: int, destination: int, sequence: int, ack: int, flags: int, data: bytes) -> bytes:
+    """One packet; `ends` are the source and destination address."""
     ethernet = b"\x02\0\0\0\0" + ends[7:8] + b"\x02\0\0\0\0" + ends[3:4] + b"\x08\0"
     # A length of 0 is what a segment has that the network card will cut.
     length = 40 + len(data) if len(data) < 65_000 else 0

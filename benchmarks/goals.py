@@ -1,0 +1,123 @@
+"""Measure each speed goal as a ratio of CPU times from one run, and print them as a table.
+
+    python benchmarks/goals.py [--ours LABEL=PYTHON] [--rounds N] [--directory DIRECTORY] [CAPTURE...]
+
+To add a goal, add a line to `GOALS`. The goals are for the compiled build.
+"""
+
+from __future__ import annotations
+
+import argparse
+from functools import cache
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import TYPE_CHECKING, NamedTuple
+
+import readers
+from measure import make, measure
+from run import machine, write
+from tables import table
+
+if TYPE_CHECKING:
+    from measure import Measure
+    from readers import Ours
+
+TSHARK = "tshark"
+_PATIENCE = 300
+"""CPU seconds after which a command is stopped."""
+
+
+class Goal(NamedTuple):
+    """How fast some commands must be on one capture."""
+
+    capture: str
+    commands: tuple[str, ...]
+    versus: str
+    """`TSHARK` on the same capture, or another capture that is read with the same command."""
+    ratio: float | None
+    """The least speedup over tshark, or the greatest slowdown against another capture; None only measures."""
+    scale: float = 3
+
+
+GOALS = (
+    Goal("tls-days", ("report", "health", "events"), "days", 3),
+    Goal("tls-days", ("report", "health", "events"), "days", 3, scale=90),
+    Goal("tls-appends", ("report", "events"), "appends", None),
+    Goal("tls-clients", ("report", "events"), TSHARK, None),
+    Goal("vxlan-days", ("report",), "days", 2),
+    Goal("any-days", ("report",), "days", None),
+    Goal("process-days", ("report",), "days", None),
+    Goal("messy-appends", ("report",), TSHARK, 10, scale=30),
+    Goal("gappy", ("report",), TSHARK, 10, scale=30),
+)
+
+
+class _Bench:
+    """Makes each capture once, and runs the commands of a goal in turn with what they are compared to."""
+
+    def __init__(self, form: Ours, directory: Path, rounds: int) -> None:
+        self._form, self._rounds = form, rounds
+        self._capture = cache(lambda name, scale: make(name, scale, directory / f"{scale:g}"))
+
+    def rows(self, goal: Goal) -> list[tuple[str, ...]]:
+        """Return one row for each command of a goal."""
+        tshark = self._run(TSHARK, goal.capture, goal.scale) if goal.versus == TSHARK else None
+        rows = []
+        for command in goal.commands:
+            runs = [
+                (self._run(command, goal.capture, goal.scale), tshark or self._run(command, goal.versus, goal.scale))
+                for _ in range(self._rounds)
+            ]
+            ours, other = (min(side, key=lambda run: run.cpu) for side in zip(*runs, strict=True))
+            packets = f"{self._capture(goal.capture, goal.scale).packets:,}"
+            measured = f"{ours.cpu:.2f}", f"{ours.peak / 1e6:.0f}", f"{goal.versus}: {other.cpu:.2f}"
+            rows.append((goal.capture, packets, f"`{command}`", *measured, *_verdict(goal, ours, other)))
+        return rows
+
+    def _run(self, command: str, name: str, scale: float) -> Measure:
+        reader = readers.baseline() if command == TSHARK else readers.our_command(self._form, command)
+        (measured,) = measure([reader], self._capture(name, scale), 1, _PATIENCE).values()
+        return measured
+
+
+def _verdict(goal: Goal, ours: Measure, other: Measure) -> tuple[str, str]:
+    """The ratio, and the goal with whether it is met."""
+    is_speedup = goal.versus == TSHARK
+    ratio = other.cpu / ours.cpu if is_speedup else ours.cpu / other.cpu
+    shown = f"{ratio:.1f} x {'as fast' if is_speedup else 'the time'}" if ours.finished else "stopped"
+    if goal.ratio is None:
+        return shown, "-"
+    is_met = ours.finished and (ratio >= goal.ratio if is_speedup else ratio <= goal.ratio)
+    return shown, f"{goal.ratio:g} x{'' if is_met else ', missed'}"
+
+
+def main() -> None:
+    """Measure the goals of the captures that are named, or all."""
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("captures", nargs="*", metavar="CAPTURE", help="only the goals of these captures")
+    parser.add_argument("--ours", default="", metavar="LABEL=PYTHON", help="an installation (default: this checkout)")
+    parser.add_argument("--rounds", type=int, default=3, help="the fastest round counts (default: 3)")
+    parser.add_argument("--max-scale", type=float, default=30, help="skip larger captures; 90 is a month (default: 30)")
+    parser.add_argument("--directory", type=Path, help="keep the captures here")
+    parser.add_argument("--write-docs", action="store_true", help="write the table into the manual")
+    options = parser.parse_args()
+    if unknown := set(options.captures) - {goal.capture for goal in GOALS}:
+        parser.error(f"no goal for {', '.join(sorted(unknown))}")
+    try:
+        form = readers.ours_of(options.ours)
+    except ValueError as error:
+        parser.error(str(error))
+    goals = [goal for goal in GOALS if goal.capture in (options.captures or [goal.capture])]
+    with TemporaryDirectory() as temporary:
+        bench = _Bench(form, options.directory or Path(temporary), options.rounds)
+        rows = [row for goal in goals if goal.scale <= options.max_scale for row in bench.rows(goal)]
+    head = "capture", "packets", "command", "CPU s", "peak MB", "compared with", "ratio", "goal"
+    command = f"python benchmarks/goals.py --rounds {options.rounds} --max-scale {options.max_scale:g}"
+    text = f"    {command} --ours compiled=PYTHON\n\n{machine([form])}\n\n{table(head, rows)}"
+    print(text)
+    if options.write_docs:
+        write("goals", text)
+
+
+if __name__ == "__main__":
+    main()
