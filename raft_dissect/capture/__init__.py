@@ -1,4 +1,4 @@
-"""Where packets come from: capture files and pipes, pcap or pcapng, plain or compressed."""
+"""Packet sources: capture files and pipes, pcap or pcapng, plain or compressed."""
 
 from raft_dissect.capture.errors import CaptureError, UnavailableError
 from raft_dissect.capture.pcap import PcapReader

@@ -1,7 +1,7 @@
 """Transparent decompression: gzip, xz, bzip2, zstd and lz4, recognised by their first bytes.
 
-One small stream for the five formats, instead of the file objects of their libraries, because those lose
-the data before a damaged place, do not all notice a cut, and bound no memory.
+The libraries' own file objects are not used: they lose the data before a damaged block, do not all detect truncation,
+and have no memory limit.
 """
 
 from __future__ import annotations
@@ -20,21 +20,21 @@ if TYPE_CHECKING:
     from raft_dissect.capture.stream import Readable
 
     _Loaded = tuple[Callable[[], "_Decompressor"], type[Exception]]
-    """What makes a decompressor for one member, and what that raises at damage."""
+    """A factory for the decompressor of one member, and the exception that it raises on damaged data."""
 
 _INPUT_SIZE = 16 * 1024
-"""Compressed bytes per step; what one step gives is lost when there is damage in it."""
+"""Compressed bytes per step. If a step hits damage, all its output is lost."""
 
 _XZ_MEMORY = 256 * 1024 * 1024
-"""Bytes that an xz file may ask for its dictionary; `xz -9` needs 65 MiB."""
+"""Memory limit in bytes for an xz dictionary. `xz -9` needs 65 MiB."""
 _ZSTD_WINDOW = 128 * 1024 * 1024
-"""Bytes of a zstd window: enough for `zstd --ultra -22` and for the default of `--long`."""
+"""Maximum zstd window in bytes: enough for `zstd --ultra -22` and for the default of `--long`."""
 _MEMORY_ERRORS = ("Memory usage limit", "too much memory")
 """How xz and zstd report that these limits are exceeded; neither has an exception type for it."""
 
 
 class CompressionError(Exception):
-    """Compressed data that is damaged or ends too early; `kind` is that of the `CaptureProblem` which it makes."""
+    """Compressed data is damaged or truncated. `kind` is the kind of the resulting `CaptureProblem`."""
 
     def __init__(self, kind: Literal["file_damaged", "file_truncated"], detail: str) -> None:
         super().__init__(detail)
@@ -71,22 +71,22 @@ class Compression(NamedTuple):
     name: str
     magic: bytes
     load: Callable[[], _Loaded]
-    """Imports what decompresses it."""
+    """Imports the decompression library."""
 
 
 def detect_compression(head: bytes) -> Compression | None:
     """Return the compressed format that a file beginning with `head` (6 bytes or more) has, if any."""
-    return next((each for each in _COMPRESSIONS if head.startswith(each.magic)), None)
+    return next((known for known in _COMPRESSIONS if head.startswith(known.magic)), None)
 
 
 _REQUIREMENTS = {"zstd": "zstandard>=0.22", "lz4": "lz4>=4.3"}
 
 
 class DecompressedStream:
-    """The content of a compressed file; several members in one file are one content.
+    """The decompressed content of a file, with all its members concatenated.
 
-    `read` raises `CompressionError` where the compressed data is damaged or ends too early,
-    after it returned what comes before that place; at damage all but what the last 16 KiB of input gave.
+    If the data is damaged or truncated, `read` first returns what precedes the problem, and then raises
+    `CompressionError`. With damage, the output of the last 16 KiB of input is lost.
     """
 
     def __init__(self, source: Readable, compression: Compression) -> None:
@@ -116,7 +116,7 @@ class DecompressedStream:
                 return data
 
     def _next_member(self) -> bytes:
-        """Begin the member after the one that ended; return its first bytes, none if it was the last."""
+        """Start the next member, and return its first bytes; empty if there is none."""
         rest = (self._decompressor.unused_data or b"").lstrip(b"\0")
         while not rest:
             more = self._read_source()
@@ -179,9 +179,9 @@ class _GzipDecompressor:
 
 
 class _ZstdDecompressor:
-    """`zstandard` with the interface of `bz2`; holds up to 32 MiB of output that was not asked for yet.
+    """`zstandard` with the interface of `bz2`. It buffers up to 32 MiB of output.
 
-    It knows no limit, so it gets its input in small pieces: 1024 bytes can hold 256 blocks of 128 KiB.
+    The library has no output limit, so it is fed in small pieces: 1024 bytes can hold 256 blocks of 128 KiB.
     """
 
     def __init__(self, member: zstandard.ZstdDecompressionObj) -> None:
@@ -244,7 +244,7 @@ def _bzip2() -> _Loaded:
 
 
 def _lz4() -> _Loaded:
-    # lz4 has no type information, so the class that is taken from it gets its type here.
+    # lz4 has no type annotations, hence the cast.
     frame = importlib.import_module("lz4.frame")
     return cast("type[_Decompressor]", frame.LZ4FrameDecompressor), RuntimeError
 

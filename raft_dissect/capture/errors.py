@@ -1,13 +1,13 @@
-"""The errors of captures that cannot be read at all, or not be made."""
+"""Errors for captures that cannot be opened or recorded."""
 
 from __future__ import annotations
 
 
 class CaptureError(Exception):
-    """A capture that cannot be opened, or that is no capture; `str()` is one line for the user.
+    """A file cannot be opened, or is not a capture. `str()` gives one line for the user.
 
-    A capture that begins well and is damaged or cut later is no error:
-    that place is a `CaptureProblem` among the packets.
+    Damage or truncation later in a valid capture does not raise. It is reported as a `CaptureProblem` among the
+    packets.
     """
 
     def __init__(self, path: str, problem: str) -> None:
@@ -23,9 +23,9 @@ class CaptureError(Exception):
 
 
 class UnavailableError(CaptureError):
-    """Something outside is missing: a permission, a directory to write to, or what only another system has."""
+    """A requirement is missing, such as a permission, an output directory, or a feature of the operating system."""
 
     def __init__(self, path: str, problem: str, advice: tuple[str, ...] = ()) -> None:
         super().__init__(path, problem)
         self.advice = advice
-        """What to do about it: ways of which each is enough, with the exact commands."""
+        """Alternative remedies, each sufficient by itself, with the exact commands."""

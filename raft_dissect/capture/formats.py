@@ -1,4 +1,4 @@
-"""Which format a capture has, by its first bytes."""
+"""Detect the format of a capture from its first bytes."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from raft_dissect.capture.records import RecordReader
 
 HEAD_SIZE = 24
-"""Bytes that are looked at: no capture has fewer, so a pipe has at least as many."""
+"""Bytes examined. No capture is shorter, so waiting for them on a pipe is safe."""
 
 MAGIC_SIZE = 6
-"""Bytes that tell captures and compressed files from all others."""
+"""Bytes needed to recognize a capture or a compressed file."""
 
 
 def reader_class(head: bytes) -> type[RecordReader] | None:

@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
     from raft_dissect.values.batches import PacketBlock
 
-_MOST_PACKETS = 20_000
-"""Packets after which only those without data are examined, so that a large file is not read more slowly."""
+_MAX_PACKETS = 20_000
+"""After this many packets only those without payload are examined, to keep large files fast."""
 _WITHOUT_DATA = (40, 60)
-"""Bytes of a synthesized packet without data, with IPv4 and IPv6."""
+"""Sizes of a synthesized packet without payload, for IPv4 and IPv6."""
 
 
 class InferredEvents:
@@ -25,7 +25,7 @@ class InferredEvents:
 
     def __init__(self) -> None:
         self._is_attached = False
-        self._left = _MOST_PACKETS
+        self._left = _MAX_PACKETS
         self._common: set[str] | None = None
         """The addresses that all connections so far share."""
         self._syn: tuple[str, int] | None = None
@@ -62,7 +62,7 @@ class InferredEvents:
         return events
 
     def _is_exit(self, segment: Segment, source: str, time_ns: int) -> bool:
-        """Whether a second connection is closed in the same nanosecond, which only the exit of the process does."""
+        """Whether a second connection closes in the same nanosecond, which happens only when the process exits."""
         if self._has_exited or not segment.flags & FIN or not segment.is_synthesized:
             return False
         self._has_exited, self._fin = self._fin == (source, time_ns), (source, time_ns)

@@ -42,7 +42,7 @@ _DATABASE_ROLES: dict[str, MemberRole] = {
 """The roles of LXD and Incus that concern Raft, by precedence. A member with none of them is a spare."""
 _DQLITE_ROLES = {str(number): role for number, role in ROLES.items()}
 _DEFAULT_PORT = "8443"
-"""Of LXD and Incus."""
+"""The default port of LXD and Incus."""
 _HOST = r"\[[0-9A-Fa-f:.]+(?:%[\w.-]+)?\]|[\w.-]+"
 _ADDRESS = re.compile(rf"(?:{_HOST}):\d{{1,5}}", re.ASCII)
 _URL = re.compile(rf"https?://({_HOST})(?::(\d{{1,5}}))?/?", re.ASCII | re.IGNORECASE)
@@ -50,13 +50,13 @@ _YAML_ITEM = re.compile(r"^ *- +\w+:(?: |$)", re.MULTILINE)
 _DECORATION = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|^```\w*$", re.MULTILINE)
 """Terminal escape sequences and Markdown fences, which come with copied output."""
 _MAX_QUOTED = 60
-"""Characters of a value that an error message shows."""
+"""Maximum characters of a value in an error message."""
 
 
 def read_members(path: str | os.PathLike[str]) -> MemberList:
     """Read a list of cluster members from a file of at most `MAX_BYTES`.
 
-    Raises CaptureError if the file cannot be read, or is no consistent list of members.
+    Raises CaptureError if the file cannot be read, or is not a consistent member list.
     """
     name = os.fspath(path)
     try:
@@ -158,7 +158,8 @@ def _row_records(rows: Sequence[Row]) -> list[Record]:
     records: list[Record] = []
     last = max(url, roles or 0, name or 0)
     for row in body:
-        if len(row) <= last or len(row) == last + 1 < len(body[0]):  # the second may be cut inside its last cell
+        # The second case may be truncated inside its last cell.
+        if len(row) <= last or len(row) == last + 1 < len(body[0]):
             raise ValueError(f"incomplete row {_quoted(','.join(row))}")
         records.append({key: row[column] for key, column in columns.items() if column is not None})
     return records

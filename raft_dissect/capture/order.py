@@ -1,4 +1,4 @@
-"""Notices where a file goes on with packets from before, as when parts of a rotation were merged in a wrong order."""
+"""Detect a file that jumps back in time, as when the parts of a rotation were merged in the wrong order."""
 
 from __future__ import annotations
 
@@ -15,20 +15,20 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 _BACK_NS = 10_000_000_000
-"""Nanoseconds by which no packet comes late."""
+"""No packet is reordered by more than this."""
 _ENOUGH = 200
-"""Packets that tell whether a clock was set."""
+"""Packets examined to decide whether the clock was set."""
 _MILLISECOND = 1_000_000
 _TICKS_NS = 50_000_000
 _DRIFT = 2000
-"""Clocks that nobody sets drift apart by less than this part of the time."""
+"""Free-running clocks drift apart by less than one part in this many."""
 
 
 def in_order(items: Iterable[Item], path: str) -> Iterator[Item]:
-    """Yield the items of a file up to where it goes back in time, and then the problem that this is.
+    """Yield the items of a file until it jumps back in time, and then a `CaptureProblem`.
 
-    What follows would be taken for retransmissions, and times without packets for silence. Where only the clock of the
-    capture was set back, the file goes on.
+    The later packets would look like retransmissions, and the gaps like silence. If only the capture clock was set
+    back, reading continues.
     """
     first: list[Packet] = []
     newest = -1
@@ -50,7 +50,7 @@ def in_order(items: Iterable[Item], path: str) -> Iterator[Item]:
 
 
 def _problem(block: PacketBlock, row: int, path: str) -> CaptureProblem:
-    from raft_dissect.capture.strangers import for_shell  # few captures need it
+    from raft_dissect.capture.strangers import for_shell  # imported lazily: few captures need it
 
     frame = block.frame + row - block.begin
     command = for_shell("reordercap {old} {new}", path)
@@ -61,25 +61,25 @@ def _problem(block: PacketBlock, row: int, path: str) -> CaptureProblem:
     return CaptureProblem("file_damaged", block.file, frame - 1, 0, detail)
 
 
-def _have_one_clock(some: Iterable[Packet], others: Iterable[Packet]) -> bool:
-    """Whether the clock of the capture was not set between some packets and others, by the clocks of the senders."""
-    before, after = _zeros(some), _zeros(others)
+def _have_one_clock(earlier: Iterable[Packet], later: Iterable[Packet]) -> bool:
+    """Whether TCP timestamps show that the capture clock was not set between two groups of packets."""
+    before, after = _zeros(earlier), _zeros(later)
     shared = before.keys() & after.keys()
     apart = ((abs(after[key].zero - before[key].zero), abs(after[key].sent - before[key].sent)) for key in shared)
     return any(difference < _TICKS_NS + between // _DRIFT for difference, between in apart)
 
 
 class _Stamp(NamedTuple):
-    """What a segment says of its sender's clock, in nanoseconds of the capture's clock."""
+    """A sender's TCP timestamp clock, expressed in nanoseconds of the capture clock."""
 
     zero: int
-    """When that clock was at 0."""
+    """The time at which the sender's clock was 0."""
     sent: int
 
 
 def _zeros(packets: Iterable[Packet]) -> dict[bytes, _Stamp]:
     """The latest stamp of each direction."""
-    from raft_dissect.streams.segments import NO_STAMP, Segment, decode_segment  # few captures need it
+    from raft_dissect.streams.segments import NO_STAMP, Segment, decode_segment  # imported lazily: few captures need it
 
     segments = ((packet.time_ns, decode_segment(packet)) for packet in packets)
     return {

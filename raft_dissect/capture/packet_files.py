@@ -1,6 +1,6 @@
-"""Writes packets as a capture file from anywhere: pcapng, or pcap for one link type, both with nanoseconds.
+"""Encode packet objects as a pcapng file, or as pcap for a single link type, with nanosecond timestamps.
 
-Sources: draft-ietf-opsawg-pcap, with nanoseconds; draft-ietf-opsawg-pcapng.
+Sources: draft-ietf-opsawg-pcap and draft-ietf-opsawg-pcapng.
 """
 
 from __future__ import annotations
@@ -33,15 +33,15 @@ _SNAPLEN = 262144
 _SECTION = struct.pack("<IHHq", 0x1A2B3C4D, 1, 0, -1)
 _NANOSECONDS = struct.pack("<HHB3x", 9, 1, 9)
 _PROCESS = b"process[1]"
-"""The name of an interface that stands for a process."""
+"""The name of an interface that represents a process."""
 _COMMENT, _NAME = 1, 2
 _CUSTOM = 0x00000BAD
 _NOBODY = struct.pack("<I", 32473)
-"""The number of an enterprise that is kept for examples (RFC 5612)."""
+"""The private enterprise number that is reserved for documentation (RFC 5612)."""
 
 
 def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
-    """The pieces of a pcap file with packets of one link type."""
+    """Yield the bytes of a pcap file with packets of one link type."""
     yield _PCAP_HEADER.pack(_PCAP_MAGIC, 2, 4, 0, 0, _SNAPLEN, link_type)
     for packet in packets:
         seconds, rest = divmod(packet.time_ns, SECOND_NS)
@@ -51,9 +51,9 @@ def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
 def pcapng_file(
     items: Iterable[Packet | ProcessEvent | TimePassed], process_link_type: int | None = None
 ) -> Iterator[bytes]:
-    """The pieces of a pcapng file with packets of any link types, which keep their numbers.
+    """Yield the bytes of a pcapng file with packets of any link types, preserving their frame numbers.
 
-    Packets of processes have `OF_PROCESS` in their link type. Process events are written only if there is a
+    Packets from processes have `OF_PROCESS` in their link type. Process events are written only if there is a
     `process_link_type` for their interface.
     """
     yield written_block(SECTION, _SECTION)
@@ -69,7 +69,7 @@ def pcapng_file(
                 comment = _option(_COMMENT, encode_record(item))
                 yield written_block(STATISTICS, struct.pack("<III", 0, *time) + comment + bytes(4))
             continue
-        for _ in range(item.frame - frame - 1):  # what has a number, and was no packet
+        for _ in range(item.frame - frame - 1):  # placeholders for frames that were not packets
             yield written_block(_CUSTOM, _NOBODY)
         frame = item.frame
         number = interfaces.get(item.link_type)

@@ -43,7 +43,7 @@ class PcapReader(RecordReader):
         return position if self._records is None else self._read_packets(self._records, buffer, position, items)
 
     def _read_header(self, buffer: bytes, items: list[Item]) -> int:
-        """Read the file header; return its size, or 0 if it is not there yet or damaged."""
+        """Read the file header, and return its size; 0 if it is incomplete or damaged."""
         if len(buffer) < FILE_HEADER_SIZE:
             return 0
         if problem := self._take_header(buffer):
@@ -52,7 +52,7 @@ class PcapReader(RecordReader):
         return FILE_HEADER_SIZE
 
     def _take_header(self, buffer: bytes) -> str | None:
-        """Take the settings from the file header; return what is wrong with it, if anything is."""
+        """Apply the settings of the file header. Return a description of its defect, if it has one."""
         if buffer[:4] not in MAGICS:
             return f"no pcap file header: it begins with {buffer[:4].hex(' ')}"
         order, fraction_ns = MAGICS[buffer[:4]]
@@ -61,7 +61,7 @@ class PcapReader(RecordReader):
             return f"pcap version {major}.{minor} is unknown; 2.4 is the usual one"
         self._link_type = link_type & _LINK_TYPE_MASK
         largest = min(max(snaplen, MIN_LARGEST_RECORD), LARGEST_RECORD)
-        # Before version 2.3 the two lengths were the other way round; of files that say 2.3, some are.
+        # Before version 2.3 the two length fields were swapped, and they still are in some 2.3 files.
         self._records = RecordFormat(order, fraction_ns, largest, lengths_may_be_swapped=minor <= 3)
         return None
 
@@ -87,7 +87,7 @@ class PcapReader(RecordReader):
         return position
 
     def _take_rows(self, row: int, buffer: bytes, position: int, items: list[Item]) -> int:
-        """Count the records in the columns up to a row as read; return where they end."""
+        """Commit the records in the columns before `row`, and return the offset after them."""
         before, columns = self._rows, self._columns
         if row > before:
             position = columns.starts[row - 1] + columns.captured[row - 1]
@@ -101,7 +101,7 @@ class PcapReader(RecordReader):
     def _take_row(
         self, records: RecordFormat, header: RecordHeader, buffer: bytes, position: int, items: list[Item]
     ) -> int:
-        """Put one record into the columns although it is odd; return where it ends."""
+        """Add one unusual record to the columns, and return the offset after it."""
         columns, row = self._columns, self._rows
         if row == columns.room:
             columns.grow()
@@ -110,12 +110,12 @@ class PcapReader(RecordReader):
         columns.originals[row] = header.original
         columns.times[row] = header.seconds * SECOND_NS + header.fraction * records.fraction_ns
         end = self._take_rows(row + 1, buffer, position, items)
-        # The fraction may be a second and more.
+        # The fraction of an unusual record can be a second or more.
         self._seconds = header.seconds
         return end
 
     def _accepts(self, records: RecordFormat, buffer: bytes, position: int) -> bool:
-        """Say whether the odd record at `position` is one; if not, it is damage, or more bytes must come."""
+        """Whether the unusual record at `position` is valid. If not, it is damaged or more bytes are needed."""
         if self.offset + position == self._accepted:
             return True
         suspicion = examine(records, buffer, position, self._seconds, at_end=self._at_end)

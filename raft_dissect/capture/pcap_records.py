@@ -1,4 +1,4 @@
-"""What a record of a classic pcap file looks like, and what cannot be one."""
+"""The record format of classic pcap files, and plausibility checks for finding records after damage."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ FILE_HEADER_SIZE = 24
 HEADER_SIZE = 16
 
 DAY = 86_400
-"""Seconds between packets that follow one another, at most, where nothing is odd."""
+"""Maximum seconds between consecutive packets before a record counts as unusual."""
 
 _ANY = rb"[\x00-\xff]"
 _NO_ZERO_FOLLOWS = rb"(?!\x00{4})"
@@ -42,7 +42,7 @@ class RecordHeader(NamedTuple):
 
 
 class RecordFormat:
-    """How the records of one file are written, by its file header."""
+    """The record format of one file, as given by its file header."""
 
     __slots__ = ("fraction_ns", "fractions", "largest", "lengths_may_be_swapped", "order", "struct")
 
@@ -51,9 +51,9 @@ class RecordFormat:
         self.struct = struct.Struct(order + "IIII")
         self.fraction_ns = fraction_ns
         self.fractions = 1_000_000_000 // fraction_ns
-        """Units of a timestamp's fraction in a second."""
+        """Timestamp fraction units per second."""
         self.largest = largest
-        """Bytes that a packet has at most."""
+        """Maximum packet size in bytes."""
         self.lengths_may_be_swapped = lengths_may_be_swapped
 
     def header(self, buffer: bytes, position: int) -> RecordHeader:
@@ -63,13 +63,13 @@ class RecordFormat:
         return header
 
     def impossible(self, header: RecordHeader) -> str | None:
-        """Say why no record has this header; None if one may have it."""
+        """Return why this header cannot be valid; None if it can."""
         if header.captured > self.largest:
             return f"claims {header.captured} captured bytes; at most {self.largest} are plausible"
         return None if any(header) else "has a header of zeros only"
 
     def oddities(self, header: RecordHeader, seconds_before: int | None) -> set[str]:
-        """Say what is odd about a possible record; `seconds_before` is the time of the one before it."""
+        """Return what is unusual about a record. `seconds_before` is the time of the previous record."""
         odd = set()
         if header.fraction >= self.fractions:
             odd.add("has a fraction of a second that is a second or more")
@@ -83,7 +83,7 @@ class RecordFormat:
 
 
 class Suspicion(NamedTuple):
-    """What became of an odd record: `damage`, certain or not, or bytes `needed` to say; neither if it is accepted."""
+    """The verdict on an unusual record: `damage`, or more bytes `needed` to decide. If neither, it is accepted."""
 
     damage: str | None = None
     needed: int = 0
@@ -93,9 +93,9 @@ class Suspicion(NamedTuple):
 def examine(
     records: RecordFormat, buffer: bytes, position: int, seconds_before: int | None, *, at_end: bool
 ) -> Suspicion:
-    """Judge the odd record at `position` by the two that follow it.
+    """Judge the unusual record at `position` by the two that follow it.
 
-    Clocks jump, and some programs write odd records; but those that follow are then odd in no other way.
+    Clocks jump, and some programs write unusual records, but the next records then have no other anomalies.
     """
     start = position
     header = records.header(buffer, position)
@@ -118,13 +118,13 @@ def examine(
 
 
 def search_rules(records: RecordFormat, seconds: int | None) -> Rules:
-    """Return how records are found again behind damage; `seconds` is the time of the last packet, if there is one."""
+    """Return the rules for finding records after damage. `seconds` is the time of the last packet, if any."""
     pattern, lead = _pattern(records, seconds)
     return Rules(pattern, lead, HEADER_SIZE, lambda: _RecordChain(records, seconds), _begins_capture, FILE_HEADER_SIZE)
 
 
 class _RecordChain:
-    """Judges the records behind damage, where nothing odd is accepted."""
+    """Validates candidate records after damage, accepting nothing unusual."""
 
     def __init__(self, records: RecordFormat, seconds: int | None) -> None:
         self._records = records
@@ -142,12 +142,12 @@ class _RecordChain:
         )
         return header.record_length if plausible else 0
 
-    def accept(self, buffer: bytes, position: int, length: int) -> bool:  # noqa: ARG002 - the header says it all
+    def accept(self, buffer: bytes, position: int, length: int) -> bool:  # noqa: ARG002 - the header is enough
         return True
 
 
 def _begins_capture(buffer: bytes, position: int) -> bool:
-    """Say whether a pcap file header of major version 2 ends at `position`."""
+    """Whether a pcap file header of major version 2 ends at `position`."""
     header = buffer[position - FILE_HEADER_SIZE : position]
     if header[:4] not in MAGICS:
         return False
@@ -156,7 +156,7 @@ def _begins_capture(buffer: bytes, position: int) -> bool:
 
 
 def _pattern(records: RecordFormat, seconds: int | None) -> tuple[re.Pattern[bytes], int]:
-    """Return a pattern for the headers that `_RecordChain` accepts, and the bytes before what it matches."""
+    """Return a pattern for the headers that `_RecordChain` accepts, and its offset within the header."""
     order = records.order
     captured = LARGEST_RECORD if records.lengths_may_be_swapped else records.largest
     classes = [
@@ -165,10 +165,10 @@ def _pattern(records: RecordFormat, seconds: int | None) -> tuple[re.Pattern[byt
         *_number(order, 0, captured),
         *_number(order, 0, LARGEST_RECORD),
     ]
-    # Without this every place in a stretch of zeros would match.
+    # Otherwise every position in a run of zeros would match.
     classes[8] = _NO_ZERO_FOLLOWS + classes[8]
     lead = 0
-    # The search is several times faster for a pattern that does not begin with any byte.
+    # The search is several times faster if the pattern does not start with a wildcard.
     while classes[lead] == _ANY:
         lead += 1
     return re.compile(b"".join(classes[lead:]), re.DOTALL), lead

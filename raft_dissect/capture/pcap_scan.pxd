@@ -1,4 +1,4 @@
-# The types of what pcap_scan.py defines, for its compiled form.
+# C types for the compiled build of pcap_scan.py.
 
 import cython
 

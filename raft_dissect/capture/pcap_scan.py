@@ -1,4 +1,4 @@
-"""Goes through ordinary records of a classic pcap file, many at a time."""
+"""Fast path for reading the ordinary records of a classic pcap file in bulk."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.pcap_records import RecordFormat
     from raft_dissect.values.batches import PacketColumns
 
-# All of these are C constants in the compiled form.
+# These are C constants in the compiled build.
 COMPILED = not __file__.endswith(".py")
 _HEADER_SIZE = pcap_records.HEADER_SIZE
 _DAY = pcap_records.DAY
@@ -21,10 +21,10 @@ _SECOND = 1_000_000_000
 def scan_records(
     records: RecordFormat, columns: PacketColumns, row: int, buffer: bytes, position: int, seconds_before: int
 ) -> int:
-    """Put the records of `buffer` from `position` on into the columns from `row` on; return the row after the last.
+    """Index the records of `buffer` from `position` into the columns from `row`, and return the next free row.
 
-    It ends before the first record that is not all there, or that is odd in any way that `RecordFormat` knows.
-    `seconds_before` is the time of the record before, in seconds since the Unix epoch.
+    Stops before the first record that is incomplete, or that `RecordFormat` considers unusual. `seconds_before` is the
+    time of the previous record, in seconds since the Unix epoch.
     """
     unpack = records.struct.unpack_from
     little, swapped = records.order == "<", records.lengths_may_be_swapped

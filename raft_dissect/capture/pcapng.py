@@ -48,32 +48,32 @@ _OPTION_TSRESOL = 9
 _OPTION_TSOFFSET = 14
 
 _PROCESS = re.compile(rb".*\[\d+\]", re.DOTALL)
-"""The interface that stands for a process, as `live --process` writes it."""
+"""Matches the interface names that `live --process` gives to processes."""
 _LARGEST_TIME = 2**62
-"""Nanoseconds either side of the epoch: 146 years, so that a difference of two times has 64 bits too."""
+"""Maximum distance from the epoch in nanoseconds (146 years), so that time differences fit in 64 bits."""
 
 
 class _DamagedBlockError(Exception):
-    """A block that contradicts the format or itself; the message says how."""
+    """A block is invalid or inconsistent. The message describes the defect."""
 
 
 class _DamagedBodyError(_DamagedBlockError):
-    """A block whose body is damaged; it is known where it ends."""
+    """A block has a damaged body, but a known end."""
 
 
 class _UnknownVersionError(_DamagedBlockError):
-    """A section that is written in an unknown way."""
+    """A section has an unknown format version."""
 
 
 class PcapngReader(RecordReader):
     def __init__(self, file: int = 0) -> None:
         super().__init__(file)
         self._needed = SMALLEST_BLOCK
-        # Any will do for the first block: the type of a section header reads alike in both.
+        # Either byte order works for the first block: the type of a section header is a palindrome.
         self._layout = LAYOUTS["<"]
         self._in_section = False
         self._interfaces: list[Interface | None] = []
-        """Those of the section; None is one whose description is damaged."""
+        """The interfaces of the current section; None for one whose description is damaged."""
         self._event_interfaces: set[int] = set()
         self._processes = 0
         self._inferred: InferredEvents | None = None
@@ -120,7 +120,7 @@ class PcapngReader(RecordReader):
         return position
 
     def _scan(self, buffer: bytes, position: int) -> int:
-        """Take ordinary packets of the link type of those before them; return where they end."""
+        """Read ordinary packets of the current link type in bulk, and return the offset after them."""
         before = self._rows
         self._rows, position, longest = scan_blocks(
             self._layout, self._interfaces, self._link_type, self._columns, before, buffer, position
@@ -130,7 +130,7 @@ class PcapngReader(RecordReader):
         return position
 
     def _wait(self, position: int, block_type: int, length: int) -> None:
-        """Wait for the rest of the block at `position`; at the file's end look whether it is one."""
+        """Wait for the rest of the block at `position`. At the end of the file, check whether it really is a block."""
         self._needed = length
         if self._at_end and block_type not in KNOWN_BLOCKS and self.offset + position != self._accepted:
             detail = f"a block of the unknown type {block_type:#x} claims {length} bytes"
@@ -138,24 +138,24 @@ class PcapngReader(RecordReader):
             self._search_behind(position, detail, position + 1, rules, is_certain=False)
 
     def _leave_block(self, buffer: bytes, position: int, damage: _DamagedBlockError, items: list[Item]) -> None:
-        """Begin to search behind the damaged block at `position`, if what follows can be understood."""
+        """Start searching after the damaged block at `position`, or stop if the rest cannot be interpreted."""
         if not self._in_section or isinstance(damage, _UnknownVersionError):
             items.append(self._stop("file_damaged", position, str(damage)))
             return
         block_type, length = self._layout.block.unpack_from(buffer, position)
         if block_type == SECTION:
-            # What follows is no more of the section before.
+            # The following blocks no longer belong to the previous section.
             self._event_interfaces.clear()
             self._interfaces = []
         known_end = isinstance(damage, _DamagedBodyError)
         if block_type == INTERFACE and known_end and len(self._interfaces) < MOST_INTERFACES:
-            # So that the interfaces behind it keep their numbers.
+            # A placeholder, so that later interfaces keep their numbers.
             self._interfaces.append(None)
         first = position + (length if known_end else 1)
         self._search_behind(position, str(damage), first, search_rules(self._layout, self._interfaces))
 
     def _read_block(self, block_type: int, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
-        """Take what the block with the body `buffer[start:stop]` says."""
+        """Process the block whose body is `buffer[start:stop]`."""
         if block_type == ENHANCED_PACKET:
             _check_body("an Enhanced Packet Block", stop - start, 20)
             interface, high, low, captured, original = self._layout.enhanced.unpack_from(buffer, start)
@@ -201,7 +201,7 @@ class PcapngReader(RecordReader):
         self._add_packet(link_type, buffer, start, captured, original, time_ns, items)
 
     def _simple_packet(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
-        """Read a packet without a time; it is of the section's first interface and cut at its snaplen."""
+        """Read a Simple Packet Block. It has no timestamp, belongs to the first interface, and obeys its snaplen."""
         _check_body("a Simple Packet Block", stop - start, 4)
         interface = self._interface(0)
         (original,) = self._layout.length.unpack_from(buffer, start)
@@ -231,9 +231,9 @@ class PcapngReader(RecordReader):
         self.frame += 1
 
     def _take_secrets(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
-        """Pass on a key log of TLS; secrets of other protocols are of no use."""
+        """Emit a TLS key log. Secrets of other protocols are ignored."""
         if stop - start < self._layout.block.size:
-            return  # nothing is lost with it
+            return  # too short to hold any secret
         kind, length = self._layout.block.unpack_from(buffer, start)
         start += self._layout.block.size
         if kind == TLS_KEY_LOG:
@@ -241,7 +241,7 @@ class PcapngReader(RecordReader):
             items.append(TlsSecrets(buffer[start : min(start + length, stop)]))
 
     def _take_process_record(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
-        from raft_dissect.capture.process_records import decode_record  # start-up counts: few files have any
+        from raft_dissect.capture.process_records import decode_record  # imported lazily: few files have any
 
         _check_body("an Interface Statistics Block", stop - start, self._layout.statistics.size)
         number, high, low = self._layout.statistics.unpack_from(buffer, start)
@@ -294,7 +294,7 @@ class PcapngReader(RecordReader):
         self._interfaces.append(Interface(link_type, snaplen, multiplier, divisor, offset_ns))
 
     def _add_process(self) -> None:
-        from raft_dissect.capture.inferred_events import InferredEvents  # start-up counts: few files are of processes
+        from raft_dissect.capture.inferred_events import InferredEvents  # imported lazily: few files need it
 
         self._processes += 1
         self._inferred = InferredEvents() if self._processes == 1 and not self._event_interfaces else None
@@ -326,7 +326,7 @@ def _check_body(name: str, size: int, smallest: int) -> None:
 
 
 def _options(layout: BlockLayout, buffer: bytes, start: int, stop: int) -> dict[int, bytes]:
-    """Return a block's options by code; of a repeated one the last."""
+    """Return a block's options by code. If an option is repeated, the last one wins."""
     options: dict[int, bytes] = {}
     while stop - start >= layout.option.size:
         code, length = layout.option.unpack_from(buffer, start)

@@ -1,4 +1,4 @@
-"""What a block of a pcapng file looks like, and how blocks are found again behind damage."""
+"""The block format of pcapng files, and plausibility checks for finding blocks after damage."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ STATISTICS = 5
 ENHANCED_PACKET = 6
 SECRETS = 10
 TLS_KEY_LOG = 0x544C534B
-"""What a Decryption Secrets Block holds: lines of a TLS key log."""
+"""The secrets type of a Decryption Secrets Block that holds a TLS key log."""
 COUNTED_AS_FRAMES = frozenset({9, 0x00000BAD, 0x40000BAD})
 """Blocks without a packet that Wireshark numbers like packets: systemd journal entries and custom blocks."""
 EVENTS_INTERFACE = "raft_dissect process events"
@@ -35,22 +35,22 @@ BODY = 8
 TRAILER_SIZE = 4
 
 KNOWN_BLOCKS = frozenset({SECTION, *range(1, 11), 0x00000BAD, 0x40000BAD})
-"""Blocks that are looked for behind damage: those of the format's document."""
+"""The block types that are searched for after damage: those in the specification."""
 
 _BYTE_ORDERS = {b"\x1a\x2b\x3c\x4d": ">", b"\x4d\x3c\x2b\x1a": "<"}
 
-# Only a prefilter: the type, and a length that is a multiple of 4, not 0, and below 32 MiB. A
-# section header can follow in either byte order. The search is several times faster for patterns that do not begin
-# with a zero, so in big-endian files they begin with the last byte of the type.
+# Only a prefilter: the type, and a length that is a multiple of 4, not 0, and below 32 MiB. A section header can follow
+# in either byte order. The search is several times faster if the pattern does not start with a zero, so for big-endian
+# files it starts with the last byte of the type.
 _TYPE = rb"[\x01-\x0a\xad]"
 _LOW = b"[" + b"".join(b"\\x%02x" % low for low in range(0, 256, 4)) + b"]"
 _LITTLE = _TYPE + rb"(?:[\x00\x0b]\x00[\x00\x40](?!\x00{4})" + _LOW + rb"..[\x00\x01]|\r\r\n)"
 _BIG = _TYPE + rb"(?:(?<=[\x00\x40]\x00[\x00\x0b].)(?!\x00{4})[\x00\x01].." + _LOW + rb"|(?<=\n\r\r.))"
 _PATTERNS = {"<": (_LITTLE, 0), ">": (_BIG, 3)}
-"""By byte order: what matches every block that `KNOWN_BLOCKS` holds, and the bytes of the block before that."""
+"""By byte order: a pattern that matches every block in `KNOWN_BLOCKS`, and its offset within the block."""
 
 MOST_INTERFACES = 65536
-"""Interfaces in one section, so memory stays bounded."""
+"""Maximum interfaces per section, to bound memory."""
 
 
 class BlockLayout:
@@ -64,7 +64,7 @@ class BlockLayout:
         self.interface = struct.Struct(order + "HHI")
         self.enhanced = struct.Struct(order + "IIIII")
         self.enhanced_block = struct.Struct(order + "IIIIIII")
-        """An Enhanced Packet Block from its type on."""
+        """An Enhanced Packet Block, including its type and length."""
         self.packet = struct.Struct(order + "HHIIII")
         self.statistics = struct.Struct(order + "III")
         self.option = struct.Struct(order + "HH")
@@ -75,7 +75,7 @@ LAYOUTS = {order: BlockLayout(order) for order in "<>"}
 
 
 class Interface(NamedTuple):
-    """What the packets of one interface share; a time is `ticks * multiplier // divisor + offset_ns`."""
+    """The settings of one interface. A packet's time is `ticks * multiplier // divisor + offset_ns`."""
 
     link_type: int
     snaplen: int
@@ -85,13 +85,13 @@ class Interface(NamedTuple):
 
 
 def section_layout(buffer: bytes, position: int) -> BlockLayout | None:
-    """Return the byte order that the section header at `position` says; None if it says none."""
+    """Return the layout for the byte order of the section header at `position`; None if its magic is invalid."""
     order = _BYTE_ORDERS.get(buffer[position + BODY : position + BODY + 4])
     return LAYOUTS[order] if order else None
 
 
 def written_block(kind: int, body: bytes) -> bytes:
-    """A little-endian block as it is written."""
+    """Encode a little-endian block."""
     body += bytes(-len(body) % 4)
     length = struct.pack("<I", len(body) + 12)
     return struct.pack("<I", kind) + length + body + length
@@ -102,26 +102,26 @@ def plausible_length(length: int) -> bool:
 
 
 def lengths_agree(buffer: bytes, start: int, stop: int) -> bool:
-    """Say whether the block `buffer[start:stop]` has the same length at both its ends."""
+    """Whether the block `buffer[start:stop]` has the same length at both ends."""
     return buffer[start + 4 : start + 8] == buffer[stop - 4 : stop]
 
 
 def search_rules(layout: BlockLayout, interfaces: Sequence[object | None]) -> Rules:
-    """Return how blocks are found again behind damage in a section with these interfaces; None is unreadable."""
+    """Return the rules for finding blocks after damage. In `interfaces`, None marks a damaged description."""
     pattern, lead = _PATTERNS[layout.order]
     return Rules(
-        re.compile(pattern, re.DOTALL),  # here, because few captures are damaged
+        re.compile(pattern, re.DOTALL),  # compiled lazily: few captures are damaged
         lead,
         SMALLEST_BLOCK,
         lambda: _BlockChain(layout, interfaces),
-        # The blocks of a capture inside a packet never run on into real ones: the packet's own trailer is between.
+        # A capture nested in a packet never chains into real blocks, because the packet's own trailer intervenes.
         lambda _buffer, _position: False,
         0,
     )
 
 
 class _BlockChain:
-    """Judges the blocks behind damage: the first must be readable, those behind it need only begin and end well."""
+    """Validates candidate blocks after damage. The first must be readable; later ones need only valid framing."""
 
     def __init__(self, layout: BlockLayout, interfaces: Sequence[object | None]) -> None:
         self._layout = layout
@@ -145,7 +145,7 @@ class _BlockChain:
         return not is_first or self._is_readable(buffer, position, length - SMALLEST_BLOCK)
 
     def _is_readable(self, buffer: bytes, position: int, size: int) -> bool:
-        """Say whether the block with a body of `size` bytes holds what its type promises."""
+        """Whether a block with a body of `size` bytes is valid for its type."""
         block_type, _length = self._layout.block.unpack_from(buffer, position)
         body = position + BODY
         if block_type == SECTION:

@@ -1,4 +1,4 @@
-# The types of what pcapng_scan.py defines, for its compiled form.
+# C types for the compiled build of pcapng_scan.py.
 
 import cython
 

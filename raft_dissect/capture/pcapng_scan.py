@@ -1,4 +1,4 @@
-"""Goes through ordinary Enhanced Packet Blocks of a pcapng file, many at a time."""
+"""Fast path for reading the ordinary Enhanced Packet Blocks of a pcapng file in bulk."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ if TYPE_CHECKING:
     from raft_dissect.capture.pcapng_blocks import Interface
     from raft_dissect.values.batches import PacketColumns
 
-# All of these are C constants in the compiled form.
+# These are C constants in the compiled build.
 COMPILED = not __file__.endswith(".py")
 _ENHANCED_PACKET = pcapng_blocks.ENHANCED_PACKET
 _HEAD_SIZE = 28
-"""Bytes of a block before its packet."""
+"""Bytes of a block before its packet data."""
 _AROUND = _HEAD_SIZE + pcapng_blocks.TRAILER_SIZE
-"""Bytes of a block beside its packet, padding and options."""
+"""Bytes of a block other than its packet data, padding and options."""
 _LARGEST = records.LARGEST_RECORD
 _MOST_NS = 2**61
-"""Times beyond need a closer look."""
+"""Larger timestamps take the slow path."""
 _HIGHEST = _MOST_NS >> 32
 
 
-def scan_blocks(  # noqa: C901 - calls cost more than all it does
+def scan_blocks(  # noqa: C901 - function calls would cost more than the work itself
     layout: pcapng_blocks.BlockLayout,
     interfaces: Sequence[Interface | None],
     link_type: int,
@@ -35,11 +35,11 @@ def scan_blocks(  # noqa: C901 - calls cost more than all it does
     buffer: bytes,
     position: int,
 ) -> tuple[int, int, int]:
-    """Put the packets of `buffer` from `position` on into the columns.
+    """Index the packets of `buffer` from `position` into the columns.
 
-    Returns the row and the place after the last one, and the length of the longest block. It ends before the first
-    block that is not all there, is no Enhanced Packet Block, is of another link type, has a time that is not a whole
-    number of nanoseconds, or is damaged in any way.
+    Returns the next free row, the offset after the last block, and the length of the longest block. Stops before the
+    first block that is incomplete or damaged, is not an Enhanced Packet Block, has another link type, or has a
+    timestamp that is not a whole number of nanoseconds.
     """
     unpack, trailer = layout.enhanced_block.unpack_from, layout.length.unpack_from
     little = layout.order == "<"

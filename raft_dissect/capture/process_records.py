@@ -16,7 +16,7 @@ _LARGEST_PORT = 65535
 
 
 def encode_record(item: ProcessEvent | TimePassed) -> bytes:
-    """The comment for an event, or for the fact that the recording was still running."""
+    """Return the comment for an event, or for a mark that the recording was still running."""
     if isinstance(item, TimePassed):
         return _RECORDING.encode()
     fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error}
@@ -24,7 +24,7 @@ def encode_record(item: ProcessEvent | TimePassed) -> bytes:
 
 
 def decode_record(comment: bytes, place: Place) -> ProcessEvent | TimePassed:
-    """The event in a comment. Any other comment, such as one of a later release, only shows that time has passed."""
+    """Parse a comment into an event. An unknown comment, as from a later release, becomes `TimePassed`."""
     kind, *words = comment.decode(errors="replace").split(" ")
     fields = {key: value for key, _, value in (word.partition("=") for word in words)}
     if kind not in get_args(ProcessEventKind):
@@ -50,6 +50,6 @@ def _failure(fields: dict[str, str]) -> tuple[Endpoint, ConnectError]:
 
 
 def _host(text: str) -> str:
-    """The text itself if it is an IP address, without a zone, which could be any text; raises ValueError."""
+    """Return `text` if it is an IP address without a zone, which could hold any text. Raises ValueError otherwise."""
     ip_address(text.replace("%", " "))
     return text

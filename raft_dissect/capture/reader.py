@@ -25,13 +25,13 @@ if TYPE_CHECKING:
 def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
     """Open the files at `paths` as one capture; `-` is standard input.
 
-    Every file is opened and its format looked at before this returns. Raises `CaptureError` for the first
-    one that is missing, not readable, empty or no capture.
+    Every file is opened and its format checked before this returns. Raises `CaptureError` for the first file that is
+    missing, unreadable, empty or not a capture.
 
-    With `follow` a plain regular file, one alone, is waited for at its end, also while it is still empty: a packet
-    comes within a fifth of a second of being written. It ends when the file is removed or `stop_following` is
-    called, and with a `CaptureProblem` when the file becomes shorter. Standard input and pipes end as they always
-    do. Raises `CaptureError` for several files and for a compressed one.
+    With `follow`, a single uncompressed regular file is tailed, even if it is still empty, and each packet is yielded
+    within 0.2 s of being written. Following ends when the file is removed or `stop_following` is called, and with a
+    `CaptureProblem` if the file shrinks. Standard input and pipes end as usual. `follow` raises `CaptureError` for
+    several files, or for a compressed one.
     """
     if follow and len(paths) > 1:
         raise CaptureError(paths[1], "only one file can be followed; leave this one out")
@@ -49,7 +49,7 @@ def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
 
 
 def last_time(paths: Sequence[str]) -> int | None:
-    """The time at which a capture ends, in nanoseconds since the epoch; None of what cannot be read twice."""
+    """Return the time at which a capture ends, in nanoseconds since the epoch; None if it cannot be read twice."""
     try:
         with open_capture(paths) as capture:
             if capture.size is None or STANDARD_INPUT in paths:
@@ -61,24 +61,22 @@ def last_time(paths: Sequence[str]) -> int | None:
             )
             return max(times, default=None)
     except CaptureError:
-        return None  # whoever reads it next will say so
+        return None  # the next reader reports the error
 
 
 class Capture:
-    """One capture out of one file or several, to be iterated over once, and a context manager.
+    """A capture made of one or more files. It is a context manager, and can be iterated over once.
 
-    It yields every `Packet`, and a `CaptureProblem` at each place where a file is damaged or cut, whether or not
-    reading goes on behind it.
-    Several files are merged by capture time; the packets of one file keep their order whatever their times
-    are, and of packets with the same time those of the earlier file come first. Files whose turn has not
-    come are not held open, so a rotation may have any number of parts.
-    Where the clock of a file differs from that of the others, its packets have the times of the others.
+    It yields every `Packet`, and a `CaptureProblem` wherever a file is damaged or truncated. Several files are merged
+    by capture time, after correcting clock skew. The packets of one file keep their order regardless of their times,
+    and ties go to the earlier file. Files are opened only when their turn comes, so a rotation can have any number of
+    parts.
     """
 
     def __init__(self, sources: Sequence[CaptureFile]) -> None:
         self._sources = sources
         self.clocks: tuple[ClockDifference, ...] = ()
-        """The clocks that differ from that of the other files."""
+        """The clock skews that were detected between the files."""
         self._items = sources[0].items() if len(sources) == 1 else self._merged()
         self._packets = _one_by_one(self._items)
 
@@ -89,24 +87,24 @@ class Capture:
 
     @property
     def size(self) -> int | None:
-        """Bytes of all files on disk; None when one is no regular file or is followed."""
+        """Total size of the files on disk in bytes; None if one is followed or is not a regular file."""
         sizes = [source.size for source in self._sources if source.size is not None]
         return sum(sizes) if len(sizes) == len(self._sources) else None
 
     @property
     def bytes_read(self) -> int:
-        """Bytes read so far, counted as `size` counts them: compressed where a file is."""
+        """Bytes read so far, before decompression, so that they are comparable with `size`."""
         return sum(source.bytes_read for source in self._sources)
 
     def __iter__(self) -> Iterator[Packet | CaptureProblem]:
         return self._packets
 
     def blocks(self) -> Iterator[Item]:
-        """Yield the same in blocks, each valid until the next item, with TLS secrets and process events."""
+        """Yield the packets in blocks, each valid until the next item, along with TLS secrets and process events."""
         return self._items
 
     def _merged(self) -> Generator[Item, None, None]:
-        from raft_dissect.capture.clocks import clock_differences, corrected  # start-up counts: most are one file
+        from raft_dissect.capture.clocks import clock_differences, corrected  # imported lazily: most are one file
 
         self.clocks = clock_differences(self._sources)
         items = [source.items() for source in self._sources]
@@ -117,7 +115,7 @@ class Capture:
         return _merge(self._sources, items)
 
     def stop_following(self) -> None:
-        """End a followed file within a fifth of a second; a signal handler or another thread may call it."""
+        """Stop following the file within 0.2 s. This is safe to call from a signal handler or another thread."""
         for source in self._sources:
             source.stop_following()
 
@@ -145,7 +143,7 @@ def _one_by_one(items: Iterator[Item]) -> Generator[Packet | CaptureProblem, Non
 def _merge(
     sources: Sequence[CaptureFile], all_items: Sequence[Generator[Item, None, None]]
 ) -> Generator[Item, None, None]:
-    """Yield the items of all sources by time, each source's own in their order."""
+    """Merge the items of all sources by time, preserving the order within each source."""
     no_item: Item | None = None
     turns = [
         (source.first_time_ns, source.index, items, no_item) for source, items in zip(sources, all_items, strict=True)
@@ -155,26 +153,26 @@ def _merge(
     while turns:
         time_ns, index, items, item = heapq.heappop(turns)
         end_of_turn = turns[0][:2] if turns else (NEVER_NS, 0)
-        for each in items if item is None else chain((item,), items):
-            if isinstance(each, (ProcessEvent, TimePassed)) and (each.time_ns, index) > end_of_turn:
-                heapq.heappush(turns, (each.time_ns, index, items, each))
+        for current in items if item is None else chain((item,), items):
+            if isinstance(current, (ProcessEvent, TimePassed)) and (current.time_ns, index) > end_of_turn:
+                heapq.heappush(turns, (current.time_ns, index, items, current))
                 break
-            if not isinstance(each, PacketBlock):
-                yield each
+            if not isinstance(current, PacketBlock):
+                yield current
                 continue
-            begin, time_ns = _in_turn(each, end_of_turn, index)
-            if begin > each.begin:
-                part = each.part(each.begin, begin)
+            begin, time_ns = _in_turn(current, end_of_turn, index)
+            if begin > current.begin:
+                part = current.part(current.begin, begin)
                 yield from tellers.choose(part) if part.is_told else (part,)
-            if begin < each.end:
-                heapq.heappush(turns, (time_ns, index, items, each.part(begin, each.end)))
+            if begin < current.end:
+                heapq.heappush(turns, (time_ns, index, items, current.part(begin, current.end)))
                 break
         else:
             tellers.end(index)
 
 
 def _in_turn(block: PacketBlock, end_of_turn: tuple[int, int], source: int) -> tuple[int, int]:
-    """The index of the first packet of a block of a source that comes after the end of its turn, and its time."""
+    """Return the row and time of the first packet in `block` that comes after the end of its source's turn."""
     times = block.columns.times
     time_ns = 0
     for index in range(block.begin, block.end):

@@ -1,4 +1,4 @@
-# The types of what record_writing.py defines, for its compiled form.
+# C types for the compiled build of record_writing.py.
 
 import cython
 

@@ -1,4 +1,4 @@
-"""Makes records of capture files out of the columns of packets, many at a time.
+"""Encode packets from columns as pcap or pcapng records, in bulk.
 
 Sources: draft-ietf-opsawg-pcap, with nanoseconds; draft-ietf-opsawg-pcapng, Enhanced Packet Block.
 """
@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 if TYPE_CHECKING:
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
 
-# What stands here under a name of its own is a C constant in the compiled form.
+# These module-level names are C constants in the compiled build.
 COMPILED = not __file__.endswith(".py")
 _RECORD = struct.Struct("<IIII").pack
 _BLOCK = struct.Struct("<IIIIIII").pack
@@ -20,17 +20,20 @@ _PADDING = [bytes(size) for size in range(4)]
 _ENHANCED_PACKET = 6
 _RECORD_HEADER, _BLOCK_HEADER, _BLOCK_TRAILER = 16, 28, 4
 RECORD_AROUND = _RECORD_HEADER
-"""Bytes of a pcap record beside its packet."""
+"""Overhead of a pcap record in bytes."""
 BLOCK_AROUND = _BLOCK_HEADER + _BLOCK_TRAILER
-"""Bytes of an Enhanced Packet Block beside its packet and the padding to a multiple of 4."""
+"""Overhead of an Enhanced Packet Block in bytes, excluding the padding to a multiple of 4."""
 _MOST_PADDING = 3
 MOST_OPTIONS = 24
-"""Bytes of the options of a packet."""
+"""Maximum size of a packet's options in bytes."""
 _SECOND = 1_000_000_000
 
 
 def rows_before(columns: RingColumns, row: int, end: int, around: int, room: int, until_ns: int) -> int:
-    """The first row for which a file has no room, with `around` bytes beside each packet, or no time; else `end`."""
+    """Return the first row that exceeds `room` bytes or reaches `until_ns`, or else `end`.
+
+    `around` is the overhead per packet in bytes.
+    """
     lengths, times = columns.captured, columns.times
     left = room
     while row < end:
@@ -42,7 +45,7 @@ def rows_before(columns: RingColumns, row: int, end: int, around: int, room: int
 
 
 def pcap_records(columns: RingColumns, row: int, end: int, data: bytes) -> bytes:
-    """The records of some rows in a little-endian file with nanoseconds; `data` is the buffer of their block."""
+    """Encode rows as little-endian pcap records with nanosecond timestamps. `data` is their block's buffer."""
     starts, lengths, originals, times = columns.starts, columns.captured, columns.originals, columns.times
     pieces: list[bytes] = []
     view = data
@@ -68,9 +71,10 @@ def pcap_records(columns: RingColumns, row: int, end: int, data: bytes) -> bytes
 def enhanced_packets(
     columns: RingColumns, row: int, end: int, data: bytes, ids: dict[int, tuple[int, bytes]]
 ) -> tuple[bytes, int]:
-    """The blocks of some rows up to an interface that `ids` lacks, in nanoseconds, and the row behind the last one.
+    """Encode rows as Enhanced Packet Blocks, and return them with the next row.
 
-    `ids` has the number of each interface in the file, and the options that its packets have there.
+    `ids` maps each interface to its number in the file and to the options of its packets. Encoding stops at the first
+    interface that `ids` lacks.
     """
     starts, lengths, originals, times = columns.starts, columns.captured, columns.originals, columns.times
     interfaces = columns.interfaces
@@ -122,6 +126,6 @@ def _put(room: bytearray, place: int, value: int) -> None:
 
 
 def _copy(room: bytearray, place: int, data: bytes, start: int, size: int) -> int:
-    """Copy bytes to a place; give the one behind them."""
+    """Copy `size` bytes to offset `place`, and return the offset after them."""
     room[place : place + size] = data[start : start + size]
     return place + size

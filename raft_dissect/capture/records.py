@@ -1,4 +1,4 @@
-"""What the readers of the capture formats share: bytes are fed in, blocks of packets come out; no I/O."""
+"""The base class of the capture format readers: bytes are fed in, and blocks of packets come out. It does no I/O."""
 
 from __future__ import annotations
 
@@ -15,63 +15,62 @@ if TYPE_CHECKING:
 Item = PacketBlock | Packet | CaptureProblem | TlsSecrets | ProcessEvent | TimePassed
 
 LINK_RAW = 101
-"""The number of the link type of packets that begin with their IP header."""
+"""The link type of packets that start with their IP header."""
 OF_PROCESS = 1 << 16
-"""Added to the link type of an interface that stands for a process."""
+"""A flag added to the link type of an interface that represents a process."""
 
 MIN_LARGEST_RECORD = 256 * 1024
-"""Bytes that one packet may always have: the snaplen that capture tools set when nobody asks for another."""
+"""Packet size in bytes that is always accepted: the default snaplen of capture tools."""
 
 LARGEST_RECORD = 16 * 1024 * 1024
-"""Bytes that one record or block may have at most, whatever its file says, so memory stays bounded."""
+"""Maximum size in bytes of a record or block, regardless of the file header, to bound memory."""
 
 
 class _Damage(NamedTuple):
-    """A damaged place behind which records are searched."""
+    """A damaged record, and the search for the next valid one."""
 
     offset: int
     frame: int
     detail: str
     search: Search
     is_certain: bool
-    """If not, it is a record after all when none is found behind it."""
+    """If false, the record is accepted after all when the search finds no other."""
 
 
 class RecordReader(ABC):
-    """A reader of one capture file that is fed the file's bytes in pieces of any size.
+    """An incremental reader for one capture file, which accepts its bytes in pieces of any size.
 
-    `feed` never raises for what the bytes are. Damage is a `CaptureProblem` among the blocks: it comes before
-    the packets behind it, once it is known where those begin. What cannot be read on is the last item of the file.
-    However the file is divided into pieces, the packets and problems are the same. What is given is valid until more
-    is fed.
+    `feed` never raises on bad data. Damage is reported as a `CaptureProblem` before the packets that follow it, once
+    their start has been found. An unrecoverable problem is the last item. The results do not depend on how the input is
+    split, and are valid until the next `feed`.
     """
 
     def __init__(self, file: int = 0) -> None:
         """`file` is the index of the file within its capture."""
         self.file = file
         self.frame = 0
-        """Number of the last packet that was read whole."""
+        """Frame number of the last complete packet."""
         self.offset = 0
         """Byte offset of the first record that was not read yet."""
         self.stopped = False
-        """True once whatever follows is not looked at."""
+        """True once further input is ignored."""
         self._at_end = False
         self._longest = 0
         self._damage: _Damage | None = None
         self._accepted = -1
-        """Byte offset of the record that was in doubt and is to be read."""
+        """Byte offset of a doubtful record that has been accepted."""
         self._steps = MOST_STEPS
         self._pending = bytearray()
         self._needed = 1
         self._columns = PacketColumns()
         self._begun = 0
-        """Row of the columns with the first packet that is in no block yet."""
+        """The first row that has not been emitted in a block yet."""
         self._rows = 0
         self._link_type = 0
-        """Of the packets that are in no block yet."""
+        """The link type of the packets that have not been emitted yet."""
 
     def feed(self, data: bytes) -> list[Item]:
-        """Return the packets that `data`, the next bytes of the file, completes, in blocks."""
+        """Process the next bytes of the file, and return the blocks and other items that they complete."""
         if self.stopped:
             return []
         if len(self._pending) + len(data) < self._needed:
@@ -80,7 +79,7 @@ class RecordReader(ABC):
         return self._read(bytes(self._pending) + data)
 
     def close(self) -> list[Item]:
-        """Say that the file ended; return what that decides, and a problem when it was inside a record."""
+        """Signal the end of the file. Return the remaining items, and a problem if it ended inside a record."""
         items = self._read_to_end()
         if self._pending:
             detail = (
@@ -91,20 +90,20 @@ class RecordReader(ABC):
         return items
 
     def stop(self, kind: Literal["file_damaged", "file_truncated"], detail: str) -> list[Item]:
-        """Say that no more bytes come, and why; return what that decides, and the problem that it is."""
+        """Signal that the input failed. Return the remaining items, followed by the problem."""
         return [*self._read_to_end(), self._stop(kind, 0, detail)]
 
     @abstractmethod
     def _read_records(self, buffer: bytes, position: int, items: list[Item]) -> int:
-        """Take what the whole records of `buffer` from `position` on hold; return where they end.
+        """Read the complete records of `buffer` from `position`, and return the offset after them.
 
-        Packets go into the columns, and in blocks into `items`. Sets `_needed` to the number of bytes that the next
-        record needs at least, and `_longest`. At damage it calls `_search_behind`, or appends the result of `_stop`,
-        and returns. A record at `_accepted` is no damage where it was not certain.
+        Implementations put packets into the columns, append blocks to `items`, and set `_longest` and `_needed` (the
+        minimum size of the next record). On damage they call `_search_behind` or append the result of `_stop`, and
+        return. A doubtful record at `_accepted` counts as valid.
         """
 
     def _end_block(self, buffer: bytes, items: list[Item]) -> None:
-        """Append the packets that are in no block yet, the last of which is the last frame so far, as a block."""
+        """Append the pending packets, which end with the current frame, to `items` as one block."""
         begin, end = self._begun, self._rows
         if end > begin:
             first = self.frame - (end - begin) + 1
@@ -120,7 +119,7 @@ class RecordReader(ABC):
         return CaptureProblem(kind, self.file, self.frame, self.offset + position, detail)
 
     def _search_behind(self, position: int, detail: str, first: int, rules: Rules, *, is_certain: bool = True) -> None:
-        """Search from `first` of the buffer on, behind damage at `position`; only a file's end leaves it uncertain."""
+        """Start a search at offset `first`, after damage at `position`. Damage is uncertain only at end of file."""
         reach = min(self._longest, MIN_LARGEST_RECORD) if self.frame else MIN_LARGEST_RECORD
         fewest = 1 if is_certain else ENOUGH_RECORDS
         search = Search(rules, self.offset + first, reach, fewest=fewest, steps=self._steps)
@@ -137,7 +136,7 @@ class RecordReader(ABC):
         self._begun = self._rows = 0
         position = 0 if self._damage else self._read_records(buffer, 0, items)
         while damage := self._damage:
-            behind = self._go_on(damage, buffer, items)
+            behind = self._resume(damage, buffer, items)
             if behind is None:
                 position = damage.search.keep - self.offset
                 break
@@ -146,8 +145,8 @@ class RecordReader(ABC):
         self._pending = bytearray() if self.stopped else bytearray(buffer[position:])
         return items
 
-    def _go_on(self, damage: _Damage, buffer: bytes, items: list[Item]) -> int | None:
-        """Return the byte offset at which reading goes on, if it is known and any; append the problem once it is."""
+    def _resume(self, damage: _Damage, buffer: bytes, items: list[Item]) -> int | None:
+        """Continue the search. Once it is decided, append the problem and return the offset to resume at, if any."""
         search = damage.search
         found = search.run(buffer, self.offset, at_end=self._at_end)
         if not found and not damage.is_certain:

@@ -1,4 +1,4 @@
-"""What a file is that is no capture, and the command that makes one of it."""
+"""Identify files that are not readable captures, and suggest the command that converts them."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
 
 _SHOWN = 4
 _TEXT_SIZE = 24
-"""Bytes by which a text is known."""
+"""Bytes examined to recognize text."""
 _REACH = 1000
-"""Bytes over which records must follow one another to be those of a capture whose beginning is missing."""
+"""Consecutive records must span this many bytes to identify a capture whose start is missing."""
 _STEPS = 10_000
 _INTERFACES = 8
 _TAR_MAGIC_AT = 257
@@ -35,10 +35,10 @@ _BY_POWERSHELL = (
 
 class _Kind(NamedTuple):
     pattern: re.Pattern[bytes]
-    """Matches its first bytes."""
+    """Matches the first bytes of the file."""
     what: str
     advice: str | None
-    """What to do; {old} is its name, {new} one for the capture."""
+    """The remedy. `{old}` is the file's name, and `{new}` a name for the converted capture."""
 
 
 def _kind(pattern: bytes, what: str, advice: str | None = _CONVERT) -> _Kind:
@@ -71,16 +71,16 @@ _KINDS = (
     _kind(_DUMP + rb"(?:[0-9a-fA-F]{2} ){16} +\S", "a hex dump of packets", _FROM_TEXT + "text2pcap -a {old} {new}"),
     _kind(_DUMP + rb"(?:[0-9a-fA-F]{2} ){4}", "a hex dump of packets", _FROM_TEXT + "text2pcap {old} {new}"),
 )
-"""What is met where a capture is expected."""
+"""The file types that are commonly mistaken for a capture."""
 
 
 def describe_unknown(head: bytes, path: str) -> str:
-    """Say in one line what the file at `path` is, which begins with `head` and is no capture, and what to do."""
+    """Describe in one line what the non-capture at `path` is, judging by `head`, and what to do about it."""
     for kind in _KINDS:
         if kind.pattern.match(head):
             return f"it is {kind.what}{_advised(kind.advice, path)}"
     if _is_text(head[:_TEXT_SIZE]):
-        # Its words are not shown: the file that was named by mistake may hold secrets.
+        # Do not quote the text: a file that was named by mistake may contain secrets.
         return "it is text, not a capture; tcpdump -w FILE writes a capture"
     if len(head) < _SHOWN:
         return f"it has {len(head)} bytes, too few for a capture; copy or record it again"
@@ -97,7 +97,7 @@ def _advised(advice: str | None, path: str) -> str:
 
 
 def for_shell(advice: str, path: str) -> str:
-    """An advice with the names of the file, {old}, and of one for what is made of it, {new}, as a shell takes them."""
+    """Fill `{old}` and `{new}` in `advice` with the shell-quoted names of the file and of its converted copy."""
     old = "FILE" if path == "-" else path
     new = PurePath(old).with_suffix(".pcapng")
     if str(new) == old:
@@ -110,7 +110,7 @@ def _is_text(start: bytes) -> bool:
 
 
 def _is_part(head: bytes) -> bool:
-    """Whether there are records of a capture that begins elsewhere."""
+    """Whether the data contains capture records but no file header."""
     return any(
         Search(rules, 0, _REACH, fewest=ENOUGH_RECORDS, steps=_STEPS).run(head, 0, at_end=True) for rules in _rules()
     )

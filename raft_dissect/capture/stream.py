@@ -1,4 +1,4 @@
-"""Byte streams whose beginning can be looked at before it is read."""
+"""Byte streams that support peeking."""
 
 from __future__ import annotations
 
@@ -7,28 +7,28 @@ from typing import Protocol
 
 class Readable(Protocol):
     def read(self, size: int, /) -> bytes:
-        """Return some bytes, about `size` at most, as soon as there are any; none at the end."""
+        """Return up to about `size` bytes as soon as any are available; empty at the end."""
 
 
 class RawFile(Protocol):
     """An unbuffered file."""
 
     def fileno(self) -> int:
-        """Return the number of the open file."""
+        """Return the file descriptor."""
 
     def read(self, size: int, /) -> bytes | None:
-        """Return some bytes, `size` at most; None if there are none yet, no bytes at the end."""
+        """Return up to `size` bytes; None if none are available yet, and empty at the end."""
 
     def close(self) -> None:
         """Close the file."""
 
 
 _PIECE = 16 * 1024
-"""Bytes that are read to look at the first of them: a pipe gives fewer if there are no more yet."""
+"""Read size for peeking. A pipe returns fewer bytes if no more are available."""
 
 
 class PeekableStream:
-    """A stream that can show its next bytes without using them up, and counts what was read."""
+    """A stream that can show its next bytes without consuming them, and counts the bytes read."""
 
     def __init__(self, source: Readable) -> None:
         self._source = source

@@ -1,6 +1,6 @@
-"""Connections that the processes at both ends have told, each into a file of its own: one of them tells, to the end.
+"""Deduplicate connections that were recorded in the processes at both ends: use one file until it ends.
 
-Each process counts a connection's bytes from when it was followed, so the two number them differently.
+Each recording numbers a connection's bytes from when it began, so the sequence numbers of the two files differ.
 """
 
 from __future__ import annotations
@@ -20,42 +20,42 @@ if TYPE_CHECKING:
 _NUMBERS = struct.Struct(">II")
 _MASK = 0xFFFFFFFF
 _PAUSE_NS = 20_000_000
-"""What one side writes the other has nearly always read after this time."""
+"""After a pause this long, the receiver has nearly always read what the sender wrote."""
 _MOST_CONNECTIONS = 50_000
 
 
 class _Connection:
     def __init__(self, file: int) -> None:
         self.file = file
-        """The one that tells it."""
+        """The file whose copy of the connection is used."""
         self.is_over = False
         self.next: dict[tuple[int, bytes], int] = {}
-        """By file and direction: the number of the next byte there."""
+        """The next sequence number, by file and direction."""
         self.shifts: dict[bytes, int] = {}
-        """By direction: what makes numbers go on from those of the file that has told before."""
+        """By direction: the offset that makes sequence numbers continue those of the previous file."""
         self._last_ns = 0
         self._differences: Counter[tuple[int, bytes, int]] = Counter()
-        """By how much the numbers of other files were lower when nothing was on its way, and how often."""
+        """How often each sequence number offset of another file was observed while no data was in flight."""
 
-    def look(self, time_ns: int) -> None:
-        """Compare the numbers of the files, if the next packet comes after a pause."""
+    def compare(self, time_ns: int) -> None:
+        """Compare the files' sequence numbers, if the packet at `time_ns` follows a pause."""
         if time_ns - self._last_ns > _PAUSE_NS:
-            for (file, way), number in self.next.items():
-                if file != self.file and (self.file, way) in self.next:
-                    self._differences[file, way, self.next[self.file, way] - number] += 1
+            for (file, direction), number in self.next.items():
+                if file != self.file and (self.file, direction) in self.next:
+                    self._differences[file, direction, self.next[self.file, direction] - number] += 1
         self._last_ns = max(self._last_ns, time_ns)
 
-    def go_on(self, file: int, ways: tuple[bytes, bytes]) -> None:
-        """Let another file tell, once it is known how its numbers differ."""
+    def switch_to(self, file: int, directions: tuple[bytes, bytes]) -> None:
+        """Switch to another file, provided that the offset of its sequence numbers is known."""
         shifts = {
-            way: shift
-            for (other, way, shift), _ in reversed(
+            direction: shift
+            for (other, direction, shift), _ in reversed(
                 self._differences.most_common()
-            )  # the last one of a direction counts
+            )  # the most common offset of each direction comes last, and wins
             if other == file
         }
         if shifts:
-            self.shifts = {way: shifts.get(way, 0) for way in ways}
+            self.shifts = {direction: shifts.get(direction, 0) for direction in directions}
             self.file = file
             self._differences.clear()
 
@@ -66,33 +66,36 @@ class Tellers:
         self._ended: set[int] = set()
 
     def end(self, file: int) -> None:
-        """A file is at its end, and others go on with what it has told."""
+        """Record that a file has ended, so that other files take over its connections."""
         self._ended.add(file)
 
     def choose(self, block: PacketBlock) -> Iterator[PacketBlock | Packet]:
-        """Give the packets of a block that are those of its file to tell, in parts of the block or renumbered."""
+        """Yield the block without the packets of connections that another file provides, renumbered as needed."""
         found = ((index, self._packet(block.packet(index))) for index in range(block.begin, block.end))
         return block.replacing((index, others) for index, others in found if others is not None)
 
     def _packet(self, packet: Packet) -> tuple[Packet, ...] | None:
-        """What takes the place of a packet: nothing, or one with other numbers; None where it stays as it is."""
+        """Return the replacement for a packet: empty to drop it, or a renumbered copy. None keeps it unchanged."""
         data, file = packet.data, packet.file
         segment = decode_segment(packet)
         if not isinstance(segment, Segment):
             return None  # the engine counts it as skipped
-        there, back, tcp = segment.key, reverse_key(segment.key), segment.tcp
-        number, answer, flags = segment.sequence, segment.acknowledgement, segment.flags
-        connection = self._known(frozenset((there, back)), file, begins=flags & (SYN | ACK) == SYN)
-        connection.look(packet.time_ns)
+        forth, back, tcp = segment.key, reverse_key(segment.key), segment.tcp
+        number, acknowledged, flags = segment.sequence, segment.acknowledgement, segment.flags
+        connection = self._known(frozenset((forth, back)), file, begins=flags & (SYN | ACK) == SYN)
+        connection.compare(packet.time_ns)
         if connection.file != file and connection.file in self._ended:
-            connection.go_on(file, (there, back))
-        connection.next[file, there] = number + segment.length
+            connection.switch_to(file, (forth, back))
+        connection.next[file, forth] = number + segment.length
         if connection.file != file:
             return ()
         connection.is_over |= bool(flags & RST)
         if not connection.shifts:
             return None
-        numbers = number + connection.shifts[there] & _MASK, answer and answer + connection.shifts[back] & _MASK
+        numbers = (
+            number + connection.shifts[forth] & _MASK,
+            acknowledged and acknowledged + connection.shifts[back] & _MASK,
+        )
         return (packet._replace(data=data[: tcp + 4] + _NUMBERS.pack(*numbers) + data[tcp + 12 :]),)
 
     def _known(self, ends: frozenset[bytes], file: int, *, begins: bool) -> _Connection:

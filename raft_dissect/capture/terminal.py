@@ -1,6 +1,6 @@
-"""Captures that went through a terminal, as with `docker run -t`.
+"""Repair captures that were piped through a terminal, as with `docker run -t`.
 
-It puts a CR before each LF, and tcpdump's words among the bytes. Both can be undone without loss.
+The terminal inserts a CR before each LF, and mixes tcpdump's messages into the data. Both are reversible.
 """
 
 from __future__ import annotations
@@ -20,18 +20,18 @@ _BEFORE = rb"(?:(?:tcpdump: |dropped privs to )[^\n]{1,200}\n)*"
 _NUMBER = rb"\d{1,20} packets? "
 _AFTER = rb"(?:\^C)?%scaptured\n%sreceived by filter\n(?:%sdropped by [a-z]{1,20}\n)+" % ((_NUMBER,) * 3)
 _LONGEST = 300
-"""Bytes of what tcpdump says at its end, at most."""
-_BEGUN = rb"(?:\^C?)?(?:\d[\da-z \n]*)?\Z"
-"""What may be the beginning of that, at the end of what has come."""
+"""Maximum size in bytes of tcpdump's closing statistics."""
+_PARTIAL_AFTER = rb"(?:\^C?)?(?:\d[\da-z \n]*)?\Z"
+"""Matches a possible start of those statistics at the end of the data so far."""
 
 
 def is_only_said(head: bytes) -> bool:
-    """Whether these first bytes are what tcpdump says before the capture, which is still to come."""
+    """Whether `head` consists only of tcpdump's start-up messages, with the capture still to come."""
     return bool(head) and not _without_beginning(head.replace(b"\r\n", b"\n"))
 
 
 def went_through_terminal(head: bytes) -> bool:
-    """Whether these first bytes of a file make sense only once what a terminal has done is undone."""
+    """Whether `head` is a valid start of a capture only after the terminal's changes are undone."""
     if b"\n" not in head or head.count(b"\n") != head.count(b"\r\n"):
         return False
     return _is_damaged(head) and not _is_damaged(_undone(head))
@@ -43,36 +43,36 @@ def _undone(data: bytes) -> bytes:
 
 
 def _without_beginning(data: bytes) -> bytes:
-    said = re.match(_BEFORE, data)
-    return data[said.end() :] if said else data
+    messages = re.match(_BEFORE, data)
+    return data[messages.end() :] if messages else data
 
 
 def _is_damaged(head: bytes) -> bool:
-    """Whether this is no beginning of a capture, or damage follows."""
+    """Whether `head` is not the start of a capture, or contains damage."""
     reader = reader_class(head)
     if reader is None:
         return True
-    one = reader()
-    items = [*one.feed(head), *one.close()]
+    parser = reader()
+    items = [*parser.feed(head), *parser.close()]
     return any(isinstance(item, CaptureProblem) and item.kind == "file_damaged" for item in items)
 
 
 class FromTerminal:
-    """The bytes of such a capture as they were before."""
+    """A stream that restores the original bytes of such a capture."""
 
     def __init__(self, source: Readable) -> None:
         self._source = source
-        self._last = b""  # a CR, whose LF may be still to come
-        self._ahead = b""  # which may be a part of what tcpdump says
+        self._last = b""  # a trailing CR, whose LF may follow
+        self._ahead = b""  # held back, because it may be part of tcpdump's messages
         self._has_begun = False
 
     def read(self, size: int, /) -> bytes:
-        """Return some bytes, none at the end."""
+        """Return the next bytes; empty at the end."""
         while data := self._source.read(size):
             data = self._last + data
             self._last = data[-1:] if data.endswith(b"\r") else b""
             self._take(data[: len(data) - len(self._last)].replace(b"\r\n", b"\n"))
-            begun = re.search(_BEGUN, self._ahead[-_LONGEST:])
+            begun = re.search(_PARTIAL_AFTER, self._ahead[-_LONGEST:])
             if given := self._give(0 if begun is None else len(begun[0])):
                 return given
         self._take(self._last)

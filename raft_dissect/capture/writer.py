@@ -1,4 +1,4 @@
-"""Writes what is captured into files, one or a rotation, each of which is a whole capture at any time."""
+"""Write a live capture to one file or a rotation. Each file is a valid capture at all times."""
 
 from __future__ import annotations
 
@@ -25,42 +25,41 @@ _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _ETHERNET = 1
 _NO_LIMIT = 2**62
 _MODE = 0o600
-"""As Wireshark does it: packets hold what others must not read."""
+"""Owner-only, as in Wireshark, because packets contain private data."""
 _RETRY_SECONDS = 2.0
 _MARK_NS = 5_000_000_000
-"""Time between marks of a silent recording of processes, so that its length is known even if it is killed."""
+"""Interval between marks in a silent process recording, so that its length is known even if it is killed."""
 _ROOM = 1 << 20
-"""Bytes that a disk that was full must have for the next file: a few would make many small files."""
+"""Free bytes required to resume after a full disk. A lower threshold would create many small files."""
 
 
 class Rotation(NamedTuple):
-    """When the next file is begun, and how many are kept; None is no limit."""
+    """When to start the next file, and how many files to keep. None means no limit."""
 
     size: int | None = None
-    """Bytes of a file at most, but one packet at least; the statistics at its end are not counted."""
+    """Maximum file size in bytes, excluding the closing statistics. A file always holds at least one packet."""
     seconds: float | None = None
-    """Of capture time from the first packet of a file to the next file."""
+    """Maximum capture time per file, counted from its first packet."""
     files: int | None = None
-    """Older ones are removed; it needs one of the others."""
+    """Number of files to keep; older ones are removed. Requires `size` or `seconds`."""
 
 
 NO_ROTATION = Rotation()
 
 
 class CaptureWriter:
-    """Writes the packets of a live capture into a file, or into one file after the other.
+    """Writes the packets of a live capture to one file, or to a rotation of files.
 
-    Files of a rotation have a number and the time of their begin, in UTC, in their names:
-    `c.pcapng` becomes `c-0000001-20260131T235959Z.pcapng`. No file is written over, and only files that were begun here
-    are removed. Packets are in a file as soon as `write` returns.
+    The names in a rotation have a sequence number and the start time in UTC: `c.pcapng` becomes
+    `c-0000001-20260131T235959Z.pcapng`. No file is overwritten, and only files created by this writer are removed.
+    Packets are in the file as soon as `write` returns.
     """
 
     def __init__(self, path: str, capture: Capturing, rotation: Rotation = NO_ROTATION) -> None:
-        """Begin the first file; whether it is pcapng or pcap says its name: .pcapng or .pcap.
+        """Create the first file. Its suffix, .pcapng or .pcap, selects the format.
 
-        Raises UnavailableError when it cannot be written by the user as whom the process runs, CaptureError for another
-        name, for .pcap with interfaces of several link types, for a rotation that has no end of a file, and for a file
-        that exists.
+        Raises UnavailableError if the current user cannot write it. Raises CaptureError for another suffix, for .pcap
+        with several link types, for a rotation without a size or time limit, and for an existing file.
         """
         if rotation.files is not None and rotation.size is None and rotation.seconds is None:
             raise CaptureError(path, "how many files to keep needs a size or a time at which the next one is begun")
@@ -68,7 +67,7 @@ class CaptureWriter:
         self._rotation = rotation
         self._format = _format(path, capture)
         self.path = self._path
-        """The file that is being written, or was last."""
+        """The current file, or the last one."""
         self._kept: deque[Path] = deque(maxlen=rotation.files or 1)
         self._begun = 0
         self._size = 0
@@ -78,22 +77,22 @@ class CaptureWriter:
         self._marked_ns = self._last_ns
         """Time of the last packet, process event or mark in the file."""
         self._running: list[tuple[str, ...]] = []
-        """The addresses of each followed process that has not exited."""
+        """The addresses of each traced process that has not exited."""
         self._file = -1
-        self._has_left_out = False
+        self._has_skipped = False
         self._missing = 0
-        """Packets that were not written since the last one that was."""
+        """Packets lost since the last successful write."""
         self._retry = math.inf
-        """When the next file is tried after one that could not be written, in monotonic seconds."""
+        """When to retry after a write error, in monotonic seconds."""
         try:
             self._begin()
         except OSError as error:
-            self._leave()
+            self._abandon_file()
             raise _cannot_write(path, error) from error
 
     @property
     def is_writing(self) -> bool:
-        """Whether packets are written now: not after `close`, nor after a file could not be written."""
+        """Whether a file is open. False after `close` and after a write error."""
         return self._file != -1
 
     @property
@@ -101,23 +100,23 @@ class CaptureWriter:
         return self._rotation.size is not None or self._rotation.seconds is not None
 
     def write(self, block: PacketBlock) -> str | None:
-        """Write the packets of a block; say in one line when some are left out, and when no more are.
+        """Write a block of packets. Return a one-line notice when writing stops, resumes, or skips packets.
 
-        After an error of the file, which then ends behind the last packet that is there as a whole, the capture can go
-        on. A rotation goes on with a new file as soon as there is room; without one nothing is written any more.
+        After a write error the file is truncated to its last complete packet, and the capture continues. A rotation
+        resumes with a new file once there is space; a single file is not written again.
         """
-        if not self.is_writing and not self._begin_again(block.columns.times[block.begin]):
+        if not self.is_writing and not self._resume(block.columns.times[block.begin]):
             self._missing += len(block)
             return None
         if not self._format.takes(block.link_type):
-            return self._leave_out(block.link_type)
+            return self._skip_link_type(block.link_type)
         row = block.begin
         try:
             while row < block.end:
-                row = self._some(block, row)
+                row = self._write_rows(block, row)
         except OSError as error:
             self._missing += block.end - row
-            return self._give_up(error)
+            return self._suspend(error)
         missing, self._missing = self._missing, 0
         return f"{self.path}: packets are written again; {missing:,} are missing" if missing else None
 
@@ -125,7 +124,7 @@ class CaptureWriter:
         """Write a process event, which only pcapng can hold; errors are handled as in `write`."""
         time_ns, record = event.time_ns, self._format.process_record(event)
         try:
-            if record and (self.is_writing or self._begin_again(time_ns)):
+            if record and (self.is_writing or self._resume(time_ns)):
                 self._last_ns = self._marked_ns = time_ns
                 if not self._fits(record, time_ns):
                     self._end()
@@ -133,15 +132,15 @@ class CaptureWriter:
                 self._since_ns = self._since_ns or time_ns
                 self._put(record)
         except OSError as error:
-            return self._give_up(error)
+            return self._suspend(error)
         finally:
             self._remember(event)
         return None
 
     def pass_time(self, time_ns: int) -> str | None:
-        """Note that a recording of processes is still running; errors are handled as in `write`.
+        """Record that a process recording is still running. Errors are handled as in `write`.
 
-        Silence never begins a new file, so a rotation keeps the last packets before it.
+        Silence never starts a new file, so a rotation keeps the last packets before it.
         """
         record = self._format.process_record(TimePassed(time_ns))
         if not record or not self.is_writing:
@@ -152,23 +151,23 @@ class CaptureWriter:
             try:
                 self._put(record)
             except OSError as error:
-                return self._give_up(error)
+                return self._suspend(error)
         return None
 
     def close(self) -> str | None:
-        """End the file; say in one line what is wrong when that is not possible."""
+        """Finish the file. Return a one-line description of the error if that fails."""
         self._retry = math.inf
         if not self.is_writing:
             return None
         try:
             self._end()
         except OSError as error:
-            self._leave()
+            self._abandon_file()
             return f"{self.path}: {error.strerror}: its end may be missing"
         return None
 
-    def _some(self, block: PacketBlock, row: int) -> int:
-        """Write as many packets from a row on as go into the file, or begin the next one; give the row behind them."""
+    def _write_rows(self, block: PacketBlock, row: int) -> int:
+        """Write as many packets from `row` as fit in the file, or else rotate. Return the next row."""
         columns = cast("RingColumns", block.columns)
         is_first = self._since_ns is None
         if self._since_ns is None:
@@ -181,10 +180,10 @@ class CaptureWriter:
             self._last_ns = columns.times[row]
             self._begin()
             return row
-        records, behind = self._format.records(block, row, max(end, row + 1))
+        records, next_row = self._format.records(block, row, max(end, row + 1))
         self._put(records)
-        self._last_ns = self._marked_ns = columns.times[behind - 1]
-        return behind
+        self._last_ns = self._marked_ns = columns.times[next_row - 1]
+        return next_row
 
     def _fits(self, record: bytes, time_ns: int) -> bool:
         if self._since_ns is None:
@@ -199,22 +198,22 @@ class CaptureWriter:
             self._running.append(event.hosts)
 
     def _attachments(self) -> bytes:
-        """The `attached` events with which a later file of a rotation begins, so that it can be read alone."""
+        """Return the `attached` events that start each later file of a rotation, so that it can be read alone."""
         place = Place(self._last_ns, 0)
         return b"".join(self._format.process_record(ProcessEvent("attached", place, hosts)) for hosts in self._running)
 
     def _room(self, time_ns: int, since_ns: int) -> tuple[int, int]:
-        """Bytes that the file has room for, and the time before which it ends; packets at `time_ns` come next."""
+        """Return the file's remaining bytes and its end time. `time_ns` is the time of the next packet."""
         size, seconds, _files = self._rotation
         room = _NO_LIMIT if size is None else size - self._size
         if seconds is None:
             return room, _NO_LIMIT
         span_ns = round(seconds * SECOND_NS)
-        # When the clock is set back, the file would be written for longer than was asked for.
+        # If the clock was set back, end the file now, or it would be written for longer than requested.
         return room, since_ns + span_ns if time_ns > since_ns - span_ns else time_ns
 
     def _begin(self, room: int = 0) -> None:
-        """Begin the next file if there is so much room, after removing the oldest of too many."""
+        """Remove the oldest file if there are too many, and start the next if `room` bytes are free."""
         if len(self._kept) == self._rotation.files:
             self._kept[0].unlink(missing_ok=True)
             self._kept.popleft()
@@ -229,15 +228,15 @@ class CaptureWriter:
         self._kept.append(self.path)
         self._begun += 1
 
-    def _begin_again(self, time_ns: int) -> bool:
-        """Begin the next file after one that could not be written, if it is time to try and there is room."""
+    def _resume(self, time_ns: int) -> bool:
+        """After a write error, start a new file if the retry is due and there is space."""
         if time.monotonic() < self._retry:
             return False
         self._last_ns = time_ns
         try:
             self._begin(_ROOM)
         except OSError as error:
-            self._give_up(error)
+            self._suspend(error)
         return self.is_writing
 
     def _next_path(self) -> Path:
@@ -257,17 +256,17 @@ class CaptureWriter:
             rest = rest[os.write(self._file, rest) :]
         self._size += len(data)
 
-    def _give_up(self, error: OSError) -> str:
-        """Write no more, or not for now; say why."""
-        self._leave()
+    def _suspend(self, error: OSError) -> str:
+        """Stop writing, until the retry in a rotation and otherwise for good. Return a notice with the reason."""
+        self._abandon_file()
         problem = f"{error.filename or self.path}: {error.strerror}"
         if not self._rotates:
             return f"{problem}: no more packets are written; the capture goes on without it"
         self._retry = time.monotonic() + _RETRY_SECONDS
         return f"{problem}: no packets are written until the next file can be begun; the capture goes on"
 
-    def _leave(self) -> None:
-        """Leave the file as it was before what could not be written."""
+    def _abandon_file(self) -> None:
+        """Close the file, truncated to its size before the failed write."""
         file, self._file = self._file, -1
         if file != -1:
             with suppress(OSError):
@@ -277,10 +276,10 @@ class CaptureWriter:
             if not self._size and self.path.is_file():
                 self.path.unlink(missing_ok=True)
 
-    def _leave_out(self, link_type: int) -> str | None:
-        if self._has_left_out:
+    def _skip_link_type(self, link_type: int) -> str | None:
+        if self._has_skipped:
             return None
-        self._has_left_out = True
+        self._has_skipped = True
         return (
             f"{self.path}: packets of link type {link_type} are not written, for a .pcap file has only one link type; "
             "write .pcapng"
@@ -300,7 +299,7 @@ def _format(path: str, capture: Capturing) -> Format:
 
 
 def _create(path: Path) -> int:
-    """Open a new file, or one that is no regular file, such as a named pipe."""
+    """Create a new file, or open an existing special file such as a named pipe."""
     flags = os.O_WRONLY | os.O_CLOEXEC
     if path.exists() and not path.is_file():
         return os.open(path, flags)
@@ -319,11 +318,13 @@ def _cannot_write(path: str, error: OSError) -> CaptureError:
 
 
 def _not_permitted(path: str, directory: Path) -> UnavailableError:
-    """Say who may not write where, and what to do."""
-    from raft_dissect.capture.interfaces.privileges import user_name  # only Linux has it
+    """Return an error that names the user and the directory, with remedies."""
+    from raft_dissect.capture.interfaces.privileges import user_name  # Linux only
 
     user = user_name(os.geteuid())
-    closed = next((each for each in (*reversed(directory.parents), directory) if not os.access(each, os.X_OK)), None)
+    closed = next(
+        (folder for folder in (*reversed(directory.parents), directory) if not os.access(folder, os.X_OK)), None
+    )
     problem = f"write to the directory {directory}" if closed is None else f"enter the directory {closed}"
     where = "" if closed is None else f" outside of {closed}"
     return UnavailableError(

@@ -1,4 +1,4 @@
-"""The formats in which packets are written: what stands in a file around its records.
+"""The output formats: the headers, interface descriptions and statistics around the packet records.
 
 Sources: draft-ietf-opsawg-pcap, with nanoseconds; draft-ietf-opsawg-pcapng.
 """
@@ -37,32 +37,32 @@ _END, _COMMENT = 0, 1
 _OS, _APPLICATION = 3, 4
 _NAME, _DESCRIPTION, _RESOLUTION = 2, 3, 9
 _RECEIVED, _DROPPED = 4, 7
-"""isb_ifrecv and isb_osdrop: it is the kernel that drops packets for lack of room, not the interface."""
+"""isb_ifrecv and isb_osdrop. Packets are dropped by the kernel when its buffer is full, not by the interface."""
 _PROCESS_AND_THREAD = 8
 _NANOSECONDS = b"\x09"
 _PROCESS, _PROCESS_NAME, _PROCESS_BLOCK = 0x80000001, 2, 0x8001
-"""The block of a process and its option, and the option by which a packet refers to it.
+"""Apple's process information block, its name option, and the packet option that refers to it.
 
-They are Apple's, which Wireshark shows from 4.6 on; older ones show the process as the interface.
+Wireshark shows them from 4.6 on. Older versions show the process as the interface.
 """
 
 
 class Format(ABC):
     @abstractmethod
     def around(self, interface: int) -> int:
-        """Bytes of a record beside its packet, which came from an interface."""
+        """Return the overhead in bytes of a record for a packet from `interface`."""
 
     @abstractmethod
     def begin(self) -> bytes:
-        """What a file begins with; what was written before belongs to another one."""
+        """Return the header of a new file, and reset the per-file state."""
 
     @abstractmethod
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
-        """Some packets, from a row of their block's columns on, and the row behind them."""
+        """Encode packets from `row` up to at most `end`, and return them with the next row."""
 
     @abstractmethod
     def end(self, time_ns: int) -> bytes:
-        """What a file ends with."""
+        """Return the trailer of a file."""
 
     def process_record(self, item: ProcessEvent | TimePassed) -> bytes:  # noqa: ARG002 - it depends on the format
         """A process event, or a mark that the recording is still running; empty if the file cannot hold it."""
@@ -78,7 +78,7 @@ class Pcap(Format):
     def __init__(self, link_type: int) -> None:
         self._link_type = link_type
 
-    def around(self, interface: int) -> int:  # noqa: ARG002 - of other formats
+    def around(self, interface: int) -> int:  # noqa: ARG002 - used by pcapng
         return RECORD_AROUND
 
     def begin(self) -> bytes:
@@ -87,7 +87,7 @@ class Pcap(Format):
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
         return pcap_records(cast("RingColumns", block.columns), row, end, block.buffer), end
 
-    def end(self, time_ns: int) -> bytes:  # noqa: ARG002 - of other formats
+    def end(self, time_ns: int) -> bytes:  # noqa: ARG002 - used by pcapng
         return b""
 
     def takes(self, link_type: int) -> bool:
@@ -95,13 +95,13 @@ class Pcap(Format):
 
 
 class Pcapng(Format):
-    """The format with interfaces, their names and their statistics."""
+    """The pcapng format, with interface names and statistics."""
 
     def __init__(self, capture: Capturing) -> None:
         self._capture = capture
         self._interfaces = self._processes = 0
         self._ids: dict[int, dict[int, tuple[int, bytes]]] = {}
-        """Numbers in the file and options of packets, by link type and by the number that packets have."""
+        """The interface's number in the file and its packet options, by link type and by the capture's own number."""
 
     def around(self, interface: int) -> int:
         return BLOCK_AROUND + MOST_OPTIONS * bool(self._capture.names[interface].process)
@@ -123,7 +123,7 @@ class Pcapng(Format):
         return _statistics_block(0, item.time_ns, _option(_COMMENT, encode_record(item)))
 
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
-        """Enhanced packet blocks, and before the first one of an interface its description."""
+        """Encode Enhanced Packet Blocks, preceded by the interface's description on its first use."""
         columns = cast("RingColumns", block.columns)
         ids = self._ids.setdefault(block.link_type, {})
         description = b""
@@ -135,18 +135,18 @@ class Pcapng(Format):
             self._interfaces += 1
             if interface.process:
                 description += _process(interface)
-                ids[number] = self._interfaces - 1, _told_by(interface.process, self._processes)
+                ids[number] = self._interfaces - 1, _process_options(interface.process, self._processes)
                 self._processes += 1
-        packets, behind = enhanced_packets(columns, row, end, block.buffer, ids)
-        return description + packets, behind
+        packets, next_row = enhanced_packets(columns, row, end, block.buffer, ids)
+        return description + packets, next_row
 
     def end(self, time_ns: int) -> bytes:
-        """The statistics of each interface that is in the file, since the capture was begun."""
+        """Return the statistics of each interface in the file, counted since the start of the capture."""
         return self.process_record(TimePassed(time_ns)) + b"".join(
-            self._statistics(ids[each.number][0], time_ns, each.received, each.dropped)
+            self._statistics(ids[counts.number][0], time_ns, counts.received, counts.dropped)
             for ids in self._ids.values()
-            for each in self._capture.interface_statistics()
-            if each.number in ids
+            for counts in self._capture.interface_statistics()
+            if counts.number in ids
         )
 
     def _description(self, interface: CapturedInterface, link_type: int) -> bytes:
@@ -157,7 +157,7 @@ class Pcapng(Format):
 
     def _statistics(self, number: int, time_ns: int, read: int, dropped: int | None) -> bytes:
         if dropped is None:
-            total = sum(each.dropped for each in self._capture.statistics())
+            total = sum(counts.dropped for counts in self._capture.statistics())
             comment = f"{total} packets of all interfaces were dropped; it is not known of which"
             options = _option(_COMMENT, comment.encode())
         else:
@@ -176,15 +176,15 @@ def _block(kind: int, body: bytes, options: bytes) -> bytes:
 
 
 def _process(interface: CapturedInterface) -> bytes:
-    """The block of a process."""
+    """Encode a process information block."""
     return _block(_PROCESS, struct.pack("<I", interface.process), _option(_PROCESS_NAME, _text(interface.name)))
 
 
-def _told_by(process: int, number: int) -> bytes:
-    """The options of packets that a process has told, whose block has a number among those of its kind."""
-    thread = 0  # which one it is says nothing
-    told = _option(_PROCESS_AND_THREAD, struct.pack("<II", process, thread))
-    return told + _option(_PROCESS_BLOCK, struct.pack("<I", number)) + _option(_END, b"")
+def _process_options(process: int, number: int) -> bytes:
+    """Encode the packet options that refer to a process, whose block is the `number`th process block."""
+    thread = 0  # the thread is irrelevant
+    owner = _option(_PROCESS_AND_THREAD, struct.pack("<II", process, thread))
+    return owner + _option(_PROCESS_BLOCK, struct.pack("<I", number)) + _option(_END, b"")
 
 
 def _text(name: str) -> bytes:

@@ -1,7 +1,7 @@
-"""Which statements dqlite's clients waited for longest: the packets of those times are gone through once more.
+"""Find the statements for which dqlite clients waited longest, by replaying the packets of those waits.
 
-To listen to all that clients say would take longer than the rest of a report. So the stream engine only notices how
-long they wait, and they are listened to in the packets of a long wait, which are still in memory.
+Parsing all client traffic would take longer than the rest of a report. So the stream engine only measures the waits,
+and the packets of a long wait are parsed again while they are still in memory.
 """
 
 from __future__ import annotations
@@ -19,34 +19,34 @@ if TYPE_CHECKING:
     from raft_dissect.values.client_activity import ClientActivity
 
 _MOST_BLOCKS = 4
-"""Blocks of packets that are remembered, of a MiB at most."""
+"""Maximum blocks of packets kept for replay, each of at most 1 MiB."""
 _MOST_PACKETS = 10_000
-"""Packets that are gone through again in a capture, so that a report takes hardly longer."""
+"""Maximum packets replayed per capture, so that a report is hardly slower."""
 _BEFORE_NS = 50_000_000
-"""Nanoseconds before a request from which on its connection is listened to: it may have been prepared just then."""
+"""A replay starts this long before the request, to include the statement's PREPARE."""
 
 
 class Waited(NamedTuple):
-    """What clients waited for, as far as that was looked into."""
+    """The client waits that were examined."""
 
     statements: Sequence[Statement] = ()
-    """Those that took longest, or found a database locked; `locked_by` is who was writing most of the time."""
+    """The slowest statements, and those that found a database locked. `locked_by` is the main lock holder."""
     locked: Mapping[Endpoint, int] = {}
-    """How many statements found a database locked, by server."""
+    """Number of statements that found a database locked, by server."""
 
 
 class LongWaits:
-    """Takes the blocks of a capture with the waits that end in them."""
+    """Keeps the latest blocks of a capture, and replays them for the waits that end in them."""
 
     def __init__(self, ports: Collection[int] | None) -> None:
-        """`ports` are those that carry Raft, as the stream engine takes them."""
+        """`ports` are the Raft ports, as for the stream engine."""
         self._ports = ports
         self._blocks: deque[PacketBlock] = deque(maxlen=_MOST_BLOCKS)
         self._left = _MOST_PACKETS
         self._statements: list[Statement] = []
 
     def take(self, block: PacketBlock, waits: Sequence[ClientWait]) -> None:
-        """Take the next block, and the waits that were noticed in it."""
+        """Process the next block, and the waits that ended in it."""
         if self._left <= 0:
             return
         self._blocks.append(_copy(block))
@@ -62,7 +62,7 @@ class LongWaits:
         refusals = [(refusal, times) for times, refusal, _ in contended if refusal is not None]
         if not refusals:
             return Waited(self._statements)
-        from raft_dissect.clients.observed import statement_of  # start-up counts: few captures have locks
+        from raft_dissect.clients.observed import statement_of  # imported lazily: few captures have locks
 
         return Waited(
             [*self._statements, *(statement_of(refusal) for refusal, _ in refusals)],
@@ -70,7 +70,7 @@ class LongWaits:
         )
 
     def _between(self, begin_ns: int, end_ns: int, most: int) -> list[PacketBlock]:
-        """The packets between two times, or so many of the last ones."""
+        """Return the packets between two times, limited to the last `most`."""
         found: list[PacketBlock] = []
         for block in reversed(self._blocks):
             times = block.columns.times
@@ -84,8 +84,8 @@ class LongWaits:
 
 
 def _statements(blocks: Sequence[PacketBlock], ports: Collection[int] | None) -> Iterator[Statement]:
-    """All that clients had executed in some packets."""
-    from raft_dissect.clients import Statement, StatementTracker  # start-up counts: few captures have long waits
+    """Yield the client statements in the given blocks."""
+    from raft_dissect.clients import Statement, StatementTracker  # imported lazily: few captures need it
     from raft_dissect.streams import Engine
 
     engine, tracker = Engine(ports, clients=True), StatementTracker()
@@ -97,11 +97,11 @@ def _statements(blocks: Sequence[PacketBlock], ports: Collection[int] | None) ->
 
 
 def _waited_for(wait: ClientWait, statements: Iterable[Statement]) -> Iterator[Statement]:
-    """The statement that was answered after a wait, with who was writing for more than half of it."""
-    from raft_dissect.clients.locks import Locks  # as above
+    """Yield the statement that ended a wait, with the writer that held the lock for more than half of it."""
+    from raft_dissect.clients.locks import Locks  # imported lazily: few captures need it
 
     locks = Locks()
-    for statement in sorted(statements, key=lambda one: one.ended or one.begun):
+    for statement in sorted(statements, key=lambda found: found.ended or found.begun):
         locks.note(statement)
         ended, is_of_client = statement.ended, statement.stream.source == wait.stream.destination
         if not is_of_client or ended is None or not statement.begun <= wait.asked <= wait.answered <= ended:
@@ -115,7 +115,7 @@ def _waited_for(wait: ClientWait, statements: Iterable[Statement]) -> Iterator[S
 
 
 def _copy(block: PacketBlock) -> PacketBlock:
-    """The same packets, also when their reader goes on."""
+    """Return a copy of the block that stays valid when its reader continues."""
     size = len(block)
     columns = PacketColumns()
     while columns.room < size:

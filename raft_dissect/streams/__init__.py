@@ -1,4 +1,4 @@
-"""From packets to messages: TCP segments, byte streams with gaps as values, framing."""
+"""Turn packets into messages: TCP segment parsing, stream reassembly with explicit gaps, and framing."""
 
 from raft_dissect.streams.engine import Engine
 from raft_dissect.streams.statistics import Statistics

@@ -1,4 +1,4 @@
-"""The next bytes of a stream, as long as they wait to be understood, and the packets that brought them."""
+"""A buffer for the unparsed bytes of a stream, which remembers the packet that carried each byte."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _NONE: deque[tuple[int, int, Place]] = deque(maxlen=0)
-"""The packets of all buffers that are empty, as nearly all are: an empty deque of its own takes 760 bytes."""
+"""Shared by all empty buffers, which is nearly all of them, because an empty deque takes 760 bytes."""
 
 
 class Buffer:
@@ -20,7 +20,7 @@ class Buffer:
     def __init__(self) -> None:
         self.content = bytearray()
         self.position = 0
-        """Of the first byte."""
+        """Stream position of the first byte."""
         self._segments = _NONE  # position, order and place of each packet's bytes
 
     def __len__(self) -> int:
@@ -28,26 +28,26 @@ class Buffer:
 
     @property
     def end(self) -> int:
-        """Position after the last byte."""
+        """Stream position after the last byte."""
         return self.position + len(self.content)
 
     @property
     def begins_segment(self) -> bool:
-        """Whether the first byte is the first that its packet brought."""
+        """Whether the buffer starts at a segment boundary."""
         return self._segments[0][0] == self.position
 
     @property
     def place(self) -> Place:
-        """The packet that brought the first byte."""
+        """The packet that carried the first byte."""
         return self._segments[0][2]
 
     @property
     def last(self) -> Place:
-        """The packet that brought the last byte."""
+        """The packet that carried the last byte."""
         return self._segments[-1][2]
 
     def add(self, chunk: Chunk, used: int) -> None:
-        """Take the bytes of a chunk but for the first ones, of which so many are used up."""
+        """Append a chunk, except for its first `used` bytes."""
         if not self.content:
             self.position = chunk.position + used
             self._segments = deque()
@@ -55,7 +55,7 @@ class Buffer:
         self.content += chunk.data[used:]
 
     def drop(self, size: int) -> None:
-        """Remove bytes from the start, and forget the packets that are used up."""
+        """Remove `size` bytes from the start."""
         del self.content[:size]
         self.position += size
         segments = self._segments
@@ -68,23 +68,23 @@ class Buffer:
         self.drop(len(self.content))
 
     def retract(self, position: int) -> int:
-        """Forget the bytes from a position on; give the position of those that must come next."""
+        """Discard the bytes from `position` on, and return the position of the next expected byte."""
         del self.content[max(position - self.position, 0) :]
         while self._segments and (not self.content or self._segments[-1][0] >= position):
             self._segments.pop()
         return self.end
 
     def is_boundary(self, position: int) -> bool:
-        """Whether a packet's bytes begin or end at a position."""
+        """Whether a segment starts or ends at `position`."""
         return position == self.end or any(segment[0] == position for segment in self._segments)
 
     def packets(self, size: int) -> list[tuple[int, Place]]:
-        """The order and the place of each packet that brought some of the first bytes."""
+        """Return the order and place of each packet that carried some of the first `size` bytes."""
         end = self.position + size
         return [(order, place) for position, order, place in self._segments if position < end]
 
     def take(self, most: int) -> Chunk:
-        """Remove what the first packet has brought, but no more than so many bytes."""
+        """Remove and return the bytes of the first packet, up to `most`."""
         _, order, place = self._segments[0]
         end = self._segments[1][0] if len(self._segments) > 1 else self.end
         begin = self.position

@@ -1,4 +1,4 @@
-"""Which of two copies of the same bytes is right: where they differ, their TCP checksums tell."""
+"""TCP checksums, used to decide which of two conflicting copies of the same bytes is intact."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _CHECKSUM = 16
 
 
 class TcpHeader(NamedTuple):
-    """What a TCP checksum covers beside the payload."""
+    """The data that a TCP checksum covers, other than the payload."""
 
     hosts: bytes
     """Source and destination host."""
@@ -23,44 +23,44 @@ class TcpHeader(NamedTuple):
 
 
 def tcp_header(segment: Segment) -> TcpHeader:
-    """The header of a segment, so that its packet need not be kept."""
+    """Copy the header of a segment, so that its packet need not be kept."""
     start = segment.tcp
     end = start + (segment.packet[start + 12] >> 4) * 4
     return TcpHeader(segment.key[:-4], segment.packet[start:end])
 
 
 def is_damaged(header: TcpHeader | None, data: bytes, length: int) -> bool:
-    """Whether a segment does not have the checksum that it should (RFC 9293, section 3.1).
+    """Whether a segment has a wrong checksum (RFC 9293, section 3.1).
 
-    It has `length` bytes of payload, of which `data` was captured. Nothing is wrong with one that was captured before
-    the network card put its checksum in, where there is 0 or the sum of the pseudo header, and nothing is known of one
-    that the snaplen cut or whose header is not at hand.
+    `length` is the payload size, and `data` its captured part. Checksum offload is not damage: the field then holds 0
+    or the sum of the pseudo header. A truncated segment, or one without `header`, cannot be checked and counts as
+    intact.
     """
     if header is None or len(data) < length:
         return False
     checksum = int.from_bytes(header.header[_CHECKSUM : _CHECKSUM + 2], "big")
     hosts = _sum(header.hosts) + _TCP
     pseudo = hosts + len(header.header) + length
-    # A segment that the card will cut has a pseudo header without a length.
+    # With segmentation offload, the pseudo header sum omits the length.
     if checksum == 0 or (checksum - pseudo) % 0xFFFF == 0 or (checksum - hosts) % 0xFFFF == 0:
         return False
     return (pseudo + _sum(header.header) + _sum(data)) % 0xFFFF != 0
 
 
 def checksum(data: bytes) -> bytes:
-    """What stands in a header for the sum of these bytes; never 0, which says that there is none."""
+    """Return the Internet checksum of `data`. It is never 0, which would mean "no checksum"."""
     return (0xFFFF - _sum(data)).to_bytes(2, "big")
 
 
 def differ(first: Chunk, second: Chunk) -> bool:
-    """Whether two chunks disagree about the bytes that both have."""
+    """Whether two chunks disagree where they overlap."""
     start = max(first.position, second.position)
     end = min(first.position + len(first.data), second.position + len(second.data))
     return start < end and _between(first, start, end) != _between(second, start, end)
 
 
 def with_bytes_of(chunk: Chunk, first: Chunk) -> Chunk:
-    """A chunk in which the bytes that it has in common with an earlier one are those of the earlier one."""
+    """Return `chunk` with its overlap replaced by the bytes of the earlier chunk `first`."""
     start = max(chunk.position, first.position)
     end = min(chunk.position + len(chunk.data), first.position + len(first.data))
     before, after = chunk.data[: start - chunk.position], chunk.data[end - chunk.position :]
@@ -72,5 +72,5 @@ def _between(chunk: Chunk, start: int, end: int) -> bytes:
 
 
 def _sum(data: bytes) -> int:
-    """The sum of 16-bit words in ones' complement, which is that modulo 65535: a number is such a sum of its digits."""
+    """Return the ones' complement sum of 16-bit words, which equals the whole number modulo 65535."""
     return int.from_bytes(data + bytes(len(data) % 2), "big") % 0xFFFF

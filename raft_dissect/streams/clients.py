@@ -1,4 +1,4 @@
-"""Finds the connections of dqlite's clients, and has them listened to."""
+"""Detect the connections of dqlite clients, and pass their bytes to the client protocol parser."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientEvent, ClientMessage
 
 _PROTOCOL = DQLITE_HANDSHAKE[0].size
-_MUCH = 64 * 1024
-"""Bytes that may wait in a connection without a closer look."""
+_MAX_EASY_BYTES = 64 * 1024
+"""Maximum buffered bytes per connection on the fast path."""
 
 
 class ClientFramer(Framer):
-    """A framer that also gives what dqlite's clients and servers say to each other."""
+    """A framer that also parses dqlite's client protocol."""
 
     __slots__ = ("_speaker",)
 
@@ -33,18 +33,18 @@ class ClientFramer(Framer):
         self._speaker: Speaker | None = None
 
     def listen(self, connection: ClientConnection) -> Speaker:
-        """Give what is said in this direction to a connection."""
+        """Create the parser for this direction of `connection`."""
         self._speaker = Speaker(self.stream, connection)
         return self._speaker
 
     @property
     def is_easy(self) -> bool:
-        """As of all framers; where much waits the engine is needed, which bounds that."""
-        return self.buffered < _MUCH if self.state == CLIENT else super().is_easy
+        """As for `Framer`. A large backlog needs the slow path, which enforces the memory limits."""
+        return self.buffered < _MAX_EASY_BYTES if self.state == CLIENT else super().is_easy
 
     @property
     def buffered(self) -> int:
-        """Bytes that wait for others."""
+        """Number of buffered bytes."""
         return len(self._buffer) + (self._speaker.held if self._speaker is not None else 0)
 
     def data(self, chunk: Chunk) -> bool:
@@ -52,7 +52,7 @@ class ClientFramer(Framer):
         is_odd = False
         if self.state != CLIENT:
             is_odd = super().data(chunk)
-            self._hear()
+            self._route()
         if self._speaker is not None and not was_opening:
             self._speaker.data(chunk)
             if self._speaker.oversized is not None:
@@ -64,7 +64,7 @@ class ClientFramer(Framer):
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:
         if self.state != CLIENT:
             super().hole(position, size, before, place, cut)
-            self._hear()
+            self._route()
         if self._speaker is not None:
             self._speaker.hole(size, place)
             if not cut:
@@ -73,7 +73,7 @@ class ClientFramer(Framer):
     def give_up(self) -> None:
         if self.state != CLIENT:
             super().give_up()
-            self._hear()
+            self._route()
         if self._speaker is not None:
             self._speaker.give_up()
 
@@ -100,7 +100,7 @@ class ClientFramer(Framer):
         self._events.append(Diagnostic("limit", message.first, self.stream, None, message.missing, detail))
 
     def _ignore(self) -> None:
-        """It is no Raft; what was read to find that out may be the beginning of what a client or a server says."""
+        """Stop looking for Raft, and pass the bytes read so far to the client protocol parser."""
         chunks = self._read_so_far() if self.state == OPENING else []
         super()._ignore()
         if self._speaker is None:
@@ -111,15 +111,15 @@ class ClientFramer(Framer):
             self._speaker.data(chunk)
 
     def _read_so_far(self) -> list[Chunk]:
-        """Take what is in the buffer, as the packets brought it; without the protocol word of a client."""
+        """Drain the buffer into its original chunks, without a client's protocol word."""
         self._buffer.drop(_PROTOCOL if self.kind == "dqlite_client" else 0)
         chunks = []
         while self._buffer:
             chunks.append(self._buffer.take(len(self._buffer)))
         return chunks
 
-    def _hear(self) -> None:
-        """Have the next bytes for the speaker, or none when they are certainly nobody's."""
+    def _route(self) -> None:
+        """Route further bytes to the client protocol parser, unless the stream is known to be Raft or TLS."""
         if self.kind in ("raft", "tls"):
             self._speaker = None
         elif self.state == OTHER and self._speaker is not None:
@@ -133,16 +133,16 @@ class ClientFramer(Framer):
             self._follow()
 
     def _follow(self) -> None:
-        """Have no other bytes but for the speaker, who may get them straight from the fast path once all is known."""
+        """Send all further bytes to the client protocol parser; directly from the fast path once the kind is known."""
         self.state = CLIENT
         if self.kind != "unknown":
             self.listener = self._speaker
 
 
-def join(there: FramerState, back: FramerState, events: list[ClientEvent]) -> None:
-    """Have the framers of both directions of a connection listen; what is said on it goes into `events`."""
-    assert isinstance(there, ClientFramer)
+def join(forth: FramerState, back: FramerState, events: list[ClientEvent]) -> None:
+    """Connect the framers of both directions of a connection. Its client events are appended to `events`."""
+    assert isinstance(forth, ClientFramer)
     assert isinstance(back, ClientFramer)
     connection = ClientConnection(events)
-    one, other = there.listen(connection), back.listen(connection)
+    one, other = forth.listen(connection), back.listen(connection)
     one.peer, other.peer = other, one

@@ -1,4 +1,4 @@
-"""Judgements on a few bytes: whether a message can begin with them, is odd, or is of another protocol."""
+"""Plausibility checks on a few bytes: whether they can start a message, are suspicious, or are another protocol."""
 
 from __future__ import annotations
 
@@ -11,45 +11,45 @@ if TYPE_CHECKING:
     from raft_dissect.wire import Handshake, Preamble
 
 MAX_SOUGHT_HEADER = 4 * 1024 * 1024
-"""Bytes; a longer header is not believed where framing was lost (dqlite main refuses longer ones everywhere)."""
+"""Maximum header size in bytes accepted during resynchronization. dqlite main always refuses longer ones."""
 FIRST_LOOK = 1024
-"""Bytes of a long header that are judged first."""
+"""Bytes of a long header that are checked first."""
 LARGE_PAYLOAD = 1024 * 1024
-"""Bytes from which on a wrong length would swallow much of a stream."""
+"""Payload size in bytes above which a corrupt length would swallow much of the stream."""
 _MAX_FIXED_HEADER = 4096
-"""Bytes; the longest header of a message without entries or configuration has 40."""
+"""Maximum accepted size in bytes of a fixed-size header. The longest real one has 40."""
 
 _CLIENT_HEAD = sum(field.size for field in table.DQLITE_HANDSHAKE[1:5])
 
 
 def other_kind(before: bytearray, content: bytes) -> str | None:
-    """What a stream that began before the capture shows to be by its next bytes, and those before them, if not Raft."""
+    """Identify a stream that began before the capture as TLS or a dqlite client; None if it is neither."""
     if wire.is_sealed(content):
         return "tls"
     head = before[-_CLIENT_HEAD:]
     if wire.may_be_statement(content) or wire.may_be_statement(head):
-        from raft_dissect.wire.client_codec import is_statement  # start-up counts: few captures have this
+        from raft_dissect.wire.client_codec import is_statement  # imported lazily: few captures need it
 
-        if is_statement(content) or is_statement(bytes(head) + content):  # Go sends the head of a request alone
+        if is_statement(content) or is_statement(bytes(head) + content):  # Go sends the request header separately
             return "dqlite_client"
     return None
 
 
 def acceptable(preamble: Preamble) -> bool:
-    """Whether a message can begin like this where one must: lenient, as real receivers are."""
+    """Whether a preamble is acceptable at a known message boundary. This is as lenient as real receivers."""
     if preamble.type in (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT):
         return 0 < preamble.header_length <= table.MAX_HEADER_LENGTH
     return preamble.type in table.MESSAGE_NAMES and 0 < preamble.header_length <= _MAX_FIXED_HEADER
 
 
 def can_begin(prefix: bytes) -> bool:
-    """Whether a preamble can begin with these bytes, of which there are fewer than 16."""
+    """Whether `prefix`, which is shorter than 16 bytes, can start a preamble."""
     allowed = (table.MESSAGE_NAMES, (0,), table.VERSIONS, (0,), (0,), (0,), (0,), (0,))
     return all(byte in values for byte, values in zip(prefix, allowed, strict=False)) and not any(prefix[12:])
 
 
 def message_stands(content: bytearray, start: int) -> bool | None:
-    """Whether a message that is consistent stands at this place of some bytes; None to wait for its header."""
+    """Whether a consistent message starts at offset `start`; None if more of its header is needed."""
     preamble = wire.decode_preamble(content, start)
     if preamble is None:
         return None if can_begin(bytes(content[start:])) else False
@@ -62,16 +62,16 @@ def message_stands(content: bytearray, start: int) -> bool | None:
 
 
 def confirms_handshake(handshake: Handshake, content: bytearray) -> bool | None:
-    """Whether a handshake at the start of some bytes is real, although no SYN precedes it; None to wait for more.
+    """Whether a handshake without a preceding SYN is genuine; None if more bytes are needed.
 
-    SQL parameters can look like one, and two of their values would be shown as a server's id and address.
+    SQL parameters can look like one, and two of their values would then be shown as a server's id and address.
     """
     _, colon, port = handshake.address.rpartition(":")
     return bool(colon and port.isdecimal()) or message_stands(content, handshake.length)
 
 
 def is_odd(preamble: Preamble, buffer: bytearray) -> bool:
-    """Whether no release writes the message at a buffer's start, or much depends on its length."""
+    """Whether the message at the start of `buffer` is suspicious: invalid, or with a very large length."""
     size = preamble.header_length
     if not acceptable(preamble) or size > MAX_SOUGHT_HEADER:
         return True

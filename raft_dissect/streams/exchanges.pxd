@@ -1,4 +1,4 @@
-# The types of what exchanges.py defines, for its compiled form.
+# C types for the compiled build of exchanges.py.
 
 import cython
 
@@ -9,7 +9,7 @@ from raft_dissect.streams.speakers cimport Speaker
 cdef class ClientConnection:
     cdef list _events
     cdef public Speaker client
-    cdef int _speaking
+    cdef int _open_directions
     cdef object _gaps
 
     @cython.locals(
@@ -18,6 +18,6 @@ cdef class ClientConnection:
     cpdef pair(self, Speaker speaker)
 
     @cython.locals(interrupted=bint)
-    cdef _pass_over(self, Speaker client, ClientMessage response)
+    cdef _skip_unanswered(self, Speaker client, ClientMessage response)
 
-    cdef _tell(self, ClientMessage request, ClientMessage response, bint is_last=*)
+    cdef _emit(self, ClientMessage request, ClientMessage response, bint is_last=*)

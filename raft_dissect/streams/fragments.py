@@ -1,4 +1,4 @@
-"""IP fragments put together: from the fragments of a packet to the packet that its sender sent."""
+"""Reassemble fragmented IP packets."""
 
 from __future__ import annotations
 
@@ -15,48 +15,48 @@ if TYPE_CHECKING:
     from raft_dissect.values import Event
 
 TIMEOUT_NS = 30_000_000_000
-"""Nanoseconds of capture time after its first fragment in which a packet must be complete, as in Linux."""
+"""Reassembly timeout in capture time, counted from the first fragment as in Linux."""
 MAX_HELD = 16 * 1024 * 1024
-"""Bytes of fragments that are kept until their packets are complete; Linux keeps 4 MiB."""
+"""Maximum bytes of fragments held for reassembly. Linux holds 4 MiB."""
 INCOMPLETE = "IP fragment"
-"""Why fragments are passed over of which others are missing."""
+"""The skip reason for fragments of an incomplete packet."""
 OVERLAPPING = "overlapping IP fragment"
-"""Why fragments are passed over that contradict one another."""
+"""The skip reason for fragments that contradict each other."""
 BROKEN = "broken IP fragment"
-"""Why a fragment is passed over that no sender makes."""
+"""The skip reason for an invalid fragment."""
 _COST = 400
-"""Bytes that a fragment costs beside its data, so that many tiny ones, and many packets, are bounded too."""
+"""Overhead in bytes charged per fragment, so that the limit also bounds many tiny ones."""
 _LINKTYPE_RAW = 101
 _MAX_LENGTH = 65535
-"""Bytes; the largest value of the length field of either version of IP."""
+"""The maximum of the length field in IPv4 and IPv6, in bytes."""
 
 
 class Datagram:
-    """One fragmented IP packet, as far as it is there."""
+    """The fragments of one IP packet received so far."""
 
     __slots__ = ("_covered", "_header", "_pieces", "_total", "begun_ns", "held", "number", "overlapping", "packets")
 
     def __init__(self, number: int, begun_ns: int) -> None:
         self.number = number
-        """Tells it from others that were sent under the same identification."""
+        """Distinguishes packets that reuse the same IP identification."""
         self.begun_ns = begun_ns
         self.held = 0
         self.packets = 0
-        """Captured packets that were taken for it."""
+        """Number of captured packets that contributed to it."""
         self.overlapping = False
-        """Whether its fragments contradict one another: then it is not known what the receiver made of them."""
-        self._pieces: list[tuple[int, int, bytes]] = []  # begin and end of each, and what was captured of it; in order
-        self._total: int | None = None  # bytes of all pieces, known from the last one
+        """Whether its fragments contradict each other, so that the receiver's result is unknown."""
+        self._pieces: list[tuple[int, int, bytes]] = []  # start, end and captured bytes of each, sorted
+        self._total: int | None = None  # total payload size, known from the last fragment
         self._covered = 0
         self._header = b""
 
     @property
     def is_complete(self) -> bool:
-        """Whether all fragments were on the wire."""
+        """Whether all fragments have been seen."""
         return self._covered == self._total
 
     def add(self, fragment: Fragment) -> None:
-        """Take a fragment of it; the same bytes once more change nothing."""
+        """Add a fragment. Exact duplicates are ignored."""
         if self.overlapping:
             return
         start, end = fragment.offset, fragment.offset + fragment.length
@@ -74,7 +74,7 @@ class Datagram:
                 self._header = fragment.header
 
     def packet(self, last: Packet) -> Packet:
-        """The whole packet without a link layer, cut where a fragment was, with the number of the last one."""
+        """Return the reassembled raw IP packet, with the frame of `last`. It ends at the first truncated fragment."""
         data = bytearray()
         for start, _, piece in self._pieces:
             if start == len(data):
@@ -104,16 +104,16 @@ def _contains(piece: tuple[int, int, bytes], fragment: Fragment) -> bool:
     start, end, known = piece
     if fragment.offset < start or fragment.offset + fragment.length > end:
         return False
-    there = known[fragment.offset - start :][: len(fragment.data)]
-    return there == fragment.data[: len(there)]
+    overlap = known[fragment.offset - start :][: len(fragment.data)]
+    return overlap == fragment.data[: len(overlap)]
 
 
 class Fragments:
-    """Reassembles IP fragments (RFC 791, section 3.2; RFC 8200, section 4.5) that come in any order.
+    """Reassembles IP fragments in any order (RFC 791, section 3.2; RFC 8200, section 4.5).
 
-    A packet whose fragments overlap is dropped with all of them, as RFC 5722 demands of IPv6 and as Linux does with
-    both versions, unless one is a mere copy. What never becomes a TCP segment is counted in `skipped`, packet by
-    packet, and a bound that bites is said once in `events`.
+    A packet with overlapping fragments is dropped, as RFC 5722 requires for IPv6 and as Linux does for both versions;
+    exact duplicates are allowed. Packets that never yield a TCP segment are counted in `skipped`. Reaching the memory
+    limit is reported once in `events`.
     """
 
     def __init__(self, skipped: Counter[str], events: list[Event]) -> None:
@@ -125,10 +125,10 @@ class Fragments:
         self._limited = False
 
     def segment(self, fragment: Fragment, packet: Packet) -> Segment | None:
-        """Take the fragment that a packet is; the TCP segment that is complete with it, if one is."""
+        """Add a fragment, and return the TCP segment that it completes, if any."""
         found: Segment | Fragment | str = fragment
         packets = 1
-        while isinstance(found, Fragment):  # a fragment may be all that another packet's fragments carry
+        while isinstance(found, Fragment):  # a reassembled packet can itself be a fragment
             datagram = self.add(found, packet, packets)
             if datagram is None or not datagram.is_complete:
                 return None
@@ -141,18 +141,18 @@ class Fragments:
         return None
 
     def close(self) -> None:
-        """The capture is over: count what never became complete."""
+        """End the capture, and count the incomplete packets as skipped."""
         while self._datagrams:
             self._drop_oldest()
 
     def add(self, fragment: Fragment, packet: Packet, packets: int = 1) -> Datagram | None:
-        """Take a fragment that came in so many packets; what it is a part of, or None if no sender makes it."""
+        """Add a fragment that took `packets` captured packets. Return its datagram, or None if it is invalid."""
         self._expire(packet.time_ns)
         if not _is_possible(fragment):
             self._skipped[BROKEN] += packets
             return None
         datagram = Datagram(next(self._numbers), packet.time_ns)
-        if fragment.offset or fragment.more:  # what is whole has nothing to do with others of its number (RFC 6946)
+        if fragment.offset or fragment.more:  # atomic fragments are processed in isolation (RFC 6946)
             datagram = self._datagrams.setdefault(fragment.key, datagram)
         held = datagram.held
         datagram.add(fragment)
@@ -186,7 +186,7 @@ class Fragments:
 
 
 def _is_possible(fragment: Fragment) -> bool:
-    """Whether a sender can have made it: all but the last have a multiple of 8 bytes, and the whole has a length."""
+    """Whether a fragment is valid: all but the last are multiples of 8 bytes, and the total fits the length field."""
     header = len(fragment.header) if fragment.header[0] >> 4 == 4 else 0
     if fragment.length <= 0 or header + fragment.offset + fragment.length > _MAX_LENGTH:
         return False

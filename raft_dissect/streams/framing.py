@@ -1,4 +1,4 @@
-"""From the byte stream of one direction to its handshake and messages, with their packets as evidence."""
+"""Split the byte stream of one direction into its handshake and messages, and record the packets that carried them."""
 
 from __future__ import annotations
 
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 
 _PREAMBLE = table.PREAMBLE_LENGTH
 _MAX_OPENING = 8192
-"""Bytes at the start of a stream begun midway in which a handshake must end."""
-_MOST_REMAINING = 2**64 - 1
-"""Bytes; of a longer message nobody will ever see the end."""
-_END_WORDS: dict[StreamEnd, str] = {
+"""Maximum handshake size in bytes, for a stream that began before the capture."""
+_MAX_REMAINING = 2**64 - 1
+"""Cap on the remaining bytes of a message. The end of a longer one could never be reached."""
+_END_TEXTS: dict[StreamEnd, str] = {
     "fin": "the connection was closed",
     "rst": "the connection was reset",
     "reused": "a new connection took its place",
@@ -44,19 +44,19 @@ _END_WORDS: dict[StreamEnd, str] = {
 
 
 class FramerOptions(NamedTuple):
-    """What a user asks of every message."""
+    """Options that apply to every message."""
 
     layout: str | None
-    """A layout of the wire table to prefer where the same bytes belong to several."""
+    """The wire layout to assume when a message is ambiguous."""
     keep_payload: int
-    """Bytes of the largest payload that is kept."""
+    """Maximum size in bytes of a payload that is kept."""
     hash_payload: bool
     digest_data: bool
     samples: Samples
     clients: bool = False
-    """Whether what dqlite's clients say is to be given too."""
+    """Whether dqlite's client protocol is parsed too."""
     by_position: bool = False
-    """Whether offsets are positions of TCP, which are known also where the start of a stream was not seen."""
+    """Whether offsets are TCP positions, which are known even if the start of the stream was not captured."""
     large_payloads: LargePayloads | None = None
     """Returns the consumer of a payload that is larger than `keep_payload`."""
 
@@ -64,9 +64,9 @@ class FramerOptions(NamedTuple):
 class Framer(FramerState):
     """Finds the messages of one stream.
 
-    It starts by recognising what the stream is. In a Raft stream messages follow one another without a gap, so each one
-    says where the next begins. Where that chain breaks (a hole outside a payload, a capture begun midway, bytes that
-    contradict themselves) a `Search` finds the next one.
+    It first identifies the protocol. In a Raft stream messages are contiguous, so each one gives the start of the next.
+    If that chain breaks (a gap outside a payload, a capture that starts mid-stream, malformed bytes), a `Search`
+    resynchronizes.
     """
 
     __slots__ = (
@@ -89,18 +89,18 @@ class Framer(FramerState):
         super().__init__()
         self.stream = stream
         self.kind = "unknown"
-        """What the stream turned out to be: raft, dqlite_client, http, upgrade, tls or unknown."""
+        """The detected protocol: raft, dqlite_client, http, upgrade, tls or unknown."""
         self._options = options
         self._events = events
         self._buffer = Buffer()
         self._sought: Search | None = None
-        self._believed = 0  # position up to which messages are what they seem, however odd
-        self._doubts = False  # whether the message at the buffer's start is to be looked into before it is taken
-        self._judged = 0  # bytes of its header that were looked into
-        self._last_order = -1  # of the last packet that it needed so far
-        self._held = False  # whether it is still to be confirmed by what follows
+        self._believed = 0  # messages before this position are accepted even if suspicious
+        self._doubts = False  # whether the next message must be verified before it is parsed
+        self._judged = 0  # bytes of its header that have been checked
+        self._last_order = -1  # order of the latest packet of the current message
+        self._held = False  # whether the current message awaits confirmation by what follows
         self._gaps = Gaps(stream, events)
-        self._quiet = False  # whether framing was lost only because the snaplen cuts packets
+        self._quiet = False  # whether framing was lost only to snaplen truncation
         if options.by_position:
             self.origin = 0
 
@@ -111,14 +111,14 @@ class Framer(FramerState):
 
     @property
     def _search(self) -> Search:
-        """Made when it is needed, which is nearly never before the end."""
+        """The resynchronization search. It is created lazily, because most streams need it only at their end."""
         if self._sought is None:
             self._sought = Search(self._buffer, self._gaps)
         return self._sought
 
     @property
     def is_easy(self) -> bool:
-        """Whether the next bytes in order need no more than a look at the headers of ordinary messages."""
+        """Whether the fast path can process the next in-order bytes."""
         if self.state == OTHER:
             return True
         if self._buffer or self._options.hash_payload:
@@ -131,7 +131,7 @@ class Framer(FramerState):
 
     @property
     def arriving(self) -> Message | None:
-        """The message whose header is whole and whose payload is passing; None while it may be none."""
+        """The message whose payload is being received; None if there is none, or it is unconfirmed."""
         message = self.message
         if self.state != PAYLOAD or self._held or message is None or message.payload_length is None:
             return None
@@ -139,11 +139,11 @@ class Framer(FramerState):
 
     @property
     def buffered(self) -> int:
-        """Bytes that wait for others."""
+        """Number of buffered bytes."""
         return len(self._buffer)
 
     def give_up(self) -> None:
-        """Drop the bytes that wait for others; what comes next may begin anywhere."""
+        """Drop the buffered bytes, which loses framing."""
         if self.state == OPENING:
             self._ignore()
         elif self._buffer:
@@ -154,14 +154,14 @@ class Framer(FramerState):
             self.origin = position
 
     def midway(self) -> None:
-        """The stream's SYN was not seen: nothing but a handshake or a message can say what it is."""
+        """Record that the SYN was not captured, so that only a handshake or a message can identify the stream."""
         if self.state == OPENING:
             self.state = MIDWAY
 
     def data(self, chunk: Chunk) -> bool:
-        """Take the next bytes; whether they make so little sense that they may be damaged.
+        """Process the next bytes, and return whether they look corrupted.
 
-        Then `believe` or `retract` must follow.
+        If they do, the caller must call `believe` or `retract` next.
         """
         if self.state == OTHER:
             return False
@@ -181,14 +181,14 @@ class Framer(FramerState):
         return self._doubts
 
     def believe(self) -> None:
-        """Know that the bytes are as they were sent, and go on."""
+        """Accept the suspicious bytes as genuine, and continue."""
         self._doubts = False
         self._believed = self._buffer.position + 1
         while self._step():
             pass
 
     def retract(self, position: int) -> int:
-        """Forget the bytes from a position on, which were damaged; give the position of those that must come next."""
+        """Discard the corrupted bytes from `position` on, and return the position of the next expected byte."""
         self._doubts = False
         return self._buffer.retract(position)
 
@@ -206,7 +206,7 @@ class Framer(FramerState):
             self._lose(cut, hole)
 
     def seal(self, before: Place, place: Place, reason: str) -> None:
-        """Know that no more of the stream will be in clear; what is missing begins between the packets."""
+        """Record that the rest of the stream cannot be decrypted. The loss starts between `before` and `place`."""
         if self.state == OTHER:
             return
         self._search.cut_end = -1
@@ -224,7 +224,7 @@ class Framer(FramerState):
         self._ignore()
 
     def end(self, place: Place, reason: StreamEnd) -> None:
-        """The stream is over; say what was left unfinished."""
+        """End the stream, and report any unfinished message."""
         self._search.cut_end = -1
         self._decide(0)
         if self.state == PAYLOAD and self._held and self.message is not None:
@@ -238,7 +238,7 @@ class Framer(FramerState):
         self._ignore()
 
     def _step(self) -> bool:
-        """Go on as far as the buffer allows; whether there may be more to do."""
+        """Make one step of progress on the buffer, and return whether another may be possible."""
         if not self._buffer and self.state != UNSURE:
             return False
         if self.state == MESSAGES:
@@ -246,7 +246,7 @@ class Framer(FramerState):
         if self.state == PAYLOAD:
             return self._payload_from_buffer()
         if self.state == LOST:
-            return self._look(final=False)
+            return self._resynchronize(final=False)
         if self.state == UNSURE:
             return self._confirm(final=False)
         if self.state == MIDWAY:
@@ -254,18 +254,18 @@ class Framer(FramerState):
         return self.state == OPENING and self._open(0)
 
     def _decide(self, missing: int) -> None:
-        """The next bytes will not come: judge by those that are there. `missing` bytes of them are known to exist."""
+        """Force a decision on the buffered bytes. The `missing` bytes after them exist, but will not arrive."""
         if self.state == OPENING and self._buffer:
             self._open(missing, final=True)
         if self.state == MIDWAY and self._buffer:
             self._open_midway(final=True)
         while (self.state == UNSURE and self._confirm(final=True)) or (
-            self.state == LOST and self._buffer and self._look(final=True)
+            self.state == LOST and self._buffer and self._resynchronize(final=True)
         ):
             while self._step():
                 pass
 
-    # What the first bytes say
+    # Identifying the protocol
 
     def _open(self, missing: int, final: bool = False) -> bool:
         opening = wire.recognise(bytes(self._buffer.content), missing)
@@ -279,14 +279,14 @@ class Framer(FramerState):
         if opening.kind in ("unknown", "dqlite_client"):
             return self._open_broken(final)
         if opening.kind == "http":
-            # The dqlite protocol may follow, once the other side has agreed to it.
+            # The dqlite protocol may follow an HTTP upgrade.
             self._buffer.drop(opening.length)
             return True
         self._ignore()
         return False
 
     def _open_broken(self, final: bool) -> bool:
-        """Take a broken handshake if a message follows: with an id like 1 it begins like a client of dqlite."""
+        """Accept a malformed handshake if a message follows. With an id such as 1 it resembles a dqlite client."""
         broken = wire.broken_handshake(bytes(self._buffer.content[:_MAX_OPENING]))
         follows: bool | None = broken is not None
         if broken is not None:
@@ -297,16 +297,16 @@ class Framer(FramerState):
             self._ignore()
             return False
         self._recognised()
-        self._tell_malformed(f"handshake: {broken.detail}", broken.part, None)
-        self._go_on_after_opening(broken.length)
+        self._report_malformed(f"handshake: {broken.detail}", broken.part, None)
+        self._skip_opening(broken.length)
         return True
 
     def _open_midway(self, final: bool) -> bool:
-        """Begin with a handshake if there is one at the buffer's start, else look for a message from there on."""
+        """Parse a handshake at the start of the buffer if there is one, or else search for a message."""
         preamble = wire.decode_preamble(self._buffer.content)
         if preamble is None and not final:
             return False
-        # The first bytes of an AppendEntries message can look like a handshake: its preamble is the stronger claim.
+        # The first bytes of an AppendEntries can look like a handshake. A plausible preamble takes precedence.
         message = preamble is not None and wire.is_plausible(preamble.type, preamble.version, preamble.header_length)
         opening = wire.recognise(bytes(self._buffer.content[:_MAX_OPENING]))
         if not message and opening.handshake is not None:
@@ -327,12 +327,12 @@ class Framer(FramerState):
         self._recognised()
         self.stream.handshake = handshake
         if self.stream.observed is not None:
-            self.stream.observed.hello = None  # Raft starts like a client of dqlite, but gets no response
+            self.stream.observed.hello = None  # Raft starts like a dqlite client, but gets no response
         self._events.append(StreamOpened(self.stream, self._buffer.last, self._offset(self._buffer.position)))
-        self._go_on_after_opening(handshake.length)
+        self._skip_opening(handshake.length)
 
-    def _go_on_after_opening(self, length: int) -> None:
-        """Step over the handshake, of which the end may be cut off: then what is left of it passes like a payload."""
+    def _skip_opening(self, length: int) -> None:
+        """Skip the handshake. If it is truncated, its remainder is skipped like a payload."""
         self.state = MESSAGES
         cut = length - len(self._buffer)
         self._buffer.drop(min(length, len(self._buffer)))
@@ -340,7 +340,7 @@ class Framer(FramerState):
             self.message, self.remaining, self.state = None, cut, PAYLOAD
 
     def _recognised(self) -> None:
-        """Know that this is Raft, so that its gaps are worth telling."""
+        """Mark the stream as Raft, so that its gaps are reported."""
         self.kind = "raft"
         self._gaps.is_raft = True
 
@@ -350,7 +350,7 @@ class Framer(FramerState):
         self.sink = None
         self._buffer.clear()
 
-    # Messages, one after the other
+    # Parsing consecutive messages
 
     def _next_message(self) -> bool:
         preamble = wire.decode_preamble(self._buffer.content)
@@ -359,15 +359,15 @@ class Framer(FramerState):
         if self._buffer.position >= self._believed and self._is_odd(preamble):
             self._doubts = True
             return False
-        if self._is_none(preamble):
+        if self._rejects(preamble):
             return True
         if len(self._buffer) < _PREAMBLE + preamble.header_length:
             return False
         self._take(preamble, held=False)
         return True
 
-    def _is_none(self, preamble: wire.Preamble) -> bool:
-        """Whether no message can begin like this; then it is told, and one is looked for from here on."""
+    def _rejects(self, preamble: wire.Preamble) -> bool:
+        """Whether the preamble is invalid. If so, report it and start resynchronizing."""
         if acceptable(preamble):
             return False
         detail = f"no message: type {preamble.type}, header of {preamble.header_length} bytes"
@@ -375,11 +375,11 @@ class Framer(FramerState):
         return True
 
     def _is_odd(self, preamble: wire.Preamble) -> bool:
-        """Judge what there is of the message at the buffer's start, and no part of it often."""
-        there = min(len(self._buffer) - _PREAMBLE, preamble.header_length)
-        if there < min(preamble.header_length, self._judged * 2):
+        """Whether the next message is suspicious. A partial header is rechecked only when it has doubled in size."""
+        available = min(len(self._buffer) - _PREAMBLE, preamble.header_length)
+        if available < min(preamble.header_length, self._judged * 2):
             return False
-        self._judged = there
+        self._judged = available
         return is_odd(preamble, self._buffer.content)
 
     def _take(self, preamble: wire.Preamble, held: bool) -> None:
@@ -397,14 +397,14 @@ class Framer(FramerState):
             message.payload_length = None
         if message.type == table.INSTALL_SNAPSHOT and message.configuration is None:
             detail = "InstallSnapshot: the configuration does not decode"
-            self._tell_malformed(detail, "configuration", preamble)
+            self._report_malformed(detail, "configuration", preamble)
         self._begin(message, size, message.payload_length or 0, held)
 
     def _cut_message(self) -> Message | None:
-        """The message at the buffer's start, of whose header the end is missing; None if it contradicts itself."""
+        """Return the next message, whose header is truncated; None if it is malformed."""
         preamble = wire.decode_preamble(self._buffer.content)
         assert preamble is not None
-        if self._is_none(preamble):
+        if self._rejects(preamble):
             return None
         message = self._new_message(preamble)
         message.header = bytes(self._buffer.content[_PREAMBLE:])
@@ -432,7 +432,7 @@ class Framer(FramerState):
         return Message(self.stream, offset, self._buffer.place, preamble, self._options.layout)
 
     def _begin(self, message: Message, size: int, remaining: int, held: bool) -> None:
-        """Step over `size` bytes of the message that are in the buffer; then the `remaining` ones pass."""
+        """Consume the `size` buffered bytes of a message, and expect `remaining` more."""
         self.message = message
         self._held = held
         self._last_order = -1
@@ -442,7 +442,7 @@ class Framer(FramerState):
         options = self._options
         keep = options.keep_payload or (message.payload_length or 0) * options.samples.take(message)
         self.sink = sink_for(message, keep, options.hash_payload, options.digest_data, options.large_payloads)
-        self.remaining = min(remaining, _MOST_REMAINING)
+        self.remaining = min(remaining, _MAX_REMAINING)
         self.state = PAYLOAD
         if not remaining:
             self._complete()
@@ -462,18 +462,18 @@ class Framer(FramerState):
             self._complete()
 
     def _needs(self, order: int, place: Place) -> None:
-        """The current message needs this packet: the last of them all completes it."""
+        """Record that a packet carries part of the current message. The latest such packet completes it."""
         if self.message is not None and order > self._last_order:
             self._last_order = order
             self.message.place = place
 
     def _hole_in_payload(self, size: int, cut: bool, hole: Hole | None) -> None:
-        """The missing bytes count off what is still to come, so that framing goes on behind the payload."""
+        """Count missing bytes against the payload, so that framing continues after it."""
         message = self.message
         taken = min(size, self.remaining)
         self.remaining -= taken
         if hole is not None:
-            self._tell_hole_in_payload(hole, size == taken)
+            self._report_hole_in_payload(hole, size == taken)
         if message is not None and message.missing is not None:
             message.missing += taken
         if self.sink is not None:
@@ -484,15 +484,15 @@ class Framer(FramerState):
             self._decide(0)
             self._lose(cut, hole)
 
-    def _tell_hole_in_payload(self, hole: Hole, whole: bool) -> None:
-        """Tell of a hole of which the `whole` is in the payload; if it is not, what is behind it will be lost."""
+    def _report_hole_in_payload(self, hole: Hole, whole: bool) -> None:
+        """Report a gap that starts in a payload. Unless the `whole` gap is inside it, framing will be lost."""
         message = self.message
         if not self._held:
             hole.message = message
             if whole:
                 self._gaps.inside(hole, "partial" if message is not None else "handshake")
         elif whole and message is not None:
-            # If the message is not confirmed all of it will have been passed over.
+            # If the message is not confirmed, all of it will count as skipped.
             hole.message = message
             size = _PREAMBLE + len(message.header) + (message.payload_length or 0) - self.remaining
             self._gaps.outside(hole, self._search.skipped + size)
@@ -512,15 +512,15 @@ class Framer(FramerState):
         self.message = None
         self._events.append(message)
         if message.type in table.RESERVED:
-            # Nobody knows how long the payload of such a message is.
+            # The payload length of a reserved type is unknown.
             self._seek(cut=True)
         elif message.payload_length is None:
             message.missing = None
 
-    # Finding framing again
+    # Resynchronizing
 
     def _lose(self, cut: bool, hole: Hole | None = None) -> None:
-        """What comes next, behind a hole if it is one, may begin anywhere in a message; the buffer is of no use."""
+        """Discard the buffer and start resynchronizing, after `hole` if there is one."""
         lost = self.state == LOST
         skipped = len(self._buffer) + (self._search.skipped if lost else 0)
         self._buffer.clear()
@@ -529,7 +529,7 @@ class Framer(FramerState):
             self._gaps.outside(hole, skipped)
 
     def _seek(self, cut: bool, skipped: int = 0, known: int = 0) -> None:
-        """Look for a message from the buffer's start on, but for the `known` first bytes."""
+        """Start searching for a message, after the first `known` bytes of the buffer."""
         self.message = None
         self._held = False
         self._judged = 0
@@ -538,12 +538,12 @@ class Framer(FramerState):
         self.state = LOST
 
     def _malformed(self, detail: str, part: MalformedPart, preamble: wire.Preamble) -> None:
-        """The bytes at the buffer's start contradict themselves; the stream goes on at the next message."""
-        self._tell_malformed(detail, part, preamble)
+        """Report the bytes at the start of the buffer as malformed, and resynchronize."""
+        self._report_malformed(detail, part, preamble)
         self._seek(cut=False, known=1)
 
-    def _look(self, final: bool) -> bool:
-        """Look for a message in the buffer; `final` if the bytes after it will not come."""
+    def _resynchronize(self, final: bool) -> bool:
+        """Search the buffer for a message. `final` means that no more bytes will follow it."""
         found = self._search.next(final)
         self._gaps.passed(self._search.skipped)
         if found is None:
@@ -556,7 +556,7 @@ class Framer(FramerState):
         return True
 
     def _confirm(self, final: bool) -> bool:
-        """Believe the message that has just passed, or not, by what follows it."""
+        """Accept or reject the tentative message that has just ended, based on what follows it."""
         message = self.message
         assert message is not None
         follows = self._search.follows(message.type, 0, final)
@@ -573,7 +573,7 @@ class Framer(FramerState):
         return True
 
     def _found(self, place: Place, offset: int | None, state: int = MESSAGES) -> None:
-        """Framing is known again, from the message at this place on."""
+        """Record that framing is restored, starting with the message at `place`."""
         if not self.is_raft:
             self._recognised()
         self._gaps.found(self._search.skipped, self.message)
@@ -583,7 +583,7 @@ class Framer(FramerState):
         self._search.skipped = 0
         self.state = state
 
-    # Books
+    # Offsets and diagnostics
 
     def _offset(self, position: int) -> int | None:
         return None if self.origin == UNKNOWN else position - self.origin
@@ -594,18 +594,18 @@ class Framer(FramerState):
         if message is not None and self.state == PAYLOAD and not self._held:
             message.missing = (message.missing or 0) + self.remaining
             total = _PREAMBLE + message.preamble.header_length + (message.payload_length or 0)
-            detail = f"{message.name}: {total - self.remaining} of {total} bytes, then {_END_WORDS[reason]}"
+            detail = f"{message.name}: {total - self.remaining} of {total} bytes, then {_END_TEXTS[reason]}"
             offset = message.offset
         elif self.state == MESSAGES and self._buffer:
             size, offset = None, self._offset(self._buffer.position)
             message = self._cut_message() if len(self._buffer) >= _PREAMBLE else None
             name = message.name if message else "a preamble"
-            detail = f"{name}: {len(self._buffer)} bytes of its header, then {_END_WORDS[reason]}"
+            detail = f"{name}: {len(self._buffer)} bytes of its header, then {_END_TEXTS[reason]}"
         else:
             return
         self._events.append(Diagnostic("unfinished", place, self.stream, offset, size, detail, message))
 
-    def _tell_malformed(self, detail: str, part: MalformedPart, preamble: wire.Preamble | None) -> None:
+    def _report_malformed(self, detail: str, part: MalformedPart, preamble: wire.Preamble | None) -> None:
         place, offset = self._buffer.place, self._offset(self._buffer.position)
         malformed = Malformed(part, preamble)
         self._events.append(Diagnostic("malformed", place, self.stream, offset, None, detail, malformed=malformed))

@@ -1,4 +1,4 @@
-"""The gaps of one stream, each told once it is known what it cost."""
+"""Track the gaps of one stream, and report each once its consequences are known."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ if TYPE_CHECKING:
     from raft_dissect.values import Event, GapCost, Message, Place, Stream
 
 MAX_PASSED = 1024 * 1024
-"""Bytes that are passed over in search of framing before a gap is told without knowing where framing will be found."""
+"""Bytes skipped during resynchronization before a gap is reported without waiting for the outcome."""
 _MAX_WAITING = 100
-"""Gaps that wait; of a stream that may yet turn out to be Raft no more are told."""
+"""Maximum pending gaps. Further ones are dropped while the stream is not known to be Raft."""
 _INDEXES = (("prev_log_index", "entries after index"), ("last_index", "up to index"), ("last_log_index", "last index"))
 
 
 class Hole:
-    """A gap whose cost may still be unknown."""
+    """A gap whose consequences may still be unknown."""
 
     __slots__ = ("before", "message", "offset", "place", "reason", "size", "skipped")
 
@@ -25,19 +25,19 @@ class Hole:
         self, offset: int | None, size: int | None, before: Place, place: Place, reason: str | None = None
     ) -> None:
         self.offset = offset
-        """In the stream; None when its start was not seen."""
+        """Offset in the stream; None if the start of the stream was not captured."""
         self.size = size
-        """Bytes; None when it goes on to the end of the stream."""
+        """Size in bytes; None if the gap extends to the end of the stream."""
         self.reason = reason
-        """Why nothing is known of the stream from here on, if that is so."""
+        """Why the rest of the stream is unreadable, if it is."""
         self.before = before
-        """The last packet of the stream before it."""
+        """The stream's last packet before the gap."""
         self.place = place
-        """The first packet behind it."""
+        """The first packet after the gap."""
         self.message: Message | None = None
-        """The message that it cut."""
+        """The message that the gap truncated."""
         self.skipped = 0
-        """Bytes that had been passed over in search of framing when it came."""
+        """Bytes that resynchronization had already skipped when the gap occurred."""
 
 
 class Gaps:
@@ -48,14 +48,14 @@ class Gaps:
         self._events = events
         self._waiting: tuple[Hole, ...] = ()
         self.is_raft = False
-        """Whether the stream is known to be Raft; of others no gap is told."""
+        """Whether the stream is known to be Raft. Gaps in other streams are not reported."""
 
     def inside(self, hole: Hole, cost: GapCost = "partial") -> None:
-        """Take one that lies within one message, or within the handshake: nothing behind it is lost."""
-        self._tell(hole, cost)
+        """Report a gap within one message or the handshake, which loses nothing after it."""
+        self._report(hole, cost)
 
     def outside(self, hole: Hole, skipped: int) -> None:
-        """Take one behind which framing is lost; `skipped` counts the bytes that were passed over up to it."""
+        """Record a gap that loses framing. `skipped` is the number of bytes skipped before it."""
         hole.skipped = skipped
         if len(self._waiting) >= _MAX_WAITING:
             if not self.is_raft:
@@ -64,32 +64,32 @@ class Gaps:
         self._waiting += (hole,)
 
     def found(self, skipped: int, message: Message | None = None) -> None:
-        """Framing is known again; `message` is the one whose end has proven it, if it was cut itself."""
+        """Report the pending gaps, now that framing is restored. `message` is the one whose end confirmed it."""
         waiting, self._waiting = self._waiting, ()
         for hole in waiting:
             if message is not None and hole.message is message:
-                self._tell(hole, "partial")
+                self._report(hole, "partial")
             else:
-                self._tell(hole, "framing", skipped - hole.skipped)
+                self._report(hole, "framing", skipped - hole.skipped)
 
     def rejected(self, message: Message) -> None:
-        """What was cut is no message after all."""
+        """Record that a tentative message with a gap turned out to be no message."""
         for hole in self._waiting:
             if hole.message is message:
                 hole.message = None
 
     def passed(self, skipped: int) -> None:
-        """So many bytes were passed over, and framing is not known yet."""
+        """Record that `skipped` bytes have been skipped so far without restoring framing."""
         if self.is_raft and self._waiting and skipped - self._waiting[0].skipped > MAX_PASSED:
             self.not_found(skipped)
 
     def not_found(self, skipped: int) -> None:
-        """Nobody will wait any longer for framing to be known again."""
+        """Stop waiting for resynchronization, and report the pending gaps as unframed."""
         waiting, self._waiting = self._waiting, ()
         for hole in waiting:
-            self._tell(hole, "unframed", skipped - hole.skipped)
+            self._report(hole, "unframed", skipped - hole.skipped)
 
-    def _tell(self, hole: Hole, cost: GapCost, passed: int | None = None) -> None:
+    def _report(self, hole: Hole, cost: GapCost, passed: int | None = None) -> None:
         if not self.is_raft:
             return
         message = hole.message

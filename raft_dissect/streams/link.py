@@ -1,4 +1,4 @@
-"""Link-layer headers: from the first byte of a packet to its network header."""
+"""Parse link-layer headers, up to the network header."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ LINK_TYPES: dict[int, str] = {
     229: "ipv6",
     276: "linux_sll2",
 }
-"""The LINKTYPE_ numbers that are understood; 12 and 14 are what some systems write for raw IP."""
+"""The supported LINKTYPE_ numbers. Some systems write 12 or 14 for raw IP."""
 
 Network = tuple[int, int]
-"""Offset of a header, and the ethertype that says what it is."""
+"""The offset of a header, and its ethertype."""
 
 
 def network_layer(link_type: int, data: bytes) -> Network | str:
-    """The network header of a packet, or in a few words why it cannot be found."""
+    """Locate the network header of a packet, or return a short reason why it has none."""
     link = LINK_TYPES.get(link_type)
     if link is None:
         return f"link type {link_type}"
@@ -43,12 +43,12 @@ def network_layer(link_type: int, data: bytes) -> Network | str:
 
 
 def ethernet(data: bytes, offset: int) -> Network | str:
-    """The network header behind an Ethernet header at `offset`."""
+    """Locate the network header after the Ethernet header at `offset`."""
     return _after_tags(data, offset + 12)
 
 
 def ip_by_version(data: bytes, offset: int) -> Network | str:
-    """An IP header at `offset`; the address family of IPv6 differs between systems, its version nibble does not."""
+    """Identify the IP header at `offset` by its version nibble, because AF_INET6 differs between systems."""
     if len(data) <= offset:
         return _CUT
     version = data[offset] >> 4
@@ -56,9 +56,9 @@ def ip_by_version(data: bytes, offset: int) -> Network | str:
 
 
 def below_network(data: bytes, offset: int, ethertype: int) -> Network | str:
-    """The network header behind what an ethertype announces at `offset`.
+    """Skip the VLAN tags, MPLS labels (RFC 3032) or PPPoE header (RFC 2516) that `ethertype` announces at `offset`.
 
-    That are tags behind a header with an ethertype of its own, as SLL2 has, MPLS labels (RFC 3032), PPPoE (RFC 2516).
+    VLAN tags occur here after a link header with its own ethertype field, such as SLL2.
     """
     if ethertype in _VLAN_TAGS:
         return _after_tags(data, offset + 2)
@@ -72,7 +72,7 @@ def below_network(data: bytes, offset: int, ethertype: int) -> Network | str:
 
 
 def _after_tags(data: bytes, offset: int) -> Network | str:
-    """Step over 802.1Q and 802.1ad tags to the ethertype."""
+    """Skip 802.1Q and 802.1ad tags, up to the ethertype."""
     while len(data) >= offset + 2:
         ethertype = data[offset] << 8 | data[offset + 1]
         if ethertype not in _VLAN_TAGS:
@@ -82,7 +82,10 @@ def _after_tags(data: bytes, offset: int) -> Network | str:
 
 
 def _after_labels(data: bytes, offset: int) -> Network | str:
-    """Step over MPLS labels; the last one has its bottom-of-stack bit set, and nothing says what follows but itself."""
+    """Skip MPLS labels up to the bottom of the stack.
+
+    MPLS has no protocol field, so the payload is assumed to be IP.
+    """
     while len(data) >= offset + 4:
         bottom = data[offset + 2] & 1
         offset += 4

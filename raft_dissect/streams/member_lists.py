@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 SERVERS, TYPE_AT = 3, 4
 """The type of the response, and its offset in the message header."""
 _START = struct.Struct("<IIQ")
-"""Words of the body; type, schema and reserved bytes; number of members."""
+"""Body size in words; type, schema and reserved bytes; number of members."""
 _HEADER = _WORD = 8
 _MIN_MEMBER_WORDS = 2
 """An id and a short address."""
@@ -53,7 +53,7 @@ class MemberLists:
         self._emitted: dict[Endpoint, _Emitted] = {}
 
     def take(self, direction: Direction, position: int, data: bytes) -> MemberList | None:
-        """Take a segment's new data; return the list that it completes, unless that only repeats a recent one.
+        """Process a segment's new data, and return the list that it completes, unless that repeats a recent one.
 
         Callers may skip a segment that cannot start a response, unless `direction.in_member_list` is set.
         """
@@ -99,7 +99,7 @@ def response_size(content: bytes) -> int:
 
 def _decode(body: bytes) -> tuple[Member, ...] | None:
     """The members in a response body; None unless it is a valid configuration."""
-    from raft_dissect.wire.client_codec import decode_response  # start-up counts: few captures have a list
+    from raft_dissect.wire.client_codec import decode_response  # imported lazily: few captures have a list
     from raft_dissect.wire.client_table import ROLES
 
     try:

@@ -1,7 +1,7 @@
-"""What the network says of hosts beside TCP: addresses that nobody answers for, and errors that routers and hosts send.
+"""Derive `HostNotice` events from unanswered address resolution and from ICMP errors.
 
-ARP (RFC 826) and neighbour discovery (RFC 4861) ask who has an address, three times, a second apart; who gets an answer
-does not ask on. ICMP errors (RFC 792 and 4443) hold the beginning of the packet that they are about.
+ARP (RFC 826) and neighbour discovery (RFC 4861) send up to three requests a second apart, and stop at the first reply.
+ICMP errors (RFC 792 and 4443) quote the start of the packet that caused them.
 """
 
 from __future__ import annotations
@@ -31,39 +31,39 @@ _OF_SOURCE, _OF_TARGET = b"\x01\x01", b"\x02\x01"
 _SOLICITED = 0x40
 _MAX_NESTING = 8
 _MAX_ASKED = 1000
-"""Pairs of hosts of which one asks for the other; a scan of a network makes many."""
+"""Maximum tracked pairs of requester and target. A network scan creates many."""
 _ASKED_AGAIN_NS = 5_000_000_000
-"""Nanoseconds after which a request is not one more of the same."""
+"""A request after a longer pause starts a new series."""
 _COPY_NS = 500_000_000
-"""Nanoseconds within which the same request was captured at several points, as on each port of a bridge."""
-_IN_VAIN = 3
-"""Requests in a row that prove that none was answered."""
-_OF_IPV4: dict[int, HostNoticeKind] = {3: "rejected", 4: "too_big", 9: "rejected", 10: "rejected", 13: "rejected"}
-"""By code of "destination unreachable"; port unreachable (3) is how firewalls reject TCP, hosts answer with RST."""
-_OF_IPV6: dict[int, HostNoticeKind] = {1: "rejected", 4: "rejected", 5: "rejected", 6: "rejected"}
+"""Identical requests within this time are one request captured at several points, such as the ports of a bridge."""
+_UNANSWERED_REQUESTS = 3
+"""This many consecutive requests prove that none was answered."""
+_IPV4_KINDS: dict[int, HostNoticeKind] = {3: "rejected", 4: "too_big", 9: "rejected", 10: "rejected", 13: "rejected"}
+"""Notice kind by "destination unreachable" code. Port unreachable (3) means a firewall, since hosts send RST."""
+_IPV6_KINDS: dict[int, HostNoticeKind] = {1: "rejected", 4: "rejected", 5: "rejected", 6: "rejected"}
 
 
-class _Asking(NamedTuple):
+class _Resolution(NamedTuple):
     first: Place
     last: Place
     times: int
     heard_ns: int = 0
-    """When anything had last come from the host that is asked for, at the last request; 0 if nothing had."""
+    """When the target had last been seen, as of the latest request; 0 if never."""
 
 
 class Notices:
-    """Takes the packets that are not TCP; what they say of hosts goes into `events`."""
+    """Examines the non-TCP packets, and appends the resulting notices to `events`."""
 
     def __init__(self, events: list[Event], heard_ns: Callable[[bytes], int | None], observed: Observations) -> None:
-        """`heard_ns` says when anything last came from an address."""
+        """`heard_ns` returns when an address last sent anything."""
         self._events = events
         self._heard_ns = heard_ns
         self._observed = observed
-        self._asked: dict[tuple[str, str], _Asking] = {}  # by who asks, and for whom
-        self._asks_ns: dict[str, int] = {}  # when a host last asked for another: then it is there itself
+        self._asked: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
+        self._asks_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
 
     def look(self, packet: Packet) -> None:
-        """Take a packet."""
+        """Process a packet."""
         data = packet.data
         found = network_layer(packet.link_type, data)
         for _ in range(_MAX_NESTING):
@@ -85,7 +85,7 @@ class Notices:
             self._icmpv6(data[offset + 8 : offset + 24], data[offset + 40 :], place)
 
     def opened(self, packet: Packet) -> None:
-        """Take the first packet of a TCP connection. Its destination shows an ARP reply from before the capture."""
+        """Learn a MAC address from the first packet of a TCP connection, whose ARP reply may predate the capture."""
         data = packet.data
         found = network_layer(packet.link_type, data) if packet.link_type == _ETHERNET else None
         if found in ((_ETHERNET_HEADER, ETHERTYPE_IPV4), (_ETHERNET_HEADER, ETHERTYPE_IPV6)):
@@ -114,7 +114,7 @@ class Notices:
         if len(inner) < 24 or data[0] != 3 or inner[9] != _TCP:
             return
         ports = inner[(inner[0] & 15) * 4 :][:4]
-        kind = _OF_IPV4.get(data[1], "unreachable")
+        kind = _IPV4_KINDS.get(data[1], "unreachable")
         mtu = int.from_bytes(data[6:8], "big") if kind == "too_big" else None
         self._error(kind, by, inner[12:16], inner[16:20], ports, mtu, place)
 
@@ -130,7 +130,7 @@ class Notices:
         elif data[0] == _ADVERTISEMENT:
             self._answers(host_text(data[8:24]))
         elif data[0] in (1, 2) and len(data) >= 52 and data[14] == _TCP:
-            kind: HostNoticeKind = "too_big" if data[0] == 2 else _OF_IPV6.get(data[1], "unreachable")
+            kind: HostNoticeKind = "too_big" if data[0] == 2 else _IPV6_KINDS.get(data[1], "unreachable")
             mtu = int.from_bytes(data[4:8], "big") if kind == "too_big" else None
             self._error(kind, by, data[16:32], data[32:48], data[48:52], mtu, place)
 
@@ -147,27 +147,27 @@ class Notices:
         if len(ports) < 4:
             return
         host, port, asker = host_text(destination), int.from_bytes(ports[2:4], "big"), host_text(source)
-        # Routers from before RFC 1191 leave the size at 0.
+        # Routers that predate RFC 1191 leave the MTU at 0.
         self._events.append(HostNotice(kind, host, port, asker, host_text(by), place, place, 1, mtu or None))
 
     def _asks(self, by: bytes, address: bytes, place: Place) -> None:
         key = asker, target = host_text(by), host_text(address)
-        asking = self._asked.get(key)
-        if asking is not None and place.time_ns - asking.last.time_ns < _COPY_NS:
+        resolution = self._asked.get(key)
+        if resolution is not None and place.time_ns - resolution.last.time_ns < _COPY_NS:
             return
         self._asked.pop(key, None)
-        if asking is None or place.time_ns - asking.last.time_ns > _ASKED_AGAIN_NS:
-            asking = _Asking(place, place, 0)
-        before_ns = asking.heard_ns
+        if resolution is None or place.time_ns - resolution.last.time_ns > _ASKED_AGAIN_NS:
+            resolution = _Resolution(place, place, 0)
+        before_ns = resolution.heard_ns
         heard_ns = max(self._heard_ns(address) or 0, self._asks_ns.get(target, 0))
-        self._asked[key] = asking = _Asking(asking.first, place, asking.times + 1, heard_ns)
+        self._asked[key] = resolution = _Resolution(resolution.first, place, resolution.times + 1, heard_ns)
         self._asks_ns[asker] = place.time_ns
         if len(self._asked) > _MAX_ASKED:
             del self._asked[next(iter(self._asked))]
         if len(self._asks_ns) > _MAX_ASKED:
             del self._asks_ns[next(iter(self._asks_ns))]
-        if asking.times >= _IN_VAIN:
-            times = asking.first, place, asking.times
+        if resolution.times >= _UNANSWERED_REQUESTS:
+            times = resolution.first, place, resolution.times
             self._events.append(HostNotice("unresolved", target, None, asker, asker, *times, None, before_ns or None))
 
     def _answers(self, host: str) -> None:

@@ -1,4 +1,4 @@
-"""What is kept of a message's payload while it passes: changes always, all or its digests when they are asked for."""
+"""Collect a payload as it streams past: always its configuration entries, and on request its bytes or digests."""
 
 from __future__ import annotations
 
@@ -14,24 +14,24 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message
 
 MAX_KEPT = 64 * 1024 * 1024
-"""Bytes of one payload that are kept at most, unless somebody asks for more."""
+"""Default maximum size in bytes of a payload that is kept."""
 MAX_CHANGE = 1024 * 1024
-"""Bytes of the change entries of one message that are kept at most; a server of a configuration takes some 30."""
+"""Maximum bytes of configuration entries kept per message. Each server takes about 30."""
 _CHANGE = 3
 _WITH_DATA = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT)
 _LEAST_SAMPLE = 4096
-"""Bytes that a message takes at least from the room for samples, as each takes time; also one that is too large."""
+"""Minimum bytes charged to the sample budget per message, even one that does not fit, because each takes time."""
 _PREVIOUS_ENTRY = slice(8, 24)
-"""Its index and term in an AppendEntries header."""
+"""`prev_log_index` and `prev_log_term` in an AppendEntries header."""
 _FIRST_TYPE = 48
 """Offset of the first entry's type in an AppendEntries header: five words and the entry's term."""
 
 
 class PayloadConsumer(Protocol):
-    """Takes a payload that is too large to keep, piece by piece."""
+    """Receives a payload that is too large to keep, piece by piece."""
 
     def feed(self, data: bytes) -> None:
-        """Take the next bytes."""
+        """Process the next bytes."""
 
     def finish(self) -> None:
         """Called after the last byte, and only if none was missing."""
@@ -42,17 +42,17 @@ if TYPE_CHECKING:
 
 
 class Samples:
-    """Keeps the payloads of the first messages with entries, as far as there is room; what several are sent, once."""
+    """Selects the first payloads with entries, up to a budget. Copies sent to several followers are taken once."""
 
     __slots__ = ("_taken", "room")
 
     def __init__(self, room: int = 0) -> None:
         self.room = room
-        """Bytes that are left; 0 when no more are kept."""
+        """Remaining budget in bytes."""
         self._taken: set[bytes] = set()
 
     def take(self, message: Message) -> bool:
-        """Whether to keep the payload of this one."""
+        """Whether to keep the payload of `message`."""
         if not self.room or message.type != table.APPEND_ENTRIES or not message.payload_length:
             return False
         before = message.header[_PREVIOUS_ENTRY]
@@ -68,7 +68,7 @@ class PayloadSink:
     __slots__ = ("_change", "_changes", "_consumer", "_digests", "_hash", "_kept", "_message", "_offset", "_whole")
 
     def __init__(self, message: Message, keep: int, hashed: bool, digest: bool, large: LargePayloads | None) -> None:
-        """`keep` is how many bytes the payload may have to be kept."""
+        """`keep` is the maximum size in bytes of a payload that is kept."""
         self._message = message
         self._offset = 0
         self._whole = True
@@ -78,7 +78,7 @@ class PayloadSink:
         self._hash = _sha256() if hashed else None
         self._digests = Digests(_sizes(message)) if digest and message.type in _WITH_DATA else None
         self._changes = _changes(message)
-        self._change = 0  # number of the first of them that has not passed
+        self._change = 0  # index of the first change that is not complete yet
 
     def feed(self, data: bytes) -> None:
         if self._kept is not None:
@@ -102,7 +102,7 @@ class PayloadSink:
             self._change += 1
 
     def skip(self, size: int) -> None:
-        """Pass over bytes that the capture does not have."""
+        """Skip bytes that were not captured."""
         self._whole = False
         self._kept = self._consumer = None
         self._offset += size
@@ -110,7 +110,7 @@ class PayloadSink:
             self._digests.skip(size)
 
     def finish(self) -> None:
-        """Give the message what was kept, as far as it is whole."""
+        """Attach the collected data to the message, as far as it is complete."""
         message = self._message
         if self._whole and self._kept is not None:
             message.payload = bytes(self._kept)
@@ -126,7 +126,7 @@ class PayloadSink:
 
 
 class Digests:
-    """The CRC-32 of each part of a payload, of which pieces pass."""
+    """Computes the CRC-32 of each part of a payload incrementally."""
 
     __slots__ = ("_crc", "_done", "_left", "_sizes", "_torn")
 
@@ -134,7 +134,7 @@ class Digests:
         self._sizes = sizes
         self._done: list[int | None] = []
         self._crc = 0
-        self._torn = False  # whether something of the current part is missing
+        self._torn = False  # whether the current part has missing bytes
         self._left = self._sizes[0] if self._sizes else 0
 
     def feed(self, data: bytes) -> None:
@@ -164,13 +164,13 @@ class Digests:
         self._left = self._sizes[len(self._done)] if len(self._done) < len(self._sizes) else 0
 
     def digests(self) -> tuple[int | None, ...]:
-        """One for each part; None of those that are not whole."""
+        """Return the CRC of each part; None for incomplete parts."""
         missing: list[int | None] = [None] * (len(self._sizes) - len(self._done))
         return (*self._done, *missing)
 
 
 def _sha256() -> hashlib._Hash:
-    import hashlib  # here because few ask for it, and start-up counts
+    import hashlib  # imported lazily: hashes are rarely requested
 
     return hashlib.sha256()
 
@@ -178,7 +178,7 @@ def _sha256() -> hashlib._Hash:
 def sink_for(
     message: Message, keep: int, hashed: bool, digest: bool, large: LargePayloads | None = None
 ) -> PayloadSink | None:
-    """A sink when there is anything to keep, else None."""
+    """Return a sink for the message's payload, or None if nothing needs to be collected."""
     if not message.payload_length:
         if keep:
             message.payload = b""
@@ -188,7 +188,7 @@ def sink_for(
 
 
 def _sizes(message: Message) -> list[int]:
-    """Bytes of each entry, or of the snapshot."""
+    """Return the size in bytes of each entry, or of the snapshot."""
     if message.type == table.INSTALL_SNAPSHOT:
         return [message.payload_length or 0]
     return [entry.size for entry in message.entries]
@@ -201,7 +201,7 @@ def _has_change(message: Message) -> bool:
 
 
 def _changes(message: Message) -> list[tuple[int, int, int, bytearray]]:
-    """Of each change entry: where its data begins and ends in the payload, its number, and room for it."""
+    """Return (start, end, entry number, buffer) for each configuration entry in the payload."""
     changes = []
     offset = 0
     room = MAX_CHANGE

@@ -1,4 +1,4 @@
-"""Where messages go on in a stream of which framing was lost."""
+"""Resynchronize a stream that has lost framing, by searching for the next message."""
 
 from __future__ import annotations
 
@@ -15,62 +15,62 @@ if TYPE_CHECKING:
 
 _PREAMBLE = table.PREAMBLE_LENGTH
 _TERM = 8
-"""Bytes; every header begins with a term."""
+"""Size in bytes of the term, with which every header starts."""
 _TYPES, _VERSIONS = (
     b"".join(rb"\x%02x" % number for number in sorted(numbers))
     for numbers in (table.MESSAGE_NAMES.keys() - table.RESERVED, table.VERSIONS)
 )
 _PREAMBLE_PATTERN = re.compile(rb"(?=[%s]\0[%s]\0{5}.{4}\0{4})" % (_TYPES, _VERSIONS), re.DOTALL)
-"""Every place where a preamble that some release writes can begin, of a header below 4 GiB; cheap to search for."""
+"""Matches wherever a valid preamble with a header below 4 GiB can start. It is cheap to search for."""
 _ZEROS_AT = 3
 _PREAMBLE_ZEROS = bytes(5)
-"""What stands there in every preamble, and can be found much faster where there is none."""
+"""Zero bytes that every preamble has at `_ZEROS_AT`. Searching for them first is much faster."""
 _SHORT = frozenset(table.MESSAGE_NAMES) - {table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT}
-"""Messages of a few words without entries or configuration: little in them tells them from other numbers."""
+"""Short messages without entries or a configuration, which are hard to distinguish from arbitrary integers."""
 
 Judgement = Literal["none", "cut", "unconfirmed", "message"]
-"""What begins like a message is none, one whose header is cut, one if what follows agrees, or certainly one."""
+"""The verdict on a candidate: not a message, a truncated header, tentative until confirmed, or certain."""
 
 
 class Found(NamedTuple):
-    """What begins like a message at the start of the buffer."""
+    """A candidate message at the start of the buffer."""
 
     preamble: wire.Preamble
     judgement: Judgement
 
 
 class Search:
-    """Looks in a buffer for a message that is consistent in itself, and believes in it only when what follows fits too.
+    """Searches a buffer for a self-consistent message, and accepts it only if what follows fits too.
 
-    That is another preamble, or the end of a segment. A message of a few words could be any array of numbers (page
-    numbers of a database, for one), so another message that is consistent must follow it; in a stream that has shown to
-    be Raft a hole or the stream's end will do.
+    Another preamble or the end of a segment must follow. A short message could be any array of integers, such as
+    database page numbers, so it needs another consistent message after it. In a stream that is known to be Raft, a gap
+    or the end of the stream is enough.
     """
 
     __slots__ = ("_begin", "_buffer", "_gaps", "_hint", "_hint_term", "_judged", "cut_end", "skipped")
 
     def __init__(self, buffer: Buffer, gaps: Gaps) -> None:
         self._buffer = buffer
-        self._gaps = gaps  # they know whether the stream has shown to be Raft
-        self._begin = 0  # bytes of the buffer in which no message begins
-        self._judged = 0  # bytes of the header at the buffer's start that were found consistent
-        self._hint = -1  # position after the last segment that began like a message and was cut short
+        self._gaps = gaps  # also knows whether the stream is Raft
+        self._begin = 0  # leading bytes of the buffer that start no message
+        self._judged = 0  # header bytes of the candidate that passed the checks
+        self._hint = -1  # position after the last truncated segment that started like a message
         self._hint_term = b""  # its term
         self.cut_end = -1
-        """Position after what the snaplen has just cut off; -1 if it was something else that is missing."""
+        """Position after the bytes that the snaplen has just cut off; -1 if they are missing for another reason."""
         self.skipped = 0
-        """Bytes passed over since framing was lost."""
+        """Bytes skipped since framing was lost."""
 
     def begin(self, skipped: int = 0, known: int = 0) -> None:
-        """Look from the buffer's start on, but for the `known` first bytes; `skipped` were passed over before it."""
+        """Restart after the first `known` bytes of the buffer. `skipped` bytes were already skipped before it."""
         self._begin = known
         self._judged = 0
         self.skipped = skipped
 
     def next(self, final: bool) -> Found | None:
-        """Judge the next place where a message may begin, with which the buffer then begins; None to wait for more.
+        """Advance the buffer to the next candidate, and judge it; None if more bytes are needed.
 
-        `final` if the bytes after those in the buffer will not come.
+        `final` means that no more bytes will follow the buffer.
         """
         content = self._buffer.content
         zeros = content.find(_PREAMBLE_ZEROS, self._begin + _ZEROS_AT)
@@ -90,7 +90,7 @@ class Search:
         return Found(preamble, judgement)
 
     def follows(self, type_: int, end: int, final: bool) -> bool | None:
-        """Whether what stands at this place of the buffer agrees that a message ended there; None to wait."""
+        """Whether the bytes at buffer offset `end` confirm that a message ended there; None if more are needed."""
         if type_ not in _SHORT:
             return self._buffer.is_boundary(self._buffer.position + end) or self._preamble_follows(end, final)
         content = self._buffer.content
@@ -107,7 +107,7 @@ class Search:
         return None
 
     def _judge(self, preamble: wire.Preamble, final: bool) -> Judgement | None:
-        """What begins at the buffer's start; None to wait for more bytes."""
+        """Judge the candidate at the start of the buffer; None if more bytes are needed."""
         size = _PREAMBLE + preamble.header_length
         if preamble.header_length > MAX_SOUGHT_HEADER or not self._is_header_consistent(preamble, final):
             return "none"
@@ -123,25 +123,25 @@ class Search:
         return None if follows is None else "message" if follows else "none"
 
     def _is_header_consistent(self, preamble: wire.Preamble, final: bool) -> bool:
-        """Judge what there is of the header at the buffer's start: a short part first, and no part of it often."""
+        """Check the candidate's header in growing prefixes, rechecking a partial one only when it has doubled."""
         content = self._buffer.content
-        there = min(len(content) - _PREAMBLE, preamble.header_length)
-        if not final and there < min(preamble.header_length, self._judged * 2):
+        available = min(len(content) - _PREAMBLE, preamble.header_length)
+        if not final and available < min(preamble.header_length, self._judged * 2):
             return True
         size = 0
         while True:
-            size = min(max(size * 2, self._judged, FIRST_LOOK), there)
+            size = min(max(size * 2, self._judged, FIRST_LOOK), available)
             if not wire.is_consistent(preamble, bytes(content[_PREAMBLE : _PREAMBLE + size])):
                 return False
-            if size == there:
-                self._judged = there
+            if size == available:
+                self._judged = available
                 return True
 
     def _is_cut_header_believed(self) -> bool:
-        """Whether the header at the buffer's start, of which no more will come, is one.
+        """Whether to accept the truncated header at the start of the buffer.
 
-        It must be at the start of a segment that the snaplen cut. In a stream that has not shown to be Raft there must
-        have been another, in the segment just before or with the same term.
+        It must start a segment that the snaplen truncated. Unless the stream is known to be Raft, there must also have
+        been another such header, either in the previous segment or with the same term.
         """
         buffer = self._buffer
         if self.cut_end < 0 or not buffer.begins_segment:
@@ -154,7 +154,7 @@ class Search:
         return believed
 
     def _preamble_follows(self, end: int, final: bool) -> bool | None:
-        """Whether a preamble stands at this place of the buffer; None to wait for its end."""
+        """Whether a preamble starts at buffer offset `end`; None if more bytes are needed."""
         content = self._buffer.content
         preamble = wire.decode_preamble(content, end)
         if preamble is not None:

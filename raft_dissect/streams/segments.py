@@ -1,4 +1,4 @@
-"""From a captured packet to its TCP segment or IP fragment: headers, nothing kept between packets."""
+"""Parse a captured packet into a TCP segment or an IP fragment. No state is kept between packets."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _IPV6_FRAGMENT = 44
 _IPV4_LENGTH = 4
 _TCP = 6
 _MAX_NESTING = 8
-"""Headers before the TCP header that are stepped over: links, tunnels, labels."""
+"""Maximum link, tunnel and label headers before the TCP header."""
 _TCP_HEAD = struct.Struct(">IIBB")
 _IPV4_HEADER = struct.Struct(">BBHHHBBH")
 _IPV6_HEADER = struct.Struct(">IHBB")
@@ -45,19 +45,19 @@ class Segment(NamedTuple):
     flags: int
     """FIN, SYN, RST and ACK bits of the TCP header."""
     data: bytes
-    """What was captured of the payload."""
+    """The captured part of the payload."""
     length: int
-    """Bytes of payload on the wire; more than `len(data)` when the snaplen cut the packet."""
+    """Payload size on the wire. It exceeds `len(data)` if the snaplen truncated the packet."""
     packet: bytes
-    """The packet that it is in, for those who must look at the header once more."""
+    """The whole packet, for access to further header fields."""
     tcp: int
-    """Where in the packet the TCP header begins."""
+    """Offset of the TCP header in the packet."""
     identification: int
-    """Of the IPv4 packet, which Linux counts up with each packet of a connection; 0 when there is none."""
+    """The IPv4 identification, which Linux increments for each packet of a connection; 0 if there is none."""
 
     @property
     def window(self) -> int | None:
-        """As the header says it, before any scaling; None when the snaplen cut it off."""
+        """The unscaled receive window; None if the snaplen cut it off."""
         field = self.packet[self.tcp + 14 : self.tcp + 16]
         return int.from_bytes(field, "big") if len(field) == 2 else None
 
@@ -71,12 +71,12 @@ class Segment(NamedTuple):
 
     @property
     def is_synthesized(self) -> bool:
-        """Whether it is certainly made from a system call: such data, FIN and RST lack the ACK flag."""
+        """Whether it was certainly synthesized from a system call: such data, FIN and RST lack the ACK flag."""
         return not self.flags & (SYN | ACK) and self.has_synthesized_header
 
     @property
     def stamp(self) -> int:
-        """The sender's clock in the timestamps option where it stands alone, as Linux writes it; NO_STAMP otherwise."""
+        """The TCP timestamp value, if that is the only option, as Linux normally writes it; otherwise NO_STAMP."""
         option = self.packet[self.tcp + 20 : self.tcp + 28]
         alone = self.packet[self.tcp + 12] >> 4 == _STAMPED_WORDS and option[:4] == _STAMP_OPTION
         return int.from_bytes(option[4:], "big") if alone and len(option) == 8 else NO_STAMP
@@ -115,17 +115,17 @@ class Fragment(NamedTuple):
     """One fragment of an IP packet as it was captured."""
 
     key: bytes
-    """What all fragments of a packet have in common: hosts, identification and, with IPv4, the protocol."""
+    """Identifies the fragmented packet: hosts, identification and, for IPv4, the protocol."""
     header: bytes
-    """The IP header; that of IPv6 without its extension headers, and with the protocol of what is fragmented."""
+    """The IP header. For IPv6 it excludes extension headers, and names the protocol of the fragmented payload."""
     offset: int
-    """Bytes of the packet's payload before this fragment."""
+    """Offset of this fragment in the packet's payload."""
     more: bool
-    """Whether others come after it."""
+    """The "more fragments" flag."""
     data: bytes
-    """What was captured of it."""
+    """The captured part of the fragment's payload."""
     length: int
-    """Bytes of it on the wire."""
+    """Payload size on the wire."""
 
 
 def reverse_key(key: bytes) -> bytes:
@@ -134,7 +134,7 @@ def reverse_key(key: bytes) -> bytes:
 
 
 def host_of(key: bytes) -> bytes:
-    """The address that a direction comes from."""
+    """Return the source address of a direction."""
     return key[: (len(key) - 4) // 2]
 
 
@@ -144,7 +144,7 @@ def ports_of(key: bytes) -> tuple[int, int]:
 
 
 def endpoints_of(key: bytes) -> tuple[Endpoint, Endpoint]:
-    """Source and destination of a direction; all connections of a host share the text of its address."""
+    """Return the source and destination of a direction. Host strings are interned to save memory."""
     host = (len(key) - 4) // 2
     source_port, destination_port = ports_of(key)
     return (
@@ -154,7 +154,7 @@ def endpoints_of(key: bytes) -> tuple[Endpoint, Endpoint]:
 
 
 def ip_header(hosts: bytes, length: int, identification: int = 0) -> bytes:
-    """A header before a TCP segment of so many bytes; its length is 0 if too large, as before the card cuts it."""
+    """Build an IP header for a TCP segment of `length` bytes. An oversized length is written as 0, as with offload."""
     if len(hosts) > 2 * _IPV4_LENGTH:
         return _IPV6_HEADER.pack(6 << 28, length if length <= _LARGEST else 0, _TCP, _TTL) + hosts
     total = length + _IPV4_HEADER.size + len(hosts)
@@ -165,13 +165,13 @@ def host_text(host: bytes) -> str:
     """An address in its usual text form."""
     if len(host) == _IPV4_LENGTH:
         return ".".join(map(str, host))
-    import socket  # here because few captures have IPv6, and start-up counts
+    import socket  # imported lazily: few captures have IPv6
 
     return socket.inet_ntop(socket.AF_INET6, host)
 
 
 def decode_segment(packet: Packet) -> Segment | Fragment | str:
-    """The TCP segment of a packet, or the IP fragment that it is, or in a few words why there is none to be read."""
+    """Return the packet's TCP segment or IP fragment, or a short reason why it has neither."""
     data, end = packet.data, packet.original_length
     found: Segment | Fragment | Network | str = network_layer(packet.link_type, data)
     for _ in range(_MAX_NESTING):
@@ -198,7 +198,7 @@ def _ipv4(data: bytes, offset: int, original_length: int) -> Segment | Fragment 
     if data[offset + 9] != _TCP:
         return inside(data[offset + 9], data, offset + header_length)
     total = data[offset + 2] << 8 | data[offset + 3]
-    # Segments that the network card will cut are captured with a length of 0: then all that is left belongs to them.
+    # With segmentation offload the length field is 0, and the segment extends to the end of the packet.
     end = offset + total if total else original_length
     identification = data[offset + 4] << 8 | data[offset + 5]
     return _tcp(data, offset + header_length, end, data[offset + 12 : offset + 20], identification)
@@ -233,7 +233,7 @@ def _ipv6(data: bytes, offset: int, original_length: int) -> Segment | Fragment 
 
 
 def _ipv6_fragment(data: bytes, outer: int, offset: int, end: int) -> Fragment | str:
-    """RFC 8200, section 4.5; a fragment that is all of its packet is one too (RFC 6946), and complete with itself."""
+    """RFC 8200, section 4.5. An atomic fragment (RFC 6946) is returned as a fragment that is already complete."""
     start = offset + 8
     if len(data) < start:
         return "cut IP header"
@@ -245,7 +245,7 @@ def _ipv6_fragment(data: bytes, outer: int, offset: int, end: int) -> Fragment |
 
 
 def _tcp(data: bytes, offset: int, end: int, hosts: bytes, identification: int) -> Segment | str:
-    """The segment at `offset`; `end` is where the IP packet ends on the wire, before any link-layer padding."""
+    """Parse the segment at `offset`. `end` is the end of the IP packet on the wire, before link-layer padding."""
     if len(data) < offset + 14:
         return "cut TCP header"
     sequence, acknowledgement, words, flags = _TCP_HEAD.unpack_from(data, offset + 4)

@@ -1,4 +1,4 @@
-# The types of what speakers.py defines, for its compiled form.
+# C types for the compiled build of speakers.py.
 
 import cython
 

@@ -1,7 +1,7 @@
-"""One side of a client's connection: puts together the messages that it says.
+"""Assemble the messages of one direction of a client connection.
 
-Requests and responses alternate. So a message begins where its sender begins to speak, which is how framing is found in
-a connection that began before the capture, and behind missing bytes.
+Requests and responses alternate, so a message starts wherever its sender starts sending. That restores framing after a
+gap, and in a connection that began before the capture.
 """
 
 from __future__ import annotations
@@ -27,11 +27,11 @@ _HEAD = CLIENT_HEAD_LENGTH
 _WORD = 8
 _unpack_head = HEAD.unpack_from
 _COST = 512
-"""Bytes that a message costs beside its body while it waits."""
+"""Overhead in bytes charged for each queued message."""
 
 
 class Speaker:
-    """One side of a connection: puts its messages together."""
+    """Assembles the messages that one side of a connection sends."""
 
     __slots__ = (
         "_begun",
@@ -56,36 +56,36 @@ class Speaker:
         self.connection = connection
         self.peer = self
         self.heard: deque[ClientMessage] = deque()
-        """Whole messages that are not paired yet."""
+        """Complete messages that have not been paired yet."""
         self.heard_bytes = 0
         self.oversized: ClientMessage | None = None
-        """The last message that was truncated at `MAX_BODY`, until somebody has reported it."""
-        self._in_step = False  # whether the next byte is known to begin a message
-        self._head = b""  # of the next message, as long as its end is missing
-        self._begun = 0  # number of the packet with its first byte
+        """The last message that was truncated at `MAX_BODY`, until it has been reported."""
+        self._in_step = False  # whether the next byte is known to start a message
+        self._head = b""  # incomplete header of the next message
+        self._begun = 0  # order of the packet with its first byte
         self._first: Place
-        self._position = -1  # of that byte
-        self._message: ClientMessage | None = None  # whose body is coming
+        self._position = -1  # stream position of that byte
+        self._message: ClientMessage | None = None  # the message whose body is being received
         self._parts: list[bytes] = []
-        self._size = 0  # bytes in them
-        self._remaining = 0  # bytes of the body that are still to come
+        self._size = 0  # total bytes in `_parts`
+        self._remaining = 0  # body bytes still expected
 
     @property
     def held(self) -> int:
-        """Bytes that wait for others; a request that waits for its response is not worth counting."""
+        """Number of buffered bytes. A single request that awaits its response is not counted."""
         return self._size + (self.heard_bytes if len(self.heard) > 1 else 0)
 
     def data(self, chunk: Chunk) -> None:
-        """Take the next bytes."""
+        """Process the next bytes."""
         if not self.take(chunk.position, chunk.data, chunk.order, chunk.place):
             self._pieces(chunk)
 
     def take(self, position: int, content: bytes, order: int, place: Place) -> bool:
-        """Take the next bytes if they are a whole message, or its head or body alone, as nearly always."""
+        """Consume the bytes if they are exactly one message, header or body. Return whether they were."""
         size = len(content)
         message = self._message
         if len(self.heard) > 1:
-            return False  # much may wait
+            return False  # a backlog needs the engine's memory limits
         if message is not None:
             if size != self._remaining or self._size or message.missing:
                 return False
@@ -102,17 +102,17 @@ class Speaker:
         message.position = position
         if size > _HEAD:
             self._whole(message)
-        else:  # Go sends the body in a packet of its own
+        else:  # Go sends the body in a separate packet
             self._message, self._remaining = message, words * _WORD
         return True
 
     def hole(self, size: int, place: Place) -> None:
-        """Know that so many bytes are missing here."""
+        """Record that the next `size` bytes are missing."""
         message = self._message
         if message is None or size > self._remaining:
             self._lose()
             return
-        message.missing += self._remaining  # nothing behind the hole can be found
+        message.missing += self._remaining  # the body after the gap cannot be parsed
         self._remaining -= size
         message.missing -= self._remaining
         message.tail = b""
@@ -120,13 +120,13 @@ class Speaker:
             self._complete(message.ended, place)
 
     def give_up(self) -> None:
-        """Drop what waits for others."""
+        """Drop all buffered data."""
         self._lose()
         self.heard.clear()
         self.heard_bytes = 0
 
     def take_heard(self) -> ClientMessage:
-        """Take the first message that was not paired yet."""
+        """Remove and return the oldest unpaired message."""
         message = self.heard.popleft()
         self.heard_bytes -= len(message.body) + _COST
         return message
@@ -152,7 +152,7 @@ class Speaker:
                 self._complete(order, place)
 
     def _begin(self) -> bool:
-        """Begin the message whose head is there, if it is one."""
+        """Start a message from the buffered header, and return whether the header is valid."""
         words, type_, schema, extra = HEAD.unpack(self._head)
         self._head = b""
         if not _can_begin(words, type_, schema, extra):
@@ -185,7 +185,7 @@ class Speaker:
         self._whole(message)
 
     def _whole(self, message: ClientMessage) -> None:
-        """Take a message, if it is one: what begins in the midst of a stream must be sound."""
+        """Queue a complete message. Until framing is established, it must also decode."""
         if not self._in_step and not message.missing and not (is_request(message) or is_response(message)):
             return
         self._in_step = True
@@ -200,19 +200,19 @@ class Speaker:
         self._remaining = 0
 
     def _lose(self) -> None:
-        """The next message begins at some later segment."""
+        """Lose framing. The next message must start with a later segment."""
         self._drop()
         self._head = b""
         self._in_step = False
 
 
 def _can_begin(words: int, type_: int, schema: int, extra: int) -> bool:
-    """Whether a message can have this head."""
+    """Whether a message can have this header."""
     return words > 0 and type_ in _TYPES and schema in _SCHEMAS and not extra
 
 
 def is_request(message: ClientMessage) -> bool:
-    """Whether a message decodes to its last byte as a request."""
+    """Whether a message decodes completely as a request."""
     return _decodes(decode_request, message)
 
 

@@ -1,4 +1,4 @@
-"""What a stream engine has seen."""
+"""Counters of the stream engine."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from collections import Counter
 
 
 class Statistics:
-    """What an engine has seen, for the reader to judge how much of the traffic was understood."""
+    """Counts of what an engine has processed, which show how much of the traffic was understood."""
 
     __slots__ = (
         "bytes",
@@ -28,23 +28,23 @@ class Statistics:
         self.bytes = 0
         """Captured bytes."""
         self.cut_packets = 0
-        """Packets of which the snaplen cut the end."""
+        """Packets truncated by the snaplen."""
         self.first_ns: int | None = None
         self.last_ns: int | None = None
         self.gaps = 0
         self.malformed = 0
         self.unfinished = 0
         self.skipped: Counter[str] = Counter()
-        """Packets that are not TCP or could not be read, by reason."""
+        """Packets that are not TCP or could not be parsed, by reason."""
         self.streams: Counter[str] = Counter()
-        """Connections with payload by what they are: raft, dqlite_client, http, tls, unknown."""
+        """Connections with payload, by protocol: raft, dqlite_client, http, tls, unknown."""
         self.tls_ports: Counter[int] = Counter()
-        """Those with TLS by the port that they go to."""
+        """TLS connections by destination port."""
         self.raft_ports: set[int] = set()
-        """Where those with Raft go to."""
+        """The destination ports of Raft connections."""
 
     def begin_anew(self) -> None:
-        """Count from here on."""
+        """Reset all counters."""
         self.packets = self.bytes = self.cut_packets = self.gaps = self.malformed = self.unfinished = 0
         self.first_ns = self.last_ns = None
         for counted in (self.skipped, self.streams, self.tls_ports, self.raft_ports):

@@ -16,14 +16,14 @@ if TYPE_CHECKING:
 
 CHANGE_CIPHER, ALERT, HANDSHAKE, APPLICATION_DATA = 20, 21, 22, 23
 ENCRYPTED_ALERT = 19
-"""Bytes of an alert in TLS 1.3: two bytes, the content type and a tag."""
+"""Size in bytes of an alert in TLS 1.3: two bytes, the content type and a tag."""
 _CLEAR_ALERT = 2
 _FINISHED = (53, 69)
-"""Bytes of a Finished record in TLS 1.3, with SHA-256 and with SHA-384."""
+"""Sizes in bytes of a Finished record in TLS 1.3, with SHA-256 and with SHA-384."""
 _EMPTY = 100
 """A Certificate record up to this size holds no certificate."""
 _MAX_MESSAGES = 16 * 1024
-"""Bytes of clear-text handshake messages that are kept for each side; the certificate comes early."""
+"""Maximum bytes of plaintext handshake messages kept per side. The certificate comes early."""
 _VERIFIED_NS = 2_000_000_000
 """A TLS 1.3 server rejects a client's certificate within this time. A later alert is `close_notify`."""
 
@@ -48,10 +48,10 @@ class Handshake:
         """By whether the client sent them."""
         self._is_ciphered = {True: False, False: False}
         self._certificate_ns = self._certificate_size = 0
-        """When a TLS 1.3 client sent its Certificate message, and the bytes of that record."""
+        """When a TLS 1.3 client sent its Certificate message, and the size of that record."""
 
     def record(self, by_client: bool, kind: int, size: int, body: bytes, place: Place) -> None:
-        """Take the next record of either side. `body` is what was captured of a record in clear text."""
+        """Process the next record of either side. `body` is the captured part of a plaintext record."""
         if kind == APPLICATION_DATA:
             self._encrypted(by_client, size, place)
         elif kind == CHANGE_CIPHER:

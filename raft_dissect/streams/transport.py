@@ -1,9 +1,9 @@
-"""What TCP did on a connection beside carrying bytes: how it began and ended, what was sent again, how long it took.
+"""Detect TCP-level events: connection set-up and teardown, retransmissions, zero windows and round-trip times.
 
-The same packet is in a capture twice when it was captured at two points, or mirrored twice, so bytes that come again
-were not always sent again. Linux, on which all C-Raft servers run, counts the packets of each connection in the
-identification of their IPv4 headers, and sends its clock along in TCP's timestamps: what was sent again is later than
-the last packet in one of the two, and a copy is not. Where there is neither, only a long time can tell.
+A packet appears twice if it was captured at two points or mirrored twice, so repeated bytes are not always a
+retransmission. C-Raft servers run on Linux, which increments the IPv4 identification for each packet of a connection
+and sends TCP timestamps. A retransmission advances one of the two, and a capture duplicate does not. If neither is
+available, only a long delay identifies a retransmission.
 """
 
 from __future__ import annotations
@@ -21,32 +21,32 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event
 
-_SENT_AGAIN_NS = 200_000_000
-"""The shortest time after which Linux sends again without being asked; copies of a packet are closer together."""
+_MIN_RTO_NS = 200_000_000
+"""Linux's minimum retransmission timeout. Capture duplicates are closer together."""
 _UNANSWERED_NS = 1_000_000_000
-"""RFC 6298, section 2: a SYN has this long to be answered before it is sent again."""
+"""The initial retransmission timeout of a SYN (RFC 6298, section 2)."""
 _ASKING_NS = 4_000_000_000
-"""Nanoseconds from the first SYN to a later one after which nobody answers for longer than the network loses some."""
+"""If SYNs go unanswered for this long, ordinary packet loss no longer explains it."""
 _NEXT_ATTEMPT_NS = 5_000_000_000
-"""A SYN is sent again as long after the last one as that was after the first, and a second more.
+"""Slack when predicting the second next SYN.
 
-So the one after the next comes four times as long after the first as the last one, and three seconds; two are for
-delays.
+The retransmission interval doubles. If the latest SYN came `t` after the first, the second next comes at 4t + 3 s. Two
+more seconds allow for delays.
 """
 _IDENTIFICATIONS = 1 << 16
 _STAMPS = 1 << 32
 
 
 class Unacknowledged:
-    """A segment that was sent again, as its acknowledgement did not come."""
+    """A segment that was retransmitted and has not been acknowledged yet."""
 
     __slots__ = ("begin", "is_told", "since", "stamp", "times")
 
     def __init__(self, begin: int, since: Place, stamp: int) -> None:
         self.begin = begin
-        """Position of its first byte. The last segment may be tried first, and then all that came before it."""
+        """Position of its first byte. It can move back, because a tail loss probe resends the last segment first."""
         self.since = since
-        """When it was sent first."""
+        """Its first transmission."""
         self.stamp = stamp
         """TCP timestamp of its first retransmission."""
         self.times = 1
@@ -54,19 +54,19 @@ class Unacknowledged:
 
 
 class Shut(NamedTuple):
-    """A window of zero: a receiver takes no more."""
+    """A zero window advertised by a receiver."""
 
     last: tuple[int, int]
-    """Identification and stamp of the last segment that says so."""
+    """IP identification and TCP timestamp of the latest zero-window segment."""
     place: Place
     """That segment."""
     acknowledgement: int
     times: int
-    """How many segments said so and acknowledged no more than the first, so that the window has not been open."""
+    """Consecutive zero-window segments with the same acknowledgement, so that the window never opened."""
 
 
 class Transport:
-    """Watches the packets that need a closer look; what it sees goes into `events` and into the streams."""
+    """Examines the packets that the fast path rejects, and records the results in `events` and in the streams."""
 
     def __init__(self, events: list[Event], observer: Observer) -> None:
         self._events = events
@@ -75,7 +75,7 @@ class Transport:
         """Whether any payload was acknowledged: a capture of one direction shows that nothing ever is."""
 
     def answers(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """See what a packet says about how its connection begins; only asked for SYNs, and until one is answered."""
+        """Track the TCP handshake. Called only for SYNs, and for other packets until a SYN is answered."""
         connection = direction.connection
         client = connection.client
         if segment.flags & SYN and not segment.flags & ACK:
@@ -92,7 +92,7 @@ class Transport:
             self._events.append(event)
 
     def asks_after_refusal(self, direction: Direction, segment: Segment, place: Place) -> bool:
-        """Whether a SYN was sent again although it was refused: that has not reached the client, so it goes on."""
+        """Whether a SYN was retransmitted after a refusal, which means that the RST did not reach the client."""
         if not segment.flags & SYN or segment.flags & ACK or direction.connection.client is not direction:
             return False
         was_refused = direction.connection.answered and direction.stream.opening is None
@@ -108,7 +108,7 @@ class Transport:
         connection.again = place
         connection.attempts += 1
         _remember(direction, segment)
-        if _is_asked_in_vain(connection):
+        if _is_syn_overdue(connection):
             heard_ns = direction.peer.host.heard_ns
             event = TransportEvent(
                 direction.stream, "asking", connection.asked, place, connection.attempts, heard_ns=heard_ns
@@ -117,17 +117,17 @@ class Transport:
 
     def _answered(self, connection: Connection, client: Direction, place: Place) -> None:
         connection.answered = True
-        if _is_asked_in_vain(connection):
+        if _is_syn_overdue(connection):
             event = TransportEvent(client.stream, "answered", connection.asked, place, connection.attempts)
             self._events.append(event)
 
     def acknowledges(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """Take a segment that acknowledges what this direction has sent."""
+        """Process a segment that acknowledges data of `direction`."""
         acknowledgement = segment.acknowledgement
         self._sees_acknowledgements |= direction.stream.segments > 0
         if direction.timed != UNKNOWN and (acknowledgement - direction.timed) % _STAMPS < _STAMPS // 2:
             if direction.reassembly.is_overdue:
-                direction.give_up_timing()  # the first acknowledgement may be missing, as what is acknowledged is
+                direction.give_up_timing()  # the first ACK may be missing from the capture, like its data
             else:
                 direction.end_timing(place.time_ns)
         waits = direction.unacknowledged
@@ -149,7 +149,7 @@ class Transport:
                 )
 
     def unconfirmed(self, direction: Direction) -> None:
-        """Take a connection whose only captured packet is one segment, a second after that.
+        """Report a connection whose only captured packet is one segment, a second after that segment.
 
         After a long outage TCP retransmits so rarely that a short capture holds a single attempt.
         """
@@ -164,7 +164,7 @@ class Transport:
             self._events.append(TransportEvent(stream, "unacknowledged", place, place, 1, size, heard_ns))
 
     def data(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
-        """Take a segment with data, before its bytes are, and before it is the last one of its direction."""
+        """Process a data segment. Must be called before reassembly, and before `direction.last` is updated."""
         reassembly = direction.reassembly
         end = position + segment.length
         if segment.is_synthesized:
@@ -176,11 +176,11 @@ class Transport:
             if place.time_ns >= direction.timed_from:
                 direction.begin_timing(end, place.time_ns)
                 direction.timed_frame, direction.timed_file = place.frame, place.file
-        elif segment.length > 1 or position != reassembly.next - 1:  # else it keeps the connection alive
+        elif segment.length > 1 or position != reassembly.next - 1:  # otherwise it is a keep-alive probe
             self._out_of_order(direction, segment, position, place)
 
-    def _sent_again(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
-        """A segment was sent again that may still be without an acknowledgement."""
+    def _retransmitted(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
+        """Record a retransmission of data that may still be unacknowledged."""
         size = segment.length
         direction.segments_at_loss += bool(direction.segments_at_loss)  # the loss rate counts each segment once
         if position + size <= direction.reassembly.acknowledged:
@@ -200,14 +200,14 @@ class Transport:
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
             waits.is_told = True
             host = direction.peer.host
-            if host.heard_ns < waits.since.time_ns + _SENT_AGAIN_NS:
+            if host.heard_ns < waits.since.time_ns + _MIN_RTO_NS:
                 host.back_ns = 0
             self._events.append(
                 TransportEvent(direction.stream, "unacknowledged", waits.since, place, waits.times, size, host.heard_ns)
             )
 
     def _unheard(self, direction: Direction, place: Place) -> None:
-        """A segment was sent again that had been acknowledged: that does not arrive, though nothing is smaller."""
+        """Record a retransmission of acknowledged data: even the ACK, the smallest packet, does not get through."""
         if place.time_ns - direction.last_ns >= _UNANSWERED_NS:
             self._events.append(TransportEvent(direction.stream, "unheard", direction.last, place))
 
@@ -218,7 +218,7 @@ class Transport:
             direction, segment, position
         )
         if later and not is_new:
-            self._sent_again(direction, segment, position, place)
+            self._retransmitted(direction, segment, position, place)
         if later is not False and position < direction.timed:
             direction.give_up_timing()
         if later or (is_new and later is None):
@@ -230,7 +230,7 @@ class Transport:
             self._events.append(TransportEvent(direction.stream, "retransmission", place, place))
 
     def window(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """See whether a segment says that its sender takes no more, and is not a copy of the last that did."""
+        """Record a zero window, unless the segment is a capture duplicate of the previous one."""
         if segment.window != 0 or segment.flags & (SYN | FIN | RST):
             return
         shut, times = direction.shut, 1
@@ -247,13 +247,13 @@ class Transport:
             self._events.append(TransportEvent(waiting.stream, "untaken", place, place))
 
     def ends(self, connection: Connection, segment: Segment, place: Place) -> None:
-        """Take a segment with FIN or RST."""
+        """Process a segment with FIN or RST."""
         if connection.ended_as is None:
             connection.ended_as = "reset" if segment.flags & RST else "closed", place
         self.ended(connection)
 
     def ended(self, connection: Connection) -> None:
-        """Tell how a connection ended, as soon as it is known to carry Raft."""
+        """Report how a connection ended, as soon as it is known to carry Raft."""
         if connection.ended_as is None or connection.ending:
             return
         kind, place = connection.ended_as
@@ -263,12 +263,12 @@ class Transport:
                 self._events.append(TransportEvent(direction.stream, kind, place, place))
 
     def given_up_ns(self, connection: Connection) -> int:
-        """When whoever asks for a connection would have asked twice more, of which the capture may lack one."""
+        """Return the time by which the client would have sent two more SYNs. The capture may miss one."""
         first, last = connection.asked.time_ns, connection.again.time_ns
         return first + 4 * (last - first) + _NEXT_ATTEMPT_NS
 
     def over(self, connection: Connection, now: int) -> None:
-        """Nothing more will come on a connection."""
+        """Finish a connection, and report it if its SYN was never answered."""
         client = connection.client
         if client is None or connection.answered or now - connection.again.time_ns < _UNANSWERED_NS:
             return
@@ -296,8 +296,8 @@ def _was_spurious(waits: Unacknowledged, acknowledging: Segment) -> bool:
     return is_for_original or acknowledging.reports_duplicate
 
 
-def _is_asked_in_vain(connection: Connection) -> bool:
-    """Whether SYNs were sent for so long that `asking` is told of them."""
+def _is_syn_overdue(connection: Connection) -> bool:
+    """Whether SYNs have gone unanswered for long enough to report `asking`."""
     return connection.again.time_ns - connection.asked.time_ns >= _ASKING_NS
 
 
@@ -306,7 +306,7 @@ def _last_of(direction: Direction) -> tuple[int, int]:
 
 
 def _remember(direction: Direction, segment: Segment) -> None:
-    """Know how to tell what is sent after this segment."""
+    """Store the segment's identification or timestamp, to recognize later transmissions."""
     if segment.identification:
         direction.identification = segment.identification
     else:
@@ -314,19 +314,19 @@ def _remember(direction: Direction, segment: Segment) -> None:
 
 
 def _is_later(segment: Segment, last: tuple[int, int], last_place: Place, place: Place) -> bool | None:
-    """Whether a segment was sent after the one with this identification and stamp; None when that cannot be told."""
+    """Whether a segment was sent after the one with the identification and timestamp `last`; None if unknown."""
     identification, stamp = last
     if segment.identification and identification:
         return 0 < (segment.identification - identification) % _IDENTIFICATIONS < _IDENTIFICATIONS // 2
     if segment.stamp != NO_STAMP and stamp != NO_STAMP:
         return 0 < (segment.stamp - stamp) % _STAMPS < _STAMPS // 2
-    return True if place.file == last_place.file and place.time_ns - last_place.time_ns >= _SENT_AGAIN_NS else None
+    return True if place.file == last_place.file and place.time_ns - last_place.time_ns >= _MIN_RTO_NS else None
 
 
 def _is_part(direction: Direction, segment: Segment, position: int) -> bool:
-    """Whether a segment may be a part of the last packet, which was captured before the network card had cut it.
+    """Whether a segment may be a piece of the previous packet, which was captured before segmentation offload.
 
-    Each part counts the identification up by one.
+    Each piece increments the identification by one.
     """
     if not segment.identification or not direction.identification:
         return False

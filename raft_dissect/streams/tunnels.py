@@ -9,9 +9,9 @@ _UDP = 17
 _IPV6_IN_IP = 41
 _GRE = 47
 _ETHERNET = 0x6558
-"""Transparent Ethernet bridging, as GRE and Geneve call a whole Ethernet frame."""
+"""Transparent Ethernet bridging: the protocol type of an Ethernet frame in GRE and Geneve."""
 _VXLAN_PORTS = (4789, 8472)
-"""RFC 7348, and what Linux uses unless it is told otherwise: Flannel, Cilium, Ubuntu's fan."""
+"""The port of RFC 7348, and Linux's default, which Flannel, Cilium and Ubuntu's fan use."""
 _GENEVE_PORT = 6081
 _GTP_PORT = 2152
 _TZSP_PORT = 37008
@@ -21,7 +21,7 @@ _VXLAN_LENGTH = 8
 
 
 def inside(protocol: int, data: bytes, offset: int) -> Network | str:
-    """The inner network header of what an IP packet carries at `offset`, or in a few words what it is instead."""
+    """Locate the inner network header of a tunnel at `offset`, or return a short description of the payload."""
     if protocol == _IPV4_IN_IP:
         return offset, ETHERTYPE_IPV4
     if protocol == _IPV6_IN_IP:
@@ -36,14 +36,14 @@ def inside(protocol: int, data: bytes, offset: int) -> Network | str:
             return _geneve(data, offset + _UDP_LENGTH)
         if port == _GTP_PORT:
             return "GTP"
-        # Clients may have this port as well, and get answers there.
+        # A client can also use this port as its source port, and receive replies on it.
         if port == _TZSP_PORT and data[offset + _UDP_LENGTH : offset + _UDP_LENGTH + 1] == bytes([_TZSP_VERSION]):
             return "TZSP"
     return f"IP protocol {protocol}"
 
 
 def _gre(data: bytes, offset: int) -> Network | str:
-    """RFC 2784 and 2890: checksum, key and sequence number are there when their bits say so."""
+    """RFC 2784 and 2890: checksum, key and sequence number are present if their flags are set."""
     if len(data) < offset + 4:
         return "cut GRE header"
     flags = data[offset]
@@ -52,7 +52,7 @@ def _gre(data: bytes, offset: int) -> Network | str:
 
 
 def _geneve(data: bytes, offset: int) -> Network | str:
-    """RFC 8926: options in units of 4 bytes, then what the protocol type says."""
+    """RFC 8926: options in units of 4 bytes, followed by the payload of the given protocol type."""
     if len(data) < offset + 8:
         return "cut Geneve header"
     length = 8 + (data[offset] & 0x3F) * 4

@@ -1,4 +1,4 @@
-# The types of what turns.py defines, for its compiled form.
+# C types for the compiled build of turns.py.
 
 import cython
 

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 
 COMPILED = not __file__.endswith(".py")
 
-# What stands here under a name of its own is a C constant in the compiled build.
+# These module-level names are C constants in the compiled build.
 _LONG_WAIT = 100_000_000
-"""Nanoseconds."""
+"""Initial threshold for a long wait, in nanoseconds."""
 _LONG_NS, _MAX_TEXT = client_activity.LONG_NS, client_activity.MAX_TEXT
 _HEAD, _TYPE_AT = 8, 4
 _OPEN, _PREPARE = REQUEST_TYPES["OPEN"], REQUEST_TYPES["PREPARE"]
@@ -30,14 +30,14 @@ _EXEC, _QUERY = REQUEST_TYPES["EXEC"], REQUEST_TYPES["QUERY"]
 _EXEC_SQL = REQUEST_TYPES["EXEC_SQL"]
 _FAILURE, _DB, _STMT, _RESULT, _ROWS = 0, 4, 5, 6, 7
 _ROWS_AT = 16
-"""Where a RESULT has the number of rows that the connection's latest change affected."""
+"""Offset of `rows_affected` in a RESULT."""
 _MAX_PREPARED = 1000
 _PROTOCOL = (1).to_bytes(8, "little")
 _SMALLEST_MSS = 500
 _NO_ROWS = bytes(8)
 _MEMBER_COLUMNS = b"schema\0\0api_extensions\0"
 _SCHEMA_AT = 56
-"""Where these columns start in a list of members, after `id`, `name`, `address` and `description`."""
+"""Offset of these columns in a member list, after `id`, `name`, `address` and `description`."""
 _S = ord("s")
 _MEMBERS_POLL_NS = 10_000_000_000
 
@@ -52,7 +52,7 @@ _VERBS = {
     b"ROLLBACK": _ROLLBACK,
 }
 _USUAL_WRITES = frozenset((b"INSERT", b"UPDATE", b"DELETE", b"REPLAC", b"\nINSER", b"\nUPDAT", b"\nDELET", b""))
-"""The first six bytes of most writes. An EXEC whose text is not in the capture is taken for one."""
+"""The first six bytes of most writes. An EXEC whose text was not captured is assumed to be a write."""
 
 _BUSY, _BUSY_SNAPSHOT = 5, 517
 _LEADERSHIP = (10250, 10506)
@@ -79,7 +79,7 @@ def _effect(body: bytes) -> int:
 
 
 def _usual_effect(body: bytes) -> int:
-    """The same, faster for the usual statements."""
+    """Like `_effect`, with shortcuts for the most common statements."""
     if body.startswith(b"BEGIN\0", _HEAD):
         return _BEGIN
     if body.startswith(b"COMMIT", _HEAD):
@@ -98,7 +98,7 @@ def _fault(code: int) -> Fault | None:
 
 def _error(response: bytes) -> tuple[int, str]:
     """The code and the message of a FAILURE; 0 if they are not in its first segment."""
-    from raft_dissect.wire.client_codec import decode_response  # start-up counts: few captures have failures
+    from raft_dissect.wire.client_codec import decode_response  # imported lazily: few captures have failures
 
     try:
         fields = decode_response(_FAILURE, 0, response[_HEAD:])
@@ -123,7 +123,7 @@ def _is_request(direction: Direction, segment: bytes) -> bool:
 
 
 def _holder(session: Session) -> tuple[Request | None, bool]:
-    """The first write of the transaction that keeps a client out, and whether it is certainly in the same database."""
+    """Return the first write of the transaction that blocks a client, and whether it is known to share its database."""
     for other, request in session.server.open_writes():
         if other is not session and may_be_equal(other.database, session.database):
             is_same = other.database is not None and session.database is not None
@@ -133,7 +133,7 @@ def _holder(session: Session) -> tuple[Request | None, bool]:
 
 
 class Turns:
-    """Takes every segment that is not known to carry Raft."""
+    """Processes every segment that is not known to carry Raft."""
 
     __slots__ = ("_long_wait", "_members_ns", "activity", "are_taken", "waits")
 
@@ -144,15 +144,15 @@ class Turns:
         self.reset()
 
     def reset(self) -> None:
-        """Forget what has happened, and keep what is still open."""
+        """Clear the history, but keep the open sessions."""
         self._long_wait = _LONG_WAIT
         self._members_ns = 0
         self.waits: list[ClientWait] = []
-        """Each was twice as long as the one before."""
+        """The record waits so far; each is at least twice as long as the previous one."""
         self.activity.reset()
 
     def speak(self, direction: Direction, data: bytes, at: int, stop: int) -> bool:
-        """Take the payload of a segment, `data[at:stop]`. Return whether it may change a finding."""
+        """Process the payload of a segment, `data[at:stop]`. Return whether it may change a finding."""
         session = direction.session
         if session is None:
             if not direction.speaks:
@@ -173,7 +173,7 @@ class Turns:
             session.asked_frame = direction.last_frame
             session.asked_file = direction.last_file
             at += _HEAD
-            if at == stop:  # Go sends the head alone
+            if at == stop:  # Go sends the header separately
                 session.body = b""
                 return False
         if stop - at > _MAX_TEXT:
@@ -182,9 +182,9 @@ class Turns:
         return False
 
     def _recognise(self, direction: Direction, data: bytes, at: int, stop: int) -> None:
-        """Take the first segment of a turn on a connection that is not known to be a client's."""
+        """Examine the first segment of a turn on a connection that is not known to belong to a client."""
         if direction.framer.kind == "tls":
-            direction.speaks = direction.peer.speaks = True  # for good
+            direction.speaks = direction.peer.speaks = True  # permanently
             return
         if data.startswith(_PROTOCOL, at, stop):
             at += _HEAD
@@ -200,7 +200,7 @@ class Turns:
             self.speak(direction, data, at, stop)
 
     def _response(self, session: Session, direction: Direction, data: bytes, at: int, stop: int) -> bool:
-        """Take the first segment of a response."""
+        """Process the first segment of a response."""
         type_, waited_ns, body = data[at + _TYPE_AT], direction.last_ns - session.asked_ns, session.body
         is_news = (waited_ns >= self._long_wait or waited_ns >= _LONG_NS) and self._waited(session, direction)
         if type_ in (_ROWS, _RESULT):
@@ -226,7 +226,7 @@ class Turns:
     def _waited(self, session: Session, direction: Direction) -> bool:
         wait = session.wait(direction.last)
         waited_ns = direction.last_ns - session.asked_ns
-        # A replay explains little on a connection whose start it lacks, so there only a long wait is worth it.
+        # A replay explains little if the start of the connection is missing, so then only long waits are worth it.
         if waited_ns >= self._long_wait and (direction.connection.client is not None or waited_ns >= _LONG_NS):
             self._long_wait = 2 * waited_ns
             self.waits.append(ClientWait(direction.stream, wait.request.place, direction.last))
@@ -237,7 +237,7 @@ class Turns:
         return True
 
     def _executed(self, session: Session, direction: Direction, body: bytes, data: bytes, at: int) -> bool:
-        """Take a RESULT, which starts at `data[at]`."""
+        """Process the RESULT that starts at `data[at]`."""
         effect, server = _usual_effect(body), session.server
         if effect == _WRITE:
             if direction.last_ns - session.asked_ns < _LONG_WAIT:
@@ -258,7 +258,7 @@ class Turns:
         return self._lock_passed(session, direction, effect != _ROLLBACK)
 
     def _lock_passed(self, session: Session, direction: Direction, is_kept: bool) -> bool:
-        """A client took the write lock, or released it with its changes kept or not."""
+        """Record that a client took or released the write lock. `is_kept` is false for a rollback."""
         server, is_news = session.server, False
         if server.failing:
             is_news = server.unlocked(session, direction.last)
@@ -292,7 +292,7 @@ class Turns:
         return is_news
 
     def _members(self, session: Session, direction: Direction, response: bytes) -> bool:
-        """Take rows that have the version of each member of LXD or Incus."""
+        """Record rows that contain the version of each member of LXD or Incus."""
         session.server.member_rows.append((direction.last, response))
         if direction.last_ns - self._members_ns < _MEMBERS_POLL_NS:
             return False

@@ -1,4 +1,4 @@
-"""What packets are wrapped in that the stream engine does not know and tshark does."""
+"""Detect encapsulations that tshark can unwrap and the stream engine cannot."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import PacketBlock
 
 FEW = 50
-"""Packets that tell whether a whole capture is wrapped."""
+"""Packets examined to decide whether a whole capture is encapsulated."""
 _WRAPPERS = {
     "ethertype 0x88be": "ERSPAN",
     "ethertype 0x22eb": "ERSPAN",
@@ -23,16 +23,16 @@ _WRAPPERS = {
     "link type 239": "NFLOG",
     "link type 258": "PKTAP",
 }
-"""By why the engine passes them over. Of link types tshark knows many more."""
+"""Encapsulation names by the engine's skip reason. tshark also knows many other link types."""
 
 
 def wrappers(reasons: Iterable[str]) -> tuple[str, ...]:
-    """The names of those among the reasons for which packets were passed over."""
+    """Return the names of the encapsulations among the engine's skip reasons."""
     found = (_WRAPPERS.get(reason, reason if reason.startswith("link type ") else None) for reason in reasons)
     return tuple(dict.fromkeys(name for name in found if name is not None))
 
 
 def is_wrapped(block: PacketBlock) -> bool:
-    """Whether the first packets of a block are in something that only tshark knows."""
+    """Whether any of the first packets of a block has an encapsulation that needs tshark."""
     found = (decode_segment(packet) for packet in islice(block, FEW))
     return bool(wrappers(reason for reason in found if isinstance(reason, str)))

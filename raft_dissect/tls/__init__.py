@@ -1,1 +1,1 @@
-"""TLS connections in a capture: their records, the secrets of a key log, and what stands in them in clear."""
+"""TLS in a capture: record parsing, key logs and decryption."""

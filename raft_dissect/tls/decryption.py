@@ -1,8 +1,7 @@
-"""Packets of a capture on their way to the stream engine: those of TLS connections get the payload that is inside.
+"""Decrypt TLS connections with tshark, replacing each packet's payload with plaintext before the stream engine.
 
-The engine sees the same connections, in clear: the same addresses, flags, frames and times, with the numbers of TCP
-counted in clear text. What cannot be decrypted passes as it is; where decryption ends in the middle of a connection,
-`Undecrypted` says so.
+The engine sees the same addresses, flags, frames and times, with sequence numbers that count plaintext bytes.
+Connections that cannot be decrypted pass unchanged. If decryption stops midway, an `Undecrypted` item reports it.
 """
 
 from __future__ import annotations
@@ -31,12 +30,12 @@ if TYPE_CHECKING:
     from raft_dissect.values.capture_time import Item
 
 GRACE_NS = 1_000_000_000
-"""Nanoseconds of capture time that a packet may come late, as in the engine."""
+"""How long to wait for a reordered packet, in capture time, as in the engine."""
 MAX_CONNECTIONS = 50_000
 MOST_GIVEN = 2 * 1024 * 1024 * 1024
-"""Bytes that one process of tshark is given; it keeps about as much memory as it has decrypted."""
+"""Maximum bytes sent to one tshark process, whose memory grows by about as much as it decrypts."""
 PATIENCE_NS = 500_000_000
-"""For so long after a handshake its secrets are waited for where the key log is still being written."""
+"""How long after a handshake to wait for its secrets, if the key log is still being written."""
 _POLL_SECONDS = 0.02
 _MOST_HELD = 64
 _MOST_QUEUED = 64
@@ -51,17 +50,17 @@ _CLIENT_PORT, _TLS_PORT = 40000, 443
 _SERVER = bytes((192, 0, 2, 1))
 _IP_SIZE = _TCP_SIZE = 20
 _HANDSHAKE_RECORDS = 16
-"""Records of a direction in which secrets may still be missing that will be needed."""
+"""During this many records of a direction, the key log is rechecked for missing secrets."""
 
-# What a connection is to us.
+# Connection states.
 _UNDECIDED = 0
-_CLEAR = 1  # no TLS
+_CLEAR = 1  # not TLS
 _SEALED = 2  # TLS that cannot be decrypted
 _OPEN = 3  # TLS that is decrypted
 
 
 class _Slot:
-    """A packet of a connection that is decrypted, and what it brings."""
+    """A packet of a decrypted connection, and the results for the records that it completes."""
 
     __slots__ = ("before", "direction", "next", "notices", "packet", "position", "results", "segment")
 
@@ -70,28 +69,28 @@ class _Slot:
         self.segment = segment
         self.direction = direction
         self.position = position
-        """Of its first byte of ciphertext."""
+        """Stream position of its first ciphertext byte."""
         self.before = direction.reassembly.next
-        """Position of the next byte that was expected before it, and..."""
+        """The next expected position before this packet."""
         self.next = self.before
-        """... after it."""
+        """The next expected position after this packet."""
         self.results: list[_Result] = []
         self.notices: list[Undecrypted] = []
 
 
 class _Result(NamedTuple):
-    """What became of a record."""
+    """The result of decrypting one record."""
 
     direction: _Decrypted
     end: int
-    """Position after it."""
+    """Stream position after the record."""
     kind: int
     data: bytes | None
-    """None when it could not be decrypted."""
+    """The plaintext; None if decryption failed."""
 
 
 class _Decrypted:
-    """One direction of a connection; takes its stream from its reassembly."""
+    """One direction of a connection. It is the sink of its own reassembly."""
 
     def __init__(self, decryption: Decryption, key: bytes) -> None:
         self._decryption = decryption
@@ -102,28 +101,28 @@ class _Decrypted:
         self.stream: records.RecordStream | None = None
         self.positions: Positions | None = None
         self.fed = 0
-        """Bytes that tshark was given."""
+        """Bytes sent to tshark."""
         self.records = 0
         self.queue: list[records.Record] = []
-        """Records that must wait until the other side has spoken."""
+        """Records held until the other side has sent its first one."""
         self.backlog: list[_Result] = []
-        """What was decrypted with a packet of the other side."""
+        """Results that arrived with a packet of the other direction."""
         self.fin = UNKNOWN
-        """Position of a FIN that came before what it ends."""
+        """Position of a FIN, which can arrive before the data that precedes it."""
         self.waiting = False
         self.acknowledged = UNKNOWN
         self.last = Place(0, 0)
-        """The last packet with data that was in order."""
+        """The last in-order packet with data."""
         self.fin_given = False
         self.ended = False
-        """Whether nothing more is given to tshark..."""
+        """Whether no more records are sent to tshark."""
         self.failed = False
-        """... and whether it could not decrypt something."""
+        """Whether tshark failed to decrypt a record."""
 
-    # What reassembly calls
+    # Callbacks of the reassembly
 
     def start(self, position: int) -> None:
-        """Know where the stream begins."""
+        """Record the start of the stream."""
 
     def midway(self) -> None:
         self._decryption.end(self, self.last, "the begin of its handshake is missing from the capture")
@@ -149,9 +148,9 @@ class _Decrypted:
         place: Place,
         cut: bool,
     ) -> None:
-        """Take note of bytes that are not in the capture: the record that they belong to cannot be decrypted.
+        """Stop decrypting at a gap.
 
-        Nor can those behind it: each record is encrypted with its number, and how many were lost is not known.
+        Each record is encrypted with its sequence number, and the number of lost records is unknown.
         """
         if cut:
             reason = f"the capture cut the end of a packet off, and with it {size} bytes of TLS"
@@ -161,26 +160,26 @@ class _Decrypted:
 
 
 class _Connection:
-    def __init__(self, there: _Decrypted, back: _Decrypted, number: int) -> None:
-        self.there, self.back = there, back
-        there.peer, back.peer = back, there
-        there.connection = back.connection = self
+    def __init__(self, forth: _Decrypted, back: _Decrypted, number: int) -> None:
+        self.forth, self.back = forth, back
+        forth.peer, back.peer = back, forth
+        forth.connection = back.connection = self
         self.number = number
         self.state = _UNDECIDED
         self.client: _Decrypted | None = None
         self.random: bytes | None = None
         self.lines: set[bytes] = set()
-        """The secrets that tshark has."""
+        """The key log lines that tshark already has."""
         self.held: list[tuple[Packet, Segment]] = []
-        """Packets that came before the first byte did."""
+        """Packets that arrived before the first byte of the stream."""
         self.has_failed = False
 
 
 class Decryption:
-    """Decrypts what secrets are known for.
+    """Decrypts the connections whose secrets are known.
 
-    `log` is the key log that somebody gave; without one there are the secrets that the capture itself holds. `ports`
-    are those that are asked for; other connections are left alone.
+    `log` is the user's key log; without one, only secrets embedded in the capture are used. If `ports` are given, other
+    connections pass unchanged.
     """
 
     def __init__(self, log: KeyLog | None, ports: Collection[int] | None = None) -> None:
@@ -189,13 +188,13 @@ class Decryption:
         self._ports = frozenset(ports) if ports is not None else None
         self._refresh = log.refresh if log is not None and log.grows else None
         self.required = log is not None
-        """Whether somebody asked for it, so that without tshark there is an error."""
+        """Whether the user asked for decryption, which makes a missing tshark an error."""
         self._directions: dict[bytes, _Decrypted] = {}
         self._fragments = Fragments(Counter(), [])
         self._tshark: TsharkProcess | None = None
         self._given = 0
         self.without_tshark: TsharkError | None = None
-        """Why nothing is decrypted although there are secrets."""
+        """Why tshark is unavailable, if there are secrets that need it."""
         self._asked: dict[int, tuple[_Slot, _Decrypted, records.Record]] = {}
         self._slot: _Slot | None = None
         self._notices: list[Undecrypted] = []
@@ -205,21 +204,21 @@ class Decryption:
         self._order = 0
         self._numbers = 0
         self.counts: Counter[str] = Counter()
-        """TLS connections by what became of them: decrypted, without_secret, without_tshark, begun_midway, failed."""
+        """TLS connections by outcome: decrypted, without_secret, without_tshark, begun_midway, failed."""
         self.failure: str | None = None
-        """Why the first one of those failed."""
+        """The reason for the first failed connection."""
         self._removed = 0
 
     def add(self, secrets: TlsSecrets) -> None:
         self._secrets.add(secrets.lines)
 
     def take_removed(self) -> int:
-        """Bytes by which the packets that were given since the last time are smaller than those that came."""
+        """Return the bytes of TLS overhead that were removed since the last call."""
         removed, self._removed = self._removed, 0
         return removed
 
     def feed(self, item: Item) -> Iterator[Item]:
-        """Give what comes of an item: the same, or packets in its place."""
+        """Yield the item, with its packets decrypted where possible."""
         if isinstance(item, PacketBlock):
             yield from self._block(item)
         elif isinstance(item, Packet):
@@ -230,32 +229,32 @@ class Decryption:
             if isinstance(item, TimePassed):
                 self._now = max(self._now, item.time_ns)
                 self._settle()
-                yield from self._told()
+                yield from self._take_notices()
             yield item
 
     def close(self) -> Iterator[Item]:
-        """Nothing more comes: give what waited."""
+        """End the capture, and yield everything that is still held."""
         for direction in list(self._directions.values()):
             held, direction.connection.held = direction.connection.held, []
             yield from (packet for packet, _ in held)
             direction.reassembly.flush(UNKNOWN, self._place, direction.last)
-        yield from self._told()
+        yield from self._take_notices()
         self._directions.clear()
 
     def stop(self) -> None:
-        """End tshark; nothing more will be decrypted."""
+        """Stop tshark and close the key log."""
         if self._tshark is not None:
             self._tshark.close()
             self._tshark = None
         if self._log is not None:
             self._log.close()
 
-    def _told(self) -> list[Undecrypted]:
+    def _take_notices(self) -> list[Undecrypted]:
         notices, self._notices = self._notices, []
         return notices
 
     def _block(self, block: PacketBlock) -> Iterator[Item]:
-        """Give the packets of a block: those that nothing is done to in parts of the block."""
+        """Decrypt a block. Unchanged packets stay in parts of the block."""
         found: list[tuple[int, list[_Slot | Packet | Undecrypted]]] = []
         for index in range(block.begin, block.end):
             packet = block.packet(index)
@@ -273,25 +272,25 @@ class Decryption:
             else:
                 yield item
 
-    # From packets to records
+    # Packets to records
 
     def _packet(self, packet: Packet) -> list[_Slot | Packet | Undecrypted]:
-        """What becomes of a packet: itself, what takes its place once tshark was asked, or nothing for now."""
+        """Return the items for a packet: itself, a slot to fill once tshark has answered, or nothing while held."""
         self._now = max(self._now, packet.time_ns)
         self._place = Place(packet.time_ns, packet.frame, packet.file)
         self._settle()
         found: object = decode_segment(packet)
         if isinstance(found, Fragment):
             found = self._fragments.segment(found, packet)
-        told = self._told()
+        earlier = self._take_notices()
         if not isinstance(found, Segment) or (self._ports is not None and self._ports.isdisjoint(ports_of(found.key))):
-            return [*told, packet]
+            return [*earlier, packet]
         items = self._segment(packet, found)
-        return [*told, *items]
+        return [*earlier, *items]
 
     def _segment(self, packet: Packet, segment: Segment) -> list[_Slot | Packet | Undecrypted]:
         direction = self._directions.get(segment.key)
-        if direction is None or (segment.flags & SYN and _begins_anew(direction, segment)):
+        if direction is None or (segment.flags & SYN and _starts_new_connection(direction, segment)):
             if not segment.flags & SYN and not segment.length:
                 return [packet]
             direction = self._open(segment.key)
@@ -323,21 +322,21 @@ class Decryption:
         if len(self._directions) >= 2 * MAX_CONNECTIONS:
             self._forget()
         back_key = reverse_key(key)
-        there, back = _Decrypted(self, key), _Decrypted(self, back_key)
+        forth, back = _Decrypted(self, key), _Decrypted(self, back_key)
         self._numbers += 1
-        _Connection(there, back, self._numbers)
+        _Connection(forth, back, self._numbers)
         self._directions[back_key] = back
-        self._directions[key] = there
-        return there
+        self._directions[key] = forth
+        return forth
 
     def _forget(self) -> None:
-        """Make room: forget the half of the connections that was opened first, those that are decrypted last."""
+        """Evict half of the connections: the oldest first, and decrypted ones last."""
         known = sorted(self._directions.items(), key=lambda item: item[1].connection.state == _OPEN)
         for key, _ in known[: len(known) // 2]:
             del self._directions[key]
 
     def _decide(self, direction: _Decrypted, packet: Packet, segment: Segment) -> None:
-        """See whether the first bytes of a connection are TLS for which there are secrets."""
+        """Decide from its first bytes whether a connection is TLS with known secrets."""
         if not segment.length:
             return
         connection, reassembly = direction.connection, direction.reassembly
@@ -382,7 +381,7 @@ class Decryption:
         self.counts["decrypted"] += 1
 
     def _has_tshark(self) -> bool:
-        """Whether tshark runs; it is started when it is needed first."""
+        """Start tshark if needed, and return whether it is running."""
         if self._tshark is None and self.without_tshark is None:
             try:
                 self._tshark = TsharkProcess("decrypted", _PREFERENCES)
@@ -413,18 +412,18 @@ class Decryption:
                 either.waiting = True
                 either.acknowledged = either.reassembly.acknowledged
                 self._waiting.append((self._now + GRACE_NS, either))
-        slot.notices += self._told()
+        slot.notices += self._take_notices()
         self._slot = None
         return slot
 
     def _settle(self) -> None:
-        """Give up what has had its time."""
+        """Give up on missing segments whose grace period has expired."""
         while self._waiting and self._waiting[0][0] <= self._now:
             _, direction = self._waiting.popleft()
             direction.waiting = False
             direction.reassembly.give_up(direction.acknowledged)
 
-    # From records to clear text
+    # Records to plaintext
 
     def record(self, direction: _Decrypted, record: records.Record) -> None:
         connection = direction.connection
@@ -458,7 +457,7 @@ class Decryption:
             self._asked[number] = self._slot, direction, record
 
     def _give_secrets(self, connection: _Connection) -> None:
-        """Let tshark know the secrets of a connection that it does not have."""
+        """Send tshark the secrets of a connection that it does not have yet."""
         random = connection.random
         assert self._tshark is not None
         assert random is not None
@@ -470,7 +469,7 @@ class Decryption:
             connection.lines |= lines
 
     def _ask(self) -> None:
-        """Let tshark decrypt what it was given, and sort the results to the packets that they came with."""
+        """Have tshark decrypt the queued records, and assign the results to their packets."""
         if not self._asked or self._tshark is None:
             return
         answers: dict[int, list[Answer]] = {}
@@ -487,7 +486,7 @@ class Decryption:
             self._renew()
 
     def _renew(self) -> None:
-        """Begin with a new process of tshark, which cannot know where the connections are that the old one has."""
+        """Restart tshark to free its memory. Decryption of the existing connections ends."""
         reason = f"limit: tshark was given {self._given} bytes and is started anew, for connections that come"
         for direction in self._directions.values():
             self.end(direction, direction.last, reason)
@@ -497,7 +496,7 @@ class Decryption:
         self._given = 0
 
     def _clear(self, slot: _Slot) -> Packet:
-        """The packet with what was decrypted in it."""
+        """Return the slot's packet with its plaintext."""
         direction, segment = slot.direction, slot.segment
         positions = direction.positions
         begin = positions.next if positions is not None else slot.position
@@ -506,7 +505,7 @@ class Decryption:
         if positions is None and direction.positions is not None:
             begin = direction.positions.base
         elif not payload and positions is not None:
-            begin, payload = self._sent_again(slot, positions)
+            begin, payload = self._without_new_plaintext(slot, positions)
         fin = direction.fin != UNKNOWN and (direction.ended or slot.next >= direction.fin)
         fin = fin and (bool(segment.flags & FIN) or not direction.fin_given)
         direction.fin_given |= fin
@@ -521,7 +520,7 @@ class Decryption:
         return packet
 
     def _content(self, result: _Result, slot: _Slot) -> bytes:
-        """What a record brings to the packet; what belongs to the other side comes with its next packet."""
+        """Return a record's plaintext for this packet. That of the other direction waits for its next packet."""
         direction = result.direction
         if direction.failed:
             return b""
@@ -537,8 +536,8 @@ class Decryption:
             direction.positions.add(result.end, len(result.data))
         return result.data
 
-    def _sent_again(self, slot: _Slot, positions: Positions) -> tuple[int, bytes]:
-        """Where a packet without new clear text belongs, and what stands for its bytes if all of them came before."""
+    def _without_new_plaintext(self, slot: _Slot, positions: Positions) -> tuple[int, bytes]:
+        """Return the position of a packet without new plaintext, and filler bytes if it is a retransmission."""
         size = slot.segment.length
         end = slot.position + size
         is_old = size and end <= slot.before and (size > 1 or end < slot.before)
@@ -557,18 +556,18 @@ class Decryption:
             self._count_failure(direction.connection, reason)
 
     def end(self, direction: _Decrypted, before: Place, reason: str, place: Place | None = None) -> None:
-        """Nothing more of a direction can be decrypted; `before` and `place` are the packets around what is missing."""
+        """Stop decrypting a direction. `before` and `place` are the packets around the missing data."""
         if direction.ended or direction.connection.state != _OPEN:
             return
         direction.ended = True
         self._notices.append(Undecrypted(direction.key, before, place or self._place, reason))
         self._count_failure(direction.connection, reason)
         if not direction.fed:
-            self.end(direction.peer, before, reason, place)  # it takes both sides to begin
+            self.end(direction.peer, before, reason, place)  # the handshake needs both sides
 
     def _count_failure(self, connection: _Connection, reason: str) -> None:
-        """See whether a connection is one of which nothing was decrypted: nobody else will tell of it."""
-        sides = connection.there, connection.back
+        """Count a connection as failed if none of it was decrypted, since no other diagnostic would report it."""
+        sides = connection.forth, connection.back
         if any(side.positions is not None and side.positions.total for side in sides) or connection.has_failed:
             return
         connection.has_failed = True
@@ -577,8 +576,8 @@ class Decryption:
         self.failure = self.failure or reason
 
 
-def _begins_anew(direction: _Decrypted, segment: Segment) -> bool:
-    """Whether a SYN is that of a new connection between the same addresses and ports."""
+def _starts_new_connection(direction: _Decrypted, segment: Segment) -> bool:
+    """Whether a SYN starts a new connection with the same addresses and ports."""
     if direction.reassembly.contradicts_start(segment.sequence):
         return True
     of_client = not segment.flags & ACK and direction.reassembly.origin == UNKNOWN
@@ -586,7 +585,7 @@ def _begins_anew(direction: _Decrypted, segment: Segment) -> bool:
 
 
 def _packet(connection: int, from_client: bool, sequence: int, data: bytes) -> bytes:
-    """A packet with one record, on a connection of its own."""
+    """Build a synthetic packet with one record for tshark. Each connection gets its own client address."""
     client = struct.pack(">IHH", 0x0A000000 + connection, _CLIENT_PORT, _TLS_PORT)
     host = client[:4]
     hosts = host + _SERVER if from_client else _SERVER + host

@@ -1,4 +1,4 @@
-"""Interfaces and processes as one capture: what the network does, and what the servers say inside TLS."""
+"""Capture on interfaces and in processes at once, to see both the network and the plaintext inside TLS."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def open_both(
     clients: bool = False,
     promiscuous: bool = True,
 ) -> JoinedCapture:
-    """Begin to capture on interfaces and to follow processes, as `open_interfaces` and `open_processes` do.
+    """Start capturing on interfaces and tracing processes, as `open_interfaces` and `open_processes` do.
 
     Each of them gets half of `ring_size`.
     """
@@ -42,10 +42,9 @@ def open_both(
 
 
 class JoinedCapture(Capturing):
-    """Packets of interfaces with what processes have said in them.
+    """Packets from interfaces, with the plaintext that processes recorded for them.
 
-    They come half a second late, since it is known only by then what is in them. It ends when the capture of the
-    interfaces does.
+    Packets are delayed by half a second, until their content is known. The capture ends with that of the interfaces.
     """
 
     def __init__(self, interfaces: LiveCapture, processes: Sequence[str], ring_size: int, clients: bool) -> None:
@@ -60,7 +59,7 @@ class JoinedCapture(Capturing):
 
     @property
     def followed(self) -> int:
-        """How many processes there are now."""
+        """The current number of traced processes."""
         return self._hearing.followed
 
     @property
@@ -105,7 +104,7 @@ class JoinedCapture(Capturing):
         yield TimePassed(end_ns)
 
     def _hold(self, block: PacketBlock) -> int:
-        """Let packets wait; give the time of the last one."""
+        """Queue the packets of a block, and return the time of the last one."""
         columns = block.columns
         assert isinstance(columns, RingColumns)
         for row in range(block.begin, block.end):

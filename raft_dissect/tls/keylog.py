@@ -1,4 +1,4 @@
-"""The secrets of TLS connections: lines of a key log in the format that NSS, OpenSSL, GnuTLS and Go write.
+"""TLS secrets from a key log, in the format that NSS, OpenSSL, GnuTLS and Go write.
 
 Source: draft-ietf-tls-keylogfile.
 """
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 _LINE = re.compile(rb"(?<![A-Z0-9_])([A-Z][A-Z0-9_]*) ([0-9A-Fa-f]{64}) ((?:[0-9A-Fa-f]{32}){2,4})(?![0-9A-Fa-f])")
-"""A secret, which a syslog may have put its own words before."""
+"""Matches one secret, even after a prefix such as that of syslog."""
 _BEFORE_1_3 = b"CLIENT_RANDOM"
 _OF_1_3 = frozenset(
     f"{side}_{what}".encode()
@@ -29,14 +29,14 @@ _ADVICE = ("a key log has lines such as CLIENT_RANDOM <hex> <hex>; see `raft-dis
 
 
 def _decoder_of(data: bytes) -> codecs.IncrementalDecoder | None:
-    """What decodes a file that begins like this; None where its bytes are what they seem."""
+    """Return a decoder if the file starts with a UTF-16 byte order mark; otherwise None."""
     if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):  # PowerShell writes it
         return codecs.getincrementaldecoder("utf-16")("replace")
     return None
 
 
 class Secrets:
-    """The secrets that are known, by the random of the client that each of them belongs to."""
+    """The known secrets, by client random."""
 
     def __init__(self) -> None:
         self._lines: dict[bytes, dict[bytes, bytes]] = {}
@@ -45,7 +45,7 @@ class Secrets:
         return len(self._lines)
 
     def add(self, content: bytes) -> None:
-        """Take whole lines of a key log."""
+        """Add complete lines of a key log."""
         for line in content.splitlines():
             found = _LINE.search(line)
             if found is not None:
@@ -53,7 +53,7 @@ class Secrets:
                 self._lines.setdefault(random, {})[found[1]] = found[0]
 
     def add_last(self, line: bytes) -> None:
-        """Take what may be a whole line."""
+        """Add an unterminated last line, if it holds a secret."""
         if _LINE.search(line):
             self.add(line)
 
@@ -62,16 +62,16 @@ class Secrets:
         return self._lines.get(random, {}).values()
 
     def is_complete(self, random: bytes) -> bool:
-        """Whether there is all that is needed to decrypt the connection with this random."""
+        """Whether all secrets are known that are needed to decrypt the connection with this random."""
         labels = self._lines.get(random, {}).keys()
         return _BEFORE_1_3 in labels or labels >= _OF_1_3
 
 
 class KeyLog:
-    """A key log file, which may still grow; it stays open for a process that has given its privileges away."""
+    """A key log file that may still grow. It is kept open, so that it stays readable after dropping privileges."""
 
     def __init__(self, path: str, *, grows: bool = False) -> None:
-        """Read it; raises UnavailableError when it cannot be read or, unless it `grows`, when it has no secret."""
+        """Read the file. Raises UnavailableError if it is unreadable, or has no secret and `grows` is false."""
         self.path = path
         self.grows = grows
         self.secrets = Secrets()
@@ -92,10 +92,10 @@ class KeyLog:
             raise
 
     def refresh(self) -> None:
-        """Take what was written to it since it was read last."""
+        """Read what has been appended since the last call."""
         try:
             position = self._file.tell()
-            if self._file.seek(0, os.SEEK_END) < position:  # it was begun anew
+            if self._file.seek(0, os.SEEK_END) < position:  # the file was truncated
                 position, self._rest = 0, b""
             self._file.seek(position)
             while data := self._file.read(_READ):
@@ -119,7 +119,7 @@ class KeyLog:
 
     def _take(self, data: bytes) -> None:
         whole, newline, rest = (self._rest + data).replace(b"\r", b"\n").rpartition(b"\n")
-        # The last line may have no end, and may be there in part: it is taken as it is, and again once it is whole.
+        # The last line may be unterminated or incomplete. It is parsed now, and again once it is complete.
         self.secrets.add(whole + newline)
         self._rest = rest[:_LONGEST_LINE]
         self.secrets.add_last(self._rest)

@@ -1,4 +1,4 @@
-"""Packets of a TLS connection as they would be if it carried its content in clear: same headers, other bytes."""
+"""Rewrite the packets of a TLS connection as if it carried plaintext: the same headers with another payload."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ _MOST_MARKS = 1024
 
 
 class Positions:
-    """Where in the clear text of a direction one is at a position of its ciphertext."""
+    """Maps the ciphertext positions of one direction to plaintext positions."""
 
     __slots__ = ("_ends", "_totals", "base", "total")
 
     def __init__(self, base: int) -> None:
         self.base = base
-        """Position of the first byte of both."""
+        """The position of the first byte, in both ciphertext and plaintext."""
         self.total = 0
-        """Bytes of clear text so far."""
+        """Bytes of plaintext so far."""
         self._ends = [base]
         self._totals = [0]
 
     def add(self, end: int, size: int) -> None:
-        """A record that ends at this position holds so many bytes of clear text."""
+        """Add a record that ends at ciphertext position `end` and holds `size` bytes of plaintext."""
         self.total += size
         self._ends.append(end)
         self._totals.append(self.total)
@@ -40,18 +40,18 @@ class Positions:
             del self._ends[:_MOST_MARKS], self._totals[:_MOST_MARKS]
 
     def forget(self) -> None:
-        """Remember no more than where one is: the connection is over."""
+        """Keep only the latest mapping, because the connection has ended."""
         del self._ends[:-1], self._totals[:-1]
 
     def clear(self, position: int) -> int:
-        """The position in clear text behind all records up to this one; of a forgotten one, that of the oldest."""
+        """Return the plaintext position after all records that end by `position`, clamped to the oldest one kept."""
         if position < self.base:
             return position
         at = bisect_right(self._ends, position) - 1
         return self.base + self._totals[max(at, 0)]
 
     def interpolated(self, position: int) -> int:
-        """Like `clear`, but a position inside a record is mapped proportionally into its clear text."""
+        """Like `clear`, but a position inside a record is mapped proportionally into its plaintext."""
         at = bisect_right(self._ends, position)
         if at in (0, len(self._ends)):
             return self.clear(position)
@@ -61,19 +61,19 @@ class Positions:
 
     @property
     def next(self) -> int:
-        """Position of the next byte of clear text."""
+        """The position of the next plaintext byte."""
         return self.base + self.total
 
 
 def rewritten(
     packet: Packet, segment: Segment, sequence: int, acknowledgement: int, payload: bytes, *, fin: bool
 ) -> Packet:
-    """The packet with another payload and other numbers, without what is around its IP packet."""
+    """Return the packet as raw IP, with a new payload and new sequence and acknowledgement numbers."""
     start = segment.tcp
     header = bytearray(segment.packet[start : start + (segment.packet[start + 12] >> 4) * 4])
     struct.pack_into(">II", header, 4, sequence & _MASK, acknowledgement & _MASK)
     header[13] = header[13] | FIN if fin else header[13] & ~FIN
-    header[16:18] = b"\0\0"  # no checksum, as before the network card has put it in
+    header[16:18] = b"\0\0"  # no checksum, as with checksum offload
     hosts = segment.key[:-4]
     data = ip_header(hosts, len(header) + len(payload), segment.identification) + header + payload
     cut = len(packet.data) < packet.original_length

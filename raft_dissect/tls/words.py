@@ -1,4 +1,4 @@
-"""What there is to say about the TLS in a capture, in sentences."""
+"""Notices for the user about TLS connections that could not be decrypted."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def remarks(decryption: Decryption) -> list[str]:
-    """What a reader must know of what was not decrypted."""
+    """Return one sentence for each reason why connections were not decrypted."""
     counts = decryption.counts
     lines = []
     if decryption.without_tshark is not None:
@@ -38,7 +38,7 @@ def remarks(decryption: Decryption) -> list[str]:
 
 
 def fits_nothing(decryption: Decryption) -> bool:
-    """Whether there was TLS, and all secrets were of something else."""
+    """Whether the capture has TLS, but no secret matches any of its connections."""
     counts = decryption.counts
     opened = counts["decrypted"] or counts["failed"] or counts["without_tshark"]
     return bool(counts["without_secret"]) and not opened

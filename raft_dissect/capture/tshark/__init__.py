@@ -1,4 +1,4 @@
-"""tshark as a source: what only Wireshark's dissectors make of packets, asked of a process that runs beside ours."""
+"""Run tshark as a helper process, for the packets that only Wireshark's dissectors can decode."""
 
 from raft_dissect.capture.tshark.process import Answer, TsharkError, TsharkProcess
 

@@ -1,4 +1,4 @@
-"""Runs tshark with a Lua script, gives it packets through a pipe, and takes what the script answers."""
+"""Run tshark with a Lua script, pipe packets to it, and read the script's answers."""
 
 from __future__ import annotations
 
@@ -21,21 +21,21 @@ if TYPE_CHECKING:
 
 _PROGRAM = "tshark"
 _OLDEST = "3.0"
-"""The first version that takes secrets from a pcapng file."""
+"""The first version that reads secrets from a pcapng file."""
 _SCRIPT = "capture/tshark/answers.lua"
 _GREETING = "raft_dissect"
 _MARKER_ANSWER = "M"
 _NOWHERE = "/nonexistent"
 _PADDING = 0x80000BAD
-"""A block of local use, over which readers step."""
+"""A block type for local use, which readers skip."""
 _PAD = bytes(32 * 1024)
-"""More than tshark reads from a pipe before it looks at what it has read."""
+"""More than tshark buffers from a pipe before it starts to dissect."""
 _BYTE_ORDER_MAGIC = 0x1A2B3C4D
 _IPV4 = 228
 _MARKER = struct.pack(">BBHHHBBHIII", 0x45, 0, 24, 0, 0, 64, 253, 0, 0, 0, 0)
 _READ = 1024 * 1024
 _SECONDS = 60.0
-"""For which tshark may be silent while it has something to do."""
+"""Timeout for a response from tshark."""
 _LONGEST_LINE = 4096
 _ADVICE = (
     "Debian, Ubuntu: sudo apt install tshark",
@@ -45,14 +45,14 @@ _ADVICE = (
 
 
 class TsharkError(UnavailableError):
-    """tshark is missing, too old, or does not do what it should."""
+    """tshark is missing, too old, or failed."""
 
     def __init__(self, problem: str, advice: tuple[str, ...] = ()) -> None:
         super().__init__(_PROGRAM, problem, advice)
 
 
 class Answer(NamedTuple):
-    """One thing that a script wrote."""
+    """One record of the script's output."""
 
     kind: str
     packet: int
@@ -61,13 +61,11 @@ class Answer(NamedTuple):
 
 
 class TsharkProcess:
-    """One process of tshark, which is asked in turns: packets go in, and what a script says of them comes out.
+    """A tshark process, used in request/response rounds: packets go in, and the script's answers come out.
 
-    `question` is one that the script beside this module knows, `preferences` are Wireshark's, as `name:value`. The
-    user's own configuration of Wireshark is left aside, so that the answers depend on the packets alone. It keeps some
-    memory for every packet.
-    Raises TsharkError when there is no tshark, when it is older than 3.0 or was built without Lua, and whenever it ends
-    before its time.
+    `question` selects a mode of `answers.lua`, and `preferences` are Wireshark settings as `name:value`. The user's
+    Wireshark configuration is ignored, so the answers depend only on the packets. tshark's memory grows with every
+    packet. Raises TsharkError if tshark is missing, is older than 3.0, lacks Lua, or exits early.
     """
 
     def __init__(self, question: str, preferences: Sequence[str] = ()) -> None:
@@ -75,7 +73,7 @@ class TsharkProcess:
         if program is None:
             raise TsharkError("it is not installed, and is needed for this", _ADVICE)
         self._errors: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - until `close`
-        self._process = _started(program, question, preferences, self._errors)
+        self._process = _start(program, question, preferences, self._errors)
         stdin, stdout = self._process.stdin, self._process.stdout
         assert stdin is not None
         assert stdout is not None
@@ -90,12 +88,12 @@ class TsharkProcess:
         self._greet()
 
     def secrets(self, lines: Iterable[bytes]) -> None:
-        """Let it know lines of a TLS key log, for the packets that follow."""
+        """Queue lines of a TLS key log, for the packets that follow."""
         content = b"\n".join(lines) + b"\n"
         self._out += written_block(SECRETS, struct.pack("<II", TLS_KEY_LOG, len(content)) + content)
 
     def packet(self, data: bytes, length: int, link_type: int = _IPV4) -> int:
-        """Give it a packet with so many bytes on the wire; returns the number by which answers name it."""
+        """Queue a packet whose wire size is `length`, and return the number by which answers refer to it."""
         number = self._interfaces.get(link_type)
         if number is None:
             number = self._interfaces[link_type] = len(self._interfaces)
@@ -105,7 +103,7 @@ class TsharkProcess:
         return self._packets
 
     def ask(self) -> list[Answer]:
-        """Wait for the answers about all packets since the last time."""
+        """Send the queued packets, and wait for their answers."""
         marker = self.packet(_MARKER, len(_MARKER))
         self._out += written_block(_PADDING, _PAD)
         answers: list[Answer] = []
@@ -120,7 +118,7 @@ class TsharkProcess:
             file.close()
 
     def _greet(self) -> None:
-        """Wait until the script says that it runs."""
+        """Wait for the script's greeting."""
         try:
             while not self._take([], _GREETING, 0):
                 self._exchange()
@@ -129,7 +127,7 @@ class TsharkProcess:
             raise
 
     def _take(self, answers: list[Answer], last: str, number: int) -> bool:
-        """Take answers up to that of kind `last` about packet `number`, as others may look like it; say if it came."""
+        """Parse answers up to the one of kind `last` for packet `number`, and return whether that has arrived."""
         place = 0
         found = False
         while not found:
@@ -150,7 +148,7 @@ class TsharkProcess:
         return found
 
     def _exchange(self) -> None:
-        """Write what waits to be written, and read what there is, as soon as one of the two can be done."""
+        """Wait until a pipe is ready, and then write pending output or read available input."""
         with selectors.DefaultSelector() as selector:
             selector.register(self._stdout, selectors.EVENT_READ)
             if self._out:
@@ -178,17 +176,17 @@ class TsharkProcess:
         self._in += data
 
     def _failed(self, problem: str) -> TsharkError:
-        """What is wrong, with the last line of what it complained about."""
+        """Return an error for `problem` that includes the last line of tshark's stderr."""
         self._errors.seek(0)
         lines = [line for line in self._errors.read().decode(errors="replace").splitlines() if line.strip()]
         lines = [line for line in lines if "Running as user" not in line]
-        said = f" ({lines[-1].strip()})" if lines else ""
+        quoted = f" ({lines[-1].strip()})" if lines else ""
         advice = f"Wireshark {_OLDEST} or later is needed, with Lua; see what tshark --version says"
-        return TsharkError(f"{problem}{said}; {advice}")
+        return TsharkError(f"{problem}{quoted}; {advice}")
 
 
-def _started(program: str, question: str, preferences: Sequence[str], errors: IO[bytes]) -> subprocess.Popen[bytes]:
-    """Start it with an empty place for its configuration, and not as root, for whom Wireshark 4.4 runs no script."""
+def _start(program: str, question: str, preferences: Sequence[str], errors: IO[bytes]) -> subprocess.Popen[bytes]:
+    """Start tshark with an empty configuration, and not as root, for whom Wireshark 4.4 runs no script."""
     # The script is passed as an open copy: the original may be in a zipapp, or in a folder that only root can enter.
     with tempfile.TemporaryFile() as script:
         script.write(package_file(_SCRIPT))
@@ -206,7 +204,7 @@ def _started(program: str, question: str, preferences: Sequence[str], errors: IO
                 stderr=errors,
                 env={**os.environ, "WIRESHARK_CONFIG_DIR": _NOWHERE, "XDG_CONFIG_HOME": _NOWHERE},
                 bufsize=0,
-                start_new_session=True,  # so that Ctrl-C is ours alone
+                start_new_session=True,  # so that only our process gets Ctrl-C
                 pass_fds=(script.fileno(),),
                 user=user,
                 group=group,

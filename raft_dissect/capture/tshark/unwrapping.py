@@ -1,4 +1,4 @@
-"""Packets of link types and tunnels that only Wireshark knows, as plain packets of IP and TCP."""
+"""Convert packets with link types or tunnels that only Wireshark knows into plain TCP/IP packets."""
 
 from __future__ import annotations
 
@@ -26,24 +26,24 @@ _TCP_HEADER = 20
 
 
 class Unwrapping:
-    """Asks tshark for the TCP segment in each packet in which our own reader finds none."""
+    """Asks tshark for the TCP segment in each packet in which our own decoder finds none."""
 
     def __init__(self) -> None:
-        """Raises TsharkError where tshark cannot be run."""
+        """Raises TsharkError if tshark cannot be run."""
         self._tshark = TsharkProcess("segments", _PREFERENCES)
         self._removed = 0
 
     def take_removed(self) -> int:
-        """Bytes by which the packets that were given since the last time are smaller than those that came."""
+        """Return the bytes of encapsulation that were removed since the last call."""
         removed, self._removed = self._removed, 0
         return removed
 
     def feed(self, item: Item) -> Iterator[Item]:
-        """Give what comes of an item: the same, or packets in its place."""
+        """Yield the item, with its packets unwrapped where needed."""
         if isinstance(item, PacketBlock):
             yield from self._block(item)
         elif isinstance(item, Packet):
-            number = self._given(item)
+            number = self._queue(item)
             yield item if number is None else self._unwrapped(item, self._answers().get(number))
         else:
             yield item
@@ -54,7 +54,7 @@ class Unwrapping:
     def _block(self, block: PacketBlock) -> Iterator[Item]:
         asked: list[tuple[int, int]] = []
         for index in range(block.begin, block.end):
-            number = self._given(block.packet(index))
+            number = self._queue(block.packet(index))
             if number is not None:
                 asked.append((index, number))
         answers = self._answers() if asked else {}
@@ -64,8 +64,8 @@ class Unwrapping:
             if number in answers
         )
 
-    def _given(self, packet: Packet) -> int | None:
-        """Give a packet to tshark if nobody else knows it; returns its number there."""
+    def _queue(self, packet: Packet) -> int | None:
+        """Queue a packet for tshark if our decoder cannot read it, and return its number there."""
         if not isinstance(decode_segment(packet), str):
             return None
         return self._tshark.packet(packet.data, packet.original_length, packet.link_type)
@@ -84,7 +84,7 @@ class Unwrapping:
 
 
 def _ip_packet(answer: Answer) -> bytes | None:
-    """The segment with an IP header before it; None where its addresses are none of IP."""
+    """Return the segment with a synthesized IP header; None if its addresses are not IP addresses."""
     if len(answer.data) < _TCP_HEADER:
         return None
     source, destination, identification, size = answer.words

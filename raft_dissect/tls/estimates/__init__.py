@@ -1,4 +1,4 @@
-"""What sizes and times of TLS records alone say about Raft servers; all of it is an estimate."""
+"""Estimates about Raft servers from only the sizes and times of TLS records."""
 
 from raft_dissect.tls.estimates.facts import SealedFacts
 

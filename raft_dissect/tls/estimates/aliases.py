@@ -1,7 +1,7 @@
-"""Which server sends from an address at which none listens, as with NAT or a second address on its host.
+"""Identify servers that send from an address on which none listens, as with NAT or a multihomed host.
 
 Requests and responses use separate connections. So such a server appears twice: as a listener that never sends, and as
-a sender that nobody connects to. The two are joined only where there is no other way to pair them.
+a sender that receives no connections. The two are joined only if no other pairing is possible.
 """
 
 from __future__ import annotations

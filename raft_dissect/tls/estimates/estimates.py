@@ -1,4 +1,4 @@
-"""From the encrypted links of one cluster to its estimated leaders, heartbeat interval, bursts and silences."""
+"""Estimate the leaders, heartbeat interval, bursts and silences of one cluster from its encrypted links."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 
 _MIN_INTERVALS = 10
 _SAME = 1.15
-"""Intervals within this factor are the same."""
+"""Intervals within this factor count as equal."""
 _MIN_COVER = 0.4
-"""The share of a leader's time that its heartbeats must cover to be believed."""
+"""Minimum share of a leader's time that an interval must cover to count as its heartbeat."""
 _UNKNOWN_INTERVAL_NS = SECOND_NS // 2
-"""dqlite's default, for where writes leave no heartbeats."""
+"""dqlite's default heartbeat interval, used if continuous writes leave no heartbeats to measure."""
 _SILENT_INTERVALS = 6
 """Missed heartbeats that make a silence: dqlite's election timeout is six heartbeat intervals."""
 _MIN_BURST = 16 * 1024
@@ -37,7 +37,7 @@ _BURST_MARGIN_NS = 100_000_000
 
 
 def estimate(links: Sequence[EncryptedLink], first_ns: int, last_ns: int, dropped: int = 0) -> SealedFacts:
-    """Summarize the links of one cluster in a capture that lasts from one time to another."""
+    """Summarize the links of one cluster, in a capture that lasts from `first_ns` to `last_ns`."""
     addresses = _addresses(links)
     interval_ns, intervals = heartbeat(links)
     senders = sorted({link.sender for link in links})
@@ -66,7 +66,7 @@ def estimate(links: Sequence[EncryptedLink], first_ns: int, last_ns: int, droppe
 
 
 def _addresses(links: Sequence[EncryptedLink]) -> dict[str, Endpoint]:
-    """Where each host listens; one that nobody connects to is assumed to use the port of its peers."""
+    """Return each host's listening address. One without incoming connections is assumed to use its peers' port."""
     assumed = {link.sender: Endpoint(link.sender, link.receiver.port) for link in links}
     return assumed | {link.receiver.host: link.receiver for link in links}
 
@@ -99,7 +99,7 @@ def heartbeat(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
 
 
 def leaders(links: Sequence[EncryptedLink], interval_ns: int | None) -> tuple[SealedLeader, ...]:
-    """Return the leaderships. A server's runs are one unless a silence, or another leader, lies between them."""
+    """Return the leaderships. A server's runs are merged unless a silence or another leader lies between them."""
     addresses, silent_ns = _addresses(links), _silent_ns(interval_ns)
     runs = sorted(((run, link.sender) for link in links for run in link.leading()), key=lambda item: item[0].first)
     found: list[SealedLeader] = []
@@ -138,7 +138,7 @@ def _coincides(burst: Burst, others: Timeline) -> bool:
 def _silences(
     links: Sequence[EncryptedLink], addresses: Mapping[str, Endpoint], silent_ns: int
 ) -> tuple[SealedSilence, ...]:
-    """When no server sent anything, and when one did not while others did."""
+    """Return the periods in which all servers were silent, and those in which only one was."""
     of_all = list(_pauses(links, silent_ns))
     shared = set(of_all)
     found = [SealedSilence(None, *pause) for pause in of_all]

@@ -1,4 +1,4 @@
-"""What is estimated of servers whose traffic stays inside TLS."""
+"""The estimates for servers whose TLS traffic is not decrypted."""
 
 from __future__ import annotations
 
@@ -9,37 +9,37 @@ if TYPE_CHECKING:
 
 
 class SealedPeer(NamedTuple):
-    """A server, as one knows it from outside."""
+    """A server, as seen from its encrypted traffic."""
 
     address: Endpoint
-    """Where it listens."""
+    """Its listening address."""
     sent: int
-    """Records of application data that it sent to other servers."""
+    """Number of application data records that it sent to other servers."""
     sent_bytes: int
-    """Bytes of those, encrypted."""
+    """Total encrypted size of those records."""
     connections: int
-    """Connections that it opened to other servers."""
+    """Number of connections that it opened to other servers."""
     short_connections: int
-    """Those of them that were given up, or ended, after a few records."""
+    """Number of those that were abandoned or closed after a few records."""
     first: Place
     last: Place
     """The first and the last record that it sent."""
 
 
 class SealedLeader(NamedTuple):
-    """A time for which one server seems to lead: it speaks in a steady rhythm, and the others answer."""
+    """A period in which one server appears to lead: it sends at regular intervals, and the others respond."""
 
     leader: Endpoint
     first: Place
     last: Place
     rounds: int
-    """Records of it that were answered in that time."""
+    """Number of its records that got a response in this period."""
     heard: Place
-    """The last record that it sent in this rhythm, answered or not."""
+    """The last record that it sent in this period, with or without a response."""
 
 
 class SealedBurst(NamedTuple):
-    """Much that one server sent to another in a short time."""
+    """A large transfer from one server to another in a short time."""
 
     sender: Endpoint
     receiver: Endpoint
@@ -48,11 +48,11 @@ class SealedBurst(NamedTuple):
     records: int
     bytes: int
     looks_like: str
-    """`appends` when others were sent as much at the same time, else `snapshot`, which may be a catch-up as well."""
+    """`appends` if other servers were sent a burst at the same time; otherwise `snapshot`, which may be a catch-up."""
 
 
 class SealedSilence(NamedTuple):
-    """A time in which a server was not heard of, or (server None) none of them."""
+    """A period in which one server sent nothing, or, if `server` is None, in which no server did."""
 
     server: Endpoint | None
     first: Place
@@ -63,22 +63,22 @@ class SealedConnection(NamedTuple):
     """A connection that one server opened to another."""
 
     client: str
-    """Host."""
+    """The host that opened the connection."""
     server: Endpoint
     opened: Place | None
-    """None when it was there before the capture."""
+    """None if the connection predates the capture."""
     ended: Place | None
     """Its first FIN or RST."""
 
 
 class SealedFacts(NamedTuple):
-    """What is estimated of one cluster."""
+    """The estimates for one cluster."""
 
     peers: tuple[SealedPeer, ...]
     heartbeat_seconds: float | None
-    """The interval of the leader's heartbeats; None when there is too little to tell."""
+    """The leader's heartbeat interval; None if there is too little data."""
     heartbeats: int
-    """Intervals that it was estimated from."""
+    """Number of intervals on which that estimate is based."""
     leaders: tuple[SealedLeader, ...]
     bursts: tuple[SealedBurst, ...]
     silences: tuple[SealedSilence, ...]
@@ -86,6 +86,6 @@ class SealedFacts(NamedTuple):
     last_ns: int
     connections: tuple[SealedConnection, ...] = ()
     dropped_records: int = 0
-    """Records that were not looked at, for there were too many."""
+    """Number of records that were skipped because there were too many."""
     ran: tuple[tuple[str, int, int], ...] = ()
-    """Hosts whose processes ran from one time to another: they held a Raft connection. In nanoseconds."""
+    """(host, start, end) for the periods in which a host's process held a Raft connection, in nanoseconds."""
