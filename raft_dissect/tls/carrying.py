@@ -50,7 +50,17 @@ class _Captured(NamedTuple):
 class _Record:
     """One read, write or connection event of a process, numbered like a TCP segment."""
 
-    __slots__ = ("acknowledgement", "data", "flags", "is_late", "is_said", "on_wire", "place", "time_ns", "way")
+    __slots__ = (
+        "acknowledgement",
+        "data",
+        "direction",
+        "flags",
+        "is_emitted",
+        "is_late",
+        "on_wire",
+        "place",
+        "time_ns",
+    )
 
     def __init__(
         self,
