@@ -154,7 +154,9 @@ class Transport:
         After a long outage TCP retransmits so rarely that a short capture holds a single attempt.
         """
         stream, reassembly = direction.stream, direction.reassembly
-        is_alone = stream.segments == 1 and not direction.peer.stream.segments and reassembly.acknowledged == UNKNOWN
+        # A keep-alive exchange may have shown the acknowledged position, which then lies before the segment.
+        is_open = reassembly.acknowledged == UNKNOWN or reassembly.acknowledged <= direction.sent < direction.sent_end
+        is_alone = stream.segments == 1 and not direction.peer.stream.segments and is_open
         is_alone = is_alone and (stream.observed is None or stream.observed.end is None)  # a FIN or RST is a response
         if is_alone and self._sees_acknowledgements and not stream.synthesized and direction.unacknowledged is None:
             place, size = direction.last, direction.sent_end - direction.sent
