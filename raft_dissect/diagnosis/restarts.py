@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.cluster.state.down import unwatched_exit
+from raft_dissect.cluster.thresholds import FOLLOWING_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
@@ -44,8 +45,18 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
         for outage in outages
         if outage.evidence != "closed"
         or facts.estimated
+        or _cost_the_leadership(facts, outage)
         or proven.touch(outage.begun.time_ns, (outage.ended or outage.begun).time_ns + SECOND_NS)
     ]
+
+
+def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:
+    """Whether a leader closed its connections and was replaced. One that kept running would reconnect at once."""
+    for gap in facts.leaderless:
+        if gap.ended_by == "elected" and 0 <= outage.begun.time_ns - gap.first.time_ns <= FOLLOWING_NS:
+            leader = facts.leader_at(gap.first)
+            return leader is not None and leader.leader == outage.server
+    return False
 
 
 def restart_loops(facts: ClusterFacts) -> Iterator[Finding]:
