@@ -184,7 +184,7 @@ def _unresponsive(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     evidence, name = f"it {'did' if absence.ended else 'does'} not respond", server(absence.server)
     if facts.sees_tcp:
         return (
-            f"{evidence}, and the capture has no packet from its host",
+            f"{evidence}, and the capture cannot show whether its process or the network failed",
             f"Check the process and the host of {name}, and the routes in both directions.",
         )
     return (

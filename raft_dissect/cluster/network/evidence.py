@@ -212,6 +212,12 @@ class Evidence:
         """Return when a server's host sent payload to any port of the cluster, in a connection of any role."""
         return self._signs((route for client, _, route in self.contacts if client == name), "sent")
 
+    def from_other_addresses(self, name: ServerName) -> Signs:
+        """Return when a followed process sent payload from an address that is not known as its server's."""
+        own = {host for server, event in self.lifecycle if server == name for host in event.hosts}
+        others = own.difference(self.hosts(name))
+        return self._signs((route for host, _, route in self.visits if host in others) if others else (), "sent")
+
     def process(self, name: ServerName) -> Signs:
         """Return when a server's process provably existed: it held a connection, whether or not it did any work."""
         opened = self._signs((link.connections for link in self.links(name) if link.sender == name), "held")

@@ -51,11 +51,11 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
     found: list[Absence] = []
     for name in dict.fromkeys((*_suspects(facts, evidence), *(absence.server for absence in cut_off))):
         own = [outage for outage in outages if name in (outage.sender, outage.receiver)]
-        inferred = (
-            [absence for outage in own if outage.receiver == name for absence in _gone(outage, evidence)],
-            [absence for absence in cut_off if absence.server == name],
-            [absence for absence in silent(facts, name, evidence) if not _is_explained(absence, own, evidence)],
-        )
+        unreached = [absence for outage in own if outage.receiver == name for absence in _gone(outage, evidence)]
+        quiet = [absence for absence in silent(facts, name, evidence) if not _is_explained(absence, own, evidence)]
+        blocked = [absence for absence in cut_off if absence.server == name]
+        # Without packets from an interface, a failed connection attempt explains no more than a missing response.
+        inferred = (unreached, blocked, quiet) if evidence.sees_tcp else ([], blocked, [*unreached, *quiet])
         layered = down(facts, name, evidence, since_ns)
         for layer in inferred:
             kept = [a for a in _merged(layer) if not is_lossy(losses, {name}, a.begun, a.ended or evidence.end)]

@@ -58,6 +58,8 @@ def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
 def _responses_are_stuck(silence: Silence, failed: Sequence[Outage]) -> bool:
     """Whether a follower did respond, and TCP could not deliver that to the leader."""
     link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
+    if silence.ended is not None:  # if the requests were held back too, the silence shows only when it ends
+        shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.CAMPAIGN_NS)
     first_ns = shown_ns - thresholds.HUNG_NS
     return any(
         outage[:2] == link and outage.overlaps(first_ns, shown_ns) and _is_first(outage, failed) for outage in failed

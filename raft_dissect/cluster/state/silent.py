@@ -46,11 +46,14 @@ class _Server:
         """When it sent Raft traffic or served a client. This visits every client, so ask `_raft` first."""
         return self._raft | self._evidence.at_port(self._name, "served")
 
-    def _absence(self, shown: Place, begun: Place, ended: Place | None) -> Absence:
-        """It hung if its host kept sending packets. Without that, process and network cannot be told apart."""
+    def _absence(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Absence:
+        """It hung if its host kept sending packets. Without that, process and network cannot be told apart.
+
+        `asked` is the first unanswered request, if that is not the packet that `shown` cites.
+        """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
         # What is heard only later shows its return: from a pause, or from being off the network.
-        soon_ns = shown.time_ns + thresholds.CAMPAIGN_NS
+        soon_ns = (asked or shown).time_ns + thresholds.CAMPAIGN_NS
         spoke = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
         last_ns = min(last_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
         kind: AbsenceKind = "unresponsive"
@@ -73,7 +76,9 @@ class _Server:
         )
 
     def may_respond(self, absence: Absence) -> bool:
-        """Whether a seemingly hung server kept sending on another connection, which may be unreadable Raft."""
+        """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
+        if self._evidence.from_other_addresses(self._name).sustained_from(absence.begun.time_ns, thresholds.HUNG_NS):
+            return True
         if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_hellos:
             return False
         since_ns = absence.begun.time_ns + thresholds.TOGETHER_NS
@@ -92,7 +97,8 @@ class _Server:
             stopped = next(sending.gaps(silence.place.time_ns, self._end.time_ns), None)
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
             served = self._working.first_from(idle_ns + thresholds.FOLLOWING_NS)
-            yield self._absence(silence.place, begun, min(filter(None, (silence.ended, served)), default=None))
+            ended = min(filter(None, (silence.ended, served)), default=None)
+            yield self._absence(silence.place, begun, ended, asked=begun)
 
     def as_former_leader(self) -> Iterator[Absence]:
         """Its heartbeats stopped, and it answered neither the candidates nor its clients."""
