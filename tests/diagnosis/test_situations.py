@@ -45,7 +45,11 @@ SAID = {
     "two-voters": ("server_down", "Server 1 has been down", "refuses connections"),
     "four-voters": ("no_leader", "servers 1 and 3 are down", "A quorum needs 3 of the 4 servers"),
     "quorum-lost-known-voters": ("no_leader", "servers 1 and 2 are down", "needs 2 of the 3 voters", "4 and 5"),
-    "one-of-three-alone": ("peers_down", "No leader is visible from server 10.77.0.1", "10.77.0.2 and 10.77.0.3 are down"),
+    "one-of-three-alone": (
+        "peers_down",
+        "No leader is visible from server 10.77.0.1",
+        "10.77.0.2 and 10.77.0.3 are down",
+    ),
     "tls-two-of-three-down": ("no_leader", "2 of the 3", "servers 10.77.0.1 and 10.77.0.3 are down"),
     "tls-unplugged": ("server_gone", "10.77.0.2", "acknowledges nothing", "loses quorum"),
     "joint-restarts": ("no_leader", "2 of the 3", "servers 1 and 2 were down", "Server 3 then led"),
