@@ -1,4 +1,4 @@
-"""What went wrong in a cluster, in plain words: findings over the facts that the analysis gives."""
+"""The diagnosis: turn the facts about a cluster into findings with a cause, evidence and advice."""
 
 from __future__ import annotations
 
@@ -30,13 +30,14 @@ def diagnose(
     estimated: Sequence[ClusterFacts] = (),
     observed_by: Sequence[Evidence] = (),
 ) -> tuple[Finding, ...]:
-    """Return the root causes in the clusters: what still lasts first, then by severity, then in the order of time.
+    """Return the root causes in the clusters: ongoing ones first, then by severity, then chronologically.
 
     Findings about the capture itself come last. `estimated` are the clusters without readable Raft messages, and
-    `observed_by` has the observations of each cluster of both kinds. `clocks` are those of the `files` that differ, and
-    `waited` is what clients waited for. `unreached`, `sealed` and `tls_ports` are ignored: `estimated` replaces them.
+    `observed_by` has the observations of every cluster of both kinds. `clocks` are the clock offsets between the
+    `files`, and `waited` holds the clients' slowest statements. `unreached`, `sealed` and `tls_ports` are ignored:
+    `estimated` replaces them.
     """
-    # Here because start-up counts: the audit needs only some modules of this package.
+    # Imported late for startup time: the audit needs only some modules of this package.
     from raft_dissect.diagnosis.clocks import clocks_differ
     from raft_dissect.diagnosis.kinds import rank
 

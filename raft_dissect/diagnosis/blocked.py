@@ -35,7 +35,7 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:
-    """The ends of a link that lost as many peers as any other server."""
+    """Return the end of a link that lost the most peers, or both ends if they lost equally many."""
     peers = {name: {f.receiver for f in mutual if f.sender == name} for name in (fault.sender, fault.receiver)}
     most = max(map(len, peers.values()))
     return {name for name, lost in peers.items() if len(lost) == most}
@@ -55,7 +55,7 @@ def _until(fault: LinkFault, facts: ClusterFacts) -> Place:
 
 
 def _concurrent(faults: Sequence[LinkFault], facts: ClusterFacts) -> Iterator[list[LinkFault]]:
-    """Group the faults that began before any of them ended; `faults` are in the order of time."""
+    """Group the faults that began before any of them ended; `faults` must be in chronological order."""
     together: list[LinkFault] = []
     for fault in faults:
         if together and fault.place > min(_until(other, facts) for other in together):
@@ -98,7 +98,7 @@ def _partition(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
 
 
 def _sides(names: Iterable[ServerName], pairs: set[frozenset[ServerName]]) -> list[tuple[ServerName, ...]]:
-    """The groups of servers between which no link is known to be blocked."""
+    """Return the sides of a partition: groups of servers with no known blocked link between them."""
     sides: list[tuple[ServerName, ...]] = []
     for name in names:
         near = [side for side in sides if all(frozenset((name, other)) not in pairs for other in side)][:1]
@@ -108,7 +108,7 @@ def _sides(names: Iterable[ServerName], pairs: set[frozenset[ServerName]]) -> li
 
 
 def _one_direction(facts: ClusterFacts, faults: Sequence[LinkFault]) -> Finding:
-    """One explanation for all faults towards a server: the most specific that any of them proves."""
+    """Return one finding for all faults towards a server, with the most specific cause that any of them proves."""
     kinds = {fault.kind for fault in faults}
     kind = next(kind for kind in ("rejected", "filtered", "mtu", "blocked") if kind in kinds)
     proving = [fault for fault in faults if fault.kind == kind]

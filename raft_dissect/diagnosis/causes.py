@@ -1,4 +1,4 @@
-"""Which findings follow from others, and so stand under them."""
+"""Group findings under their root causes."""
 
 from __future__ import annotations
 
@@ -11,13 +11,13 @@ if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
 _AFTERMATH_NS = 2_000_000_000
-"""Nanoseconds around a cause in which what follows from it begins."""
+"""An effect must begin within this time of its cause."""
 _RECURRING = ("broken_connections", "restless_leadership")
-"""Kinds that last only in that they recur, as their cause does. They make that cause last instead."""
+"""Kinds that are ongoing only because their cause recurs. They may be grouped under a cause that has ended."""
 
 
 def folded(findings: Sequence[Finding]) -> list[Finding]:
-    """The findings that none of the others explains, with what follows from them, and as severe as the worst of it."""
+    """Return the root causes, each with its effects and with the highest severity among them."""
     causes: dict[str, list[Finding]] = {}  # by the kinds that they may explain
     for finding in findings:
         for kind in KINDS[finding.kind].explains:
@@ -52,23 +52,25 @@ def _as_effect(finding: Finding) -> Effect:
 
 
 def _with_effects(finding: Finding, others: Sequence[Finding]) -> Finding:
-    """A finding with others that follow from it."""
+    """Return a finding with other findings attached as its effects."""
     effects = [effect for other in others for effect in (_as_effect(other), *other.effects)]
     severity = min((finding.severity, *(other.severity for other in others)), key=SEVERITIES.index)
     return finding._replace(severity=severity, effects=(*finding.effects, *effects))
 
 
 def _root(finding: Finding, causes: Mapping[str, Sequence[Finding]]) -> Finding:
-    """What explains a finding, and nothing explains; no kind explains itself, not even by way of others."""
+    """Return the root cause of a finding. This terminates because `Kind.explains` has no cycles."""
     found = [other for other in causes.get(finding.kind, ()) if _explains(other, finding)]
     if not found:
         return finding
-    # Of several times of the same kind it followed from the nearest.
-    return _root(min((one for one in found if one.kind == found[0].kind), key=lambda one: _apart(one, finding)), causes)
+    # Of several causes of the same kind, choose the nearest in time.
+    return _root(
+        min((cause for cause in found if cause.kind == found[0].kind), key=lambda cause: _apart(cause, finding)), causes
+    )
 
 
 def _apart(cause: Finding, finding: Finding) -> tuple[int, int]:
-    """Nanoseconds from the time of a cause to when a finding began, and from when the cause did."""
+    """Return the nanoseconds from a cause's period, and from its start, to the start of a finding."""
     if not cause.evidence or not finding.evidence:
         return 0, 0
     since = finding.evidence[0].time_ns - cause.evidence[0].time_ns
@@ -77,10 +79,10 @@ def _apart(cause: Finding, finding: Finding) -> tuple[int, int]:
 
 
 def _explains(cause: Finding, finding: Finding) -> bool:
-    """Whether a finding follows from another whose kind may explain it: it is about the same server, and began then."""
+    """Whether a finding is an effect of `cause`: it concerns the same server, and began during the cause."""
     if not set(cause.servers) & set(finding.servers):
         return False
-    if lasts(finding) and finding.kind not in _RECURRING:  # never hidden under something that is over
+    if lasts(finding) and finding.kind not in _RECURRING:  # never hide it under a cause that is over
         return cause.ended is None and finding.servers[0] in cause.servers
     if not cause.evidence or not finding.evidence:
         return True

@@ -1,4 +1,4 @@
-"""Members whose TLS handshakes with each other are aborted: by which side, how often, and why if that is readable."""
+"""Findings about aborted TLS handshakes between members: which side aborts, how often, and why if that is readable."""
 
 from __future__ import annotations
 
@@ -88,7 +88,7 @@ def _reasons(handshakes: Sequence[Aborted], invalid: Mapping[ServerName, str]) -
 
 
 def _invalid(handshake: Aborted) -> tuple[ServerName, str] | None:
-    """The server whose certificate was not valid by the capture's clock, and why."""
+    """Return the server whose certificate was not valid at the time of the capture, and the reason."""
     validity, now = handshake.abort.validity, handshake.abort.place.time_ns // SECOND_NS
     if validity is None or validity.not_before <= now <= validity.not_after:
         return None

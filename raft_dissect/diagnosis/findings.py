@@ -1,4 +1,4 @@
-"""What a diagnosis gives: findings in plain words, each with its evidence and with what followed from it."""
+"""The result types of the diagnosis: findings and their effects."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 Severity = Literal["problem", "warning", "note"]
-"""`problem`: the cluster could not do its work. `warning`: it could, but worse. `note`: worth knowing."""
+"""`problem`: the cluster could not work. `warning`: it worked, but was degraded. `note`: information only."""
 SEVERITIES: tuple[Severity, ...] = ("problem", "warning", "note")
 """Most severe first."""
 
 MANY = 10
-"""Times that something may happen and be told each time; what happens more often is one finding."""
+"""Occurrences that are reported individually. More than this many are merged into one finding."""
 
 
 class Effect(NamedTuple):
-    """Something that followed from a finding, and would be one itself without it."""
+    """A consequence of a finding. Without that cause it would be a finding of its own."""
 
     kind: str
     """One of `KINDS` in `kinds.py`."""
@@ -33,7 +33,7 @@ class Effect(NamedTuple):
 
 
 class Finding(NamedTuple):
-    """One thing that went wrong, or that keeps the report from knowing more."""
+    """One fault in the cluster, or one limitation of the capture."""
 
     severity: Severity
     kind: str
@@ -41,22 +41,22 @@ class Finding(NamedTuple):
     text: str
     """What happened, in one sentence that names servers, times and numbers."""
     advice: str
-    """What to look at next, in one sentence."""
+    """What to check or do next."""
     servers: tuple[ServerName, ...]
     evidence: tuple[Place, ...]
-    """The packets that show it, the first ones first; empty when it is the absence of packets that shows it."""
+    """The packets that prove it, oldest first; empty if the evidence is the absence of packets."""
     cluster: int = 0
     """Index of the cluster within the report."""
     ended: Place | None = None
-    """When it was over; None if that was not seen."""
+    """When it ended; None if no end was seen."""
     effects: tuple[Effect, ...] = ()
-    """What followed from it, in the order in which it was found."""
+    """Its consequences, in order of detection."""
     caused_by: int | None = None
     """Index of its root cause in `Report.findings`; None for a root cause."""
 
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:
-    """Return the `ended` of something that repeats: its last time, or None if the next one is not overdue at `end`."""
+    """Return the end of a recurring fault: its last occurrence, or None if the next one is not overdue at `end`."""
     recent = times[-MANY:]
     interval_ns = (recent[-1].time_ns - recent[0].time_ns) / max(len(recent) - 1, 1)
     return None if end is None or end.time_ns - recent[-1].time_ns <= 2 * interval_ns else recent[-1]

@@ -1,4 +1,4 @@
-"""Who is who: two hosts that run as one server, and servers that moved while others look for them where they were."""
+"""Findings about server identity: two hosts with the same id, and servers whose address has changed."""
 
 from __future__ import annotations
 
@@ -23,21 +23,21 @@ _FEW = 2
 
 
 def two_hosts(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that run on two hosts at once."""
-    for one in facts.two_hosts:
-        first, second = one.hosts
+    """Report servers that run on two hosts at once."""
+    for duplicate in facts.two_hosts:
+        first, second = duplicate.hosts
         yield Finding(
             "problem",
             "two_hosts",
-            f"Two hosts run as {server(one.server)}: {first} and {second}.",
+            f"Two hosts run as {server(duplicate.server)}: {first} and {second}.",
             f"Stop the copy, probably the one on {second}. To add a server, join it with an empty data directory.",
-            (one.server,),
-            (one.place,),
+            (duplicate.server,),
+            (duplicate.place,),
         )
 
 
 def moved(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that are at another address than where others look for them."""
+    """Report servers that have moved while other members still try their old address."""
     latest = max(facts.leaders, key=attrgetter("term"), default=None)
     for found, lost in moves(facts):
         names = (lost.receiver, found.name) if facts.estimated else (found.name, lost.receiver)
@@ -76,7 +76,7 @@ def readdressed(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
 
 
 def _how_to_find(facts: ClusterFacts, one: ServerFact, seeker: ServerName, address: str) -> str:
-    """What to do so that a server is looked for where it is: each looks where its own configuration says."""
+    """Return the advice for a moved server. Each member uses the address in its own configuration."""
     members = {each.id: each.address for each in facts.configuration.servers} if facts.configuration else {}
     if members.get(one.id or 0) != address:
         return _restore_address(one.name)
@@ -90,17 +90,19 @@ def _restore_address(name: ServerName) -> str:
 
 
 def own_addresses(facts: ClusterFacts) -> Iterator[Finding]:
-    """Servers that others look for on their own machines, though they are on several."""
-    hosts = dict.fromkeys(one.host for one in facts.servers if one.host is not None and not is_loopback(one.host))
+    """Report servers that advertise a loopback address, although the cluster spans several hosts."""
+    hosts = dict.fromkeys(
+        known.host for known in facts.servers if known.host is not None and not is_loopback(known.host)
+    )
     if facts.configuration is None or len(hosts) < _FEW:
         return
-    for one in own_alone(facts.configuration.servers):
+    for member in own_alone(facts.configuration.servers):
         yield Finding(
             "warning",
             "own_address",
-            f"{capital(server(one.id))} has the address {one.address} in the configuration. The servers run on "
+            f"{capital(server(member.id))} has the address {member.address} in the configuration. The servers run on "
             f"{len(hosts)} hosts, and each resolves that address to itself.",
-            f"Remove {server(one.id)}, and join it again with an address that the others can reach.",
-            (one.id,),
+            f"Remove {server(member.id)}, and join it again with an address that the others can reach.",
+            (member.id,),
             (facts.configuration.place,),
         )

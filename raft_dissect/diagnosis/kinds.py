@@ -1,4 +1,4 @@
-"""The kinds of findings: one entry for each, with what it means, what finds it, and what follows from it."""
+"""The registry of finding kinds: the meaning, the detector and the possible effects of each."""
 
 from __future__ import annotations
 
@@ -41,20 +41,20 @@ if TYPE_CHECKING:
 
 
 class Kind(NamedTuple):
-    """What all findings of one kind have in common."""
+    """The properties of one kind of finding."""
 
     meaning: str
-    """For `explain` and the manual."""
+    """A one-line description, for `explain` and the manual."""
     found_by: Callable[[ClusterFacts], Iterator[Finding]] | None
-    """Finds it in the facts about a cluster, perhaps with other kinds; None where it takes more than these."""
+    """The detector that reads the cluster's facts; None if the kind is detected elsewhere."""
     explains: tuple[str, ...] = ()
-    """Kinds of findings that follow from this one when they are about the same servers at the same time."""
+    """The kinds that count as effects of this one if they concern the same servers at the same time."""
     of_capture: bool = False
-    """Whether it is about the capture and not about the cluster: these come last."""
+    """Whether it describes the capture rather than the cluster. Such findings are listed last."""
     tracks_end: bool = False
-    """Whether a finding without `ended` still lasts. One that does makes `health` degraded, and comes first."""
+    """Whether a finding without `ended` is ongoing. Ongoing findings come first, and make `health` degraded."""
     observed_by: Callable[[ClusterFacts, Evidence], Iterator[Finding]] | None = None
-    """Finds it in the observations below Raft."""
+    """The detector that also reads evidence below the Raft layer (TCP, TLS, ARP, processes)."""
     topics: tuple[str, ...] = ()
     """Names of the troubleshooting topics in `topics.py` that `explain` prints for it."""
 
@@ -69,7 +69,7 @@ _OF_MISSING = (
     "unsteady_voter",
     "one_sided",
 )
-"""What follows when a server is missing."""
+"""The possible effects of a missing server."""
 _ABSENCES = ("server_down", "server_gone", "silent_follower", "server_unresponsive")
 _OF_BLOCKED_LINKS = ("election_storm", "server_unresponsive", *_OF_MISSING)
 _OF_CLIENTS = ("long_wait", "locked_database")
@@ -445,7 +445,7 @@ KINDS: dict[str, Kind] = {
         topics=("capture",),
     ),
 }
-"""Every kind of finding, in the order in which they are looked for: of two that explain a third, the first one does."""
+"""Every kind of finding, in order of detection. If two kinds can explain a third, the earlier one wins."""
 FINDERS = tuple(dict.fromkeys(kind.found_by for kind in KINDS.values() if kind.found_by is not None))
 OBSERVERS = tuple(kind.observed_by for kind in KINDS.values() if kind.observed_by is not None)
 
@@ -458,11 +458,11 @@ def explain_command(findings: Iterable[Finding]) -> str | None:
 
 
 def lasts(finding: Finding) -> bool:
-    """Whether something is known to be still wrong at the end of the capture."""
+    """Whether a finding is known to be ongoing at the end of the capture."""
     parts: tuple[Finding | Effect, ...] = (finding, *finding.effects)
     return finding.severity != "note" and any(KINDS[part.kind].tracks_end and part.ended is None for part in parts)
 
 
 def rank(finding: Finding) -> tuple[bool, bool, int, tuple[Place, ...]]:
-    """The sort key: what still lasts comes first, then the most severe; what is about the capture comes last."""
+    """Return the sort key: ongoing findings first, then by severity, and findings about the capture last."""
     return KINDS[finding.kind].of_capture, not lasts(finding), SEVERITIES.index(finding.severity), finding.evidence[:1]

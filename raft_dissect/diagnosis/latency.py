@@ -25,22 +25,22 @@ if TYPE_CHECKING:
     _Paths = Mapping[tuple[ServerName, ServerName], PathFact]
 
 _DISTANT_SECONDS = 0.02
-"""The round-trip time from which on it is worth a note."""
+"""Minimum round-trip time for a note."""
 _NOTABLE_SECONDS = 0.05
-"""The median latency from which on it is worth a note."""
+"""Minimum median latency for a note."""
 _SLOW_SECONDS = 0.1
-"""The median that is slow if even the fastest write took `_NOTABLE_SECONDS`: contention lets some writes through."""
+"""A median that is slow if even the fastest write took `_NOTABLE_SECONDS`. Under contention, some writes stay fast."""
 _VERY_SLOW_SECONDS = 0.3
-"""The median that is slow even if some writes were fast."""
+"""A median that is slow even if some writes were fast."""
 _SLOW_TIMES = 3.0
-"""How many times the others' median makes a follower slow."""
+"""A follower is slow if its median is this many times that of the others."""
 _MIN_SAMPLES = 20
 _MIN_SECONDS = 3.0
-"""Fewer samples, or those of a shorter time, are no sustained effect."""
+"""Minimum duration of the samples for a sustained effect."""
 _LOSS_RATE = 0.02
-"""The share of retransmitted segments from which on retransmissions can explain late acknowledgements."""
+"""Minimum fraction of retransmitted segments that can explain late acknowledgements."""
 _OUTAGE_SHARE = 0.1
-"""The same for the share of the time in which a server was missing or catching up."""
+"""Minimum fraction of the time spent missing or catching up that can explain late acknowledgements."""
 _NO_TIME = Spread(0, 0.0, 0.0, 0.0, 0.0, 0.0)
 _NO_ROUND_TRIPS = "This capture has no round-trip times, so it cannot separate disk from network latency."
 
@@ -50,10 +50,10 @@ class _Follower(NamedTuple):
 
     pair: ReplicationFact
     seconds: float
-    """The median."""
+    """The median latency."""
     fastest: float
     p95: float
-    """Of all requests, heartbeats included."""
+    """The 95th percentile over all requests, including heartbeats."""
     round_trip: Spread | None
     """None if the capture has no TCP acknowledgements, as when it was made from system calls alone."""
     is_disturbed: bool
@@ -65,12 +65,12 @@ class _Follower(NamedTuple):
 
     @property
     def network(self) -> Spread:
-        """The measured part of the network."""
+        """The part of the latency that is measured network round-trip time."""
         return self.round_trip or _NO_TIME
 
     @property
     def own(self) -> float:
-        """The median without that part."""
+        """The median latency without the network round-trip time."""
         return self.seconds - self.network.min
 
     @property
@@ -94,7 +94,7 @@ class _Follower(NamedTuple):
 
 def slow_writes(facts: ClusterFacts) -> Iterator[Finding]:
     """Report what delays each leader's writes, and followers that are slower than the others."""
-    paths = {(path.sender, path.receiver): path for path in reversed(facts.paths)}  # the first of a pair counts
+    paths = {(path.sender, path.receiver): path for path in reversed(facts.paths)}  # keep the first entry for each pair
     for leader in dict.fromkeys(pair.leader for pair in facts.replication):
         pairs = [pair for pair in facts.replication if pair.leader == leader]
         followers = [follower for pair in pairs if (follower := _measure(facts, pair, paths)) is not None]
@@ -129,15 +129,17 @@ def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Foll
 
 
 def _round_trip(path: PathFact | None) -> Spread:
-    """A few samples do not count: in a capture without acknowledgements, the end of a connection gives one."""
+    """Return the median round-trip time. A few samples are ignored: a capture without ACKs yields one at each close."""
     measured = None if path is None else path.round_trip_seconds
     return measured if measured is not None and measured.samples >= _MIN_SAMPLES else _NO_TIME
 
 
 def _was_interrupted(facts: ClusterFacts, pair: ReplicationFact) -> bool:
     """Whether the leader or the follower was missing, or the follower was catching up, for much of their time."""
-    spans = [(one.begun, one.ended) for one in facts.absences if one.server in (pair.leader, pair.follower)]
-    spans += [(one.place, one.finished) for one in facts.catch_ups if one.follower == pair.follower]
+    spans = [
+        (absence.begun, absence.ended) for absence in facts.absences if absence.server in (pair.leader, pair.follower)
+    ]
+    spans += [(catch_up.place, catch_up.finished) for catch_up in facts.catch_ups if catch_up.follower == pair.follower]
     overlaps = (seconds_between(max(first, pair.place), min(last or pair.last, pair.last)) for first, last in spans)
     return sum(max(seconds, 0.0) for seconds in overlaps) >= _OUTAGE_SHARE * seconds_between(pair.place, pair.last)
 
@@ -151,7 +153,7 @@ def _awaited(facts: ClusterFacts, pairs: Sequence[ReplicationFact], followers: S
     if configuration is None:
         voting, needed = list(followers), (len(pairs) + 1) // 2
     else:
-        voters = {one.id for one in configuration.servers if one.role_name == "voter"}
+        voters = {member.id for member in configuration.servers if member.role_name == "voter"}
         voting = [follower for follower in followers if follower.name in voters]
         needed = majority(len(voters)) - (pairs[0].leader in voters)
     return sorted(voting, key=lambda follower: follower.seconds)[needed - 1 :] if needed > 0 else []
@@ -198,7 +200,7 @@ def _slow_leader_disk(
 ) -> Finding | None:
     """Blame the leader for late commits, unless it may have waited for a follower that is disturbed or not visible."""
     is_always_slow = least.min - first.seconds >= _NOTABLE_SECONDS
-    is_visible = len(followers) > 1 and all(one.round_trip and not one.is_disturbed for one in followers)
+    is_visible = len(followers) > 1 and all(follower.round_trip and not follower.is_disturbed for follower in followers)
     if not is_always_slow and not is_visible:
         return None
     is_slow = least.p50 - first.seconds >= (_SLOW_SECONDS if is_always_slow else _VERY_SLOW_SECONDS)

@@ -37,7 +37,7 @@ STATES: dict[AbsenceKind, str] = {
 
 
 def missing_servers(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield the absences that last, and those that are over; several of one kind that are over are one finding."""
+    """Yield a finding for each ongoing absence, and one for all past absences of the same server and kind."""
     groups: dict[tuple[ServerName, AbsenceKind, bool], list[Absence]] = {}
     for absence in facts.absences:
         if not _has_other_finding(facts, absence):
@@ -100,7 +100,7 @@ def _observers(facts: ClusterFacts, name: ServerName) -> tuple[ServerName, ...]:
 
 
 def how_often(facts: ClusterFacts, times: Sequence[Absence]) -> str:
-    """Say how often a server was missing; of very many times, not all the evidence is kept."""
+    """Return how often a server was missing, with "at least" if old evidence has been discarded."""
     name, kind = times[0].server, times[0].kind
     if kind == "down":
         is_part = any(path.whole_until is not None and name in (path.sender, path.receiver) for path in facts.paths)
@@ -160,7 +160,7 @@ def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
 
 
 def _conflict(facts: ClusterFacts, absence: Absence) -> Rejection | None:
-    """The last rejection of entries, if the server fell silent right after it."""
+    """Return the server's last rejection of entries, if it fell silent right after it."""
     rejections = [
         rejection
         for rejection in facts.rejections

@@ -144,7 +144,7 @@ def slow_network(facts: ClusterFacts) -> Iterator[Finding]:
         if spread is None or spread.samples < MIN_RTT_SAMPLES:
             continue
         had_outage = not missing.isdisjoint((path.sender, path.receiver))  # which explains a few late ACKs
-        if spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # since when is unknown, but it holds for the latest message
+        if spread.p50 >= HIGH_MEDIAN_RTT_SECONDS:  # the start is unknown, so cite the latest message
             yield high_round_trip(path.sender, path.receiver, spread, facts.last_seen(path.sender) or path.place)
         elif spread.p95 >= _HIGH_RTT_SECONDS and not had_outage:
             yield high_round_trip(path.sender, path.receiver, spread, path.place)._replace(severity="note")

@@ -1,4 +1,4 @@
-"""What to do next about a cluster that is not well, in a few words for the end of a line."""
+"""Choose the one action that `health` and the status line recommend for an unhealthy cluster."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ _CAUSES = {
     "server_moved": "has moved: give the cluster its new address",
     "retransmissions": "has packet loss: check its links",
 }
-"""Findings that say more than the absence of a server does."""
+"""Kinds of findings that are more specific than a server's absence."""
 _OF_CLIENTS = {
     "locked_database": "the database is locked",
     "writes_failing": "writes keep failing",
@@ -52,7 +52,7 @@ _HINDERED = (
 
 
 _SLOW = ("slow_leader_disk", "slow_disks")
-"""Findings about what all writes wait for."""
+"""Kinds of findings that delay every write."""
 
 
 def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> str | None:
@@ -76,7 +76,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
         if finding.kind in _OF_CLIENTS:
             steps.append(_action(finding))
         elif covered.isdisjoint(finding.servers):
-            # Only the finding knows whether a server that looks at an old address is still a member.
+            # Only the finding shows whether the server that tries an old address is still a member.
             cause = None if finding.kind in ("server_moved", "handshakes_aborted") else _CAUSES.get(finding.kind)
             steps.append(f"{server(finding.servers[0])} {cause}" if cause else _with_reason(finding))
             covered.add(finding.servers[0])
@@ -89,7 +89,7 @@ def _action(finding: Finding) -> str:
 
 
 def _spares_voters(finding: Finding, members: Quorum) -> bool:
-    """Whether a finding is about a stand-by or a spare, or about the links of one, in a cluster with enough voters."""
+    """Whether a finding affects only a stand-by, a spare or their links, in a cluster with enough voters."""
     if finding.kind in _OF_CLIENTS:
         return False
     if len(members.voters) < FEW and finding.kind in (*_HINDERED, "lagging_follower"):
@@ -99,15 +99,15 @@ def _spares_voters(finding: Finding, members: Quorum) -> bool:
 
 
 def about_slow_writes(findings: Sequence[Finding]) -> str | None:
-    """Where to look when clients wait for disks, though all servers are there; None when they do not."""
-    slow = next((one for one in findings if one.kind in _SLOW and one.severity == "problem"), None)
+    """Return the advice for a cluster whose servers are all up but whose writes are slow; None if they are not."""
+    slow = next((finding for finding in findings if finding.kind in _SLOW and finding.severity == "problem"), None)
     if slow is None:
         return None
     return f"writes are slow: check the disk{'s' * (len(slow.servers) > 1)} of {servers(slow.servers)}"
 
 
 def capture_at(facts: ClusterFacts, health: Health) -> str:
-    """Say how to see the other followers. A leader tries to reach a missing one at least once in two minutes."""
+    """Return where to capture to see the other followers. A leader retries a missing one at least every two minutes."""
     assert health.leader is not None
     leader = health.leader.leader
     if facts.vantage == leader:
@@ -117,13 +117,13 @@ def capture_at(facts: ClusterFacts, health: Health) -> str:
 
 
 def first_sentence(text: str) -> str:
-    """The first sentence of a text, to go on after a colon or semicolon."""
+    """Return the first sentence of a text, in a form that can follow a colon or semicolon."""
     sentence = text.partition(". ")[0].removesuffix(".")
     return sentence[:1].lower() + sentence[1:]
 
 
 def _with_reason(finding: Finding) -> str:
-    """What is wrong, without the evidence that follows a colon, and what to do."""
+    """Return a finding's statement without its evidence, followed by its advice."""
     return f"{first_sentence(finding.text).partition(': ')[0]}: {first_sentence(finding.advice)}"
 
 
@@ -136,5 +136,9 @@ def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Find
 
 
 def _about(absence: Absence, findings: Sequence[Finding]) -> str:
-    causes = (_CAUSES[one.kind] for one in findings if one.kind in _CAUSES and absence.server == one.servers[0])
+    causes = (
+        _CAUSES[finding.kind]
+        for finding in findings
+        if finding.kind in _CAUSES and absence.server == finding.servers[0]
+    )
     return f"{server(absence.server)} {next(causes, _ABSENCES[absence.kind])}"

@@ -1,4 +1,4 @@
-"""A server that has no leader and cannot reach its peers, where the capture cannot show the state of the cluster."""
+"""The finding for a server that sees no leader and misses several peers, while the cluster's state is unknown."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[Serv
 
 
 def describe(missing: Sequence[Absence], *, lasts: bool = True) -> str:
-    """Say how some servers are missing, such as "servers 1 and 2 are down, and server 3 is hung"."""
+    """Describe missing servers, such as "servers 1 and 2 are down, and server 3 is hung"."""
     by_state: dict[str, list[ServerName]] = {}
     for absence in sorted(missing, key=lambda absence: str(absence.server)):
         state = "unreachable" if absence.evidence == "isolated" else STATES[absence.kind]

@@ -18,12 +18,11 @@ if TYPE_CHECKING:
 
 _IDLE_NS = 3 * SECOND_NS
 _MIN_LEAKED = 40
-"""Idle connections that were opened during the capture; a connection pool keeps fewer."""
+"""Minimum number of idle connections opened during the capture. A connection pool keeps fewer."""
 _MIN_SECONDS = 5
-"""They must have been opened in this many different seconds: a pool is filled at once."""
+"""Minimum number of distinct seconds in which they were opened. A pool is filled at once."""
 _TOO_MANY = 300
-"""Idle connections that are a danger however they began. go-dqlite needs three file descriptors for each, and the usual
-limit is 1024."""
+"""Idle connections that are always dangerous. go-dqlite needs three of its usual 1024 file descriptors for each."""
 
 
 def pileups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
@@ -39,15 +38,19 @@ def pileups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
 
 
 def _idle(route: Connections, evidence: Evidence) -> tuple[list[Place], list[Place]]:
-    """The first packets of the idle connections that were opened in the capture, and of those that are older."""
+    """Return the first packets of the idle connections: those opened during the capture, and the older ones."""
     idle_ns = evidence.end.time_ns - _IDLE_NS
     idle = [
         connection
         for connection in route.open
         if connection.is_established and max(connection.sent.last_ns, connection.served.last_ns) <= idle_ns
     ]
-    opened = [one.accepted for one in idle if one.accepted is not None and one.accepted.time_ns <= idle_ns]
-    return sorted(opened), [one.found for one in idle if one.found is not None]
+    opened = [
+        connection.accepted
+        for connection in idle
+        if connection.accepted is not None and connection.accepted.time_ns <= idle_ns
+    ]
+    return sorted(opened), [connection.found for connection in idle if connection.found is not None]
 
 
 def _finding(host: str, name: ServerName, leaked: Sequence[Place], idle: Sequence[Place]) -> Finding:

@@ -1,4 +1,4 @@
-"""Replication: followers that are silent or never up to date, and failing disks."""
+"""Findings about replication: slow catch-up, lost entries, failed writes and truncated logs."""
 
 from __future__ import annotations
 
@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ReplicationFact, Truncation
 
 _CATCH_UP_SECONDS = 5.0
-"""After which catching up is told of."""
+"""Minimum duration of a reported catch-up."""
 
 
 def is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:
-    """Whether a follower answered nothing, and the capture would show it if it had.
+    """Whether a follower sent no response, and the capture would have shown one.
 
-    That is so when the follower's TCP acknowledged what it was sent, and other followers' answers to this leader are
-    in the capture. Else answers may be what is missing from it.
+    That requires that the follower's host acknowledged the requests, and that the capture contains other followers'
+    responses to the same leader.
     """
     if pair.answered:
         return False
@@ -36,7 +36,7 @@ def is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:
 
 
 def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
-    """Followers that refused entries and were not up to date for long, or never."""
+    """Report followers that rejected entries and caught up slowly or never."""
     requested = {(pair.leader, pair.follower) for pair in facts.replication}
     latest = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
     unfinished = {catch_up.follower: catch_up for catch_up in facts.catch_ups if catch_up.finished is None}
@@ -44,7 +44,7 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
         if catch_up.finished is None and catch_up is not unfinished[catch_up.follower]:
             continue  # the next attempt continues it
         if (catch_up.leader, catch_up.follower) not in requested:
-            continue  # the capture has refusals alone, and would not show that others were accepted
+            continue  # the capture has only the rejections, and would not show accepted entries
         if catch_up.finished is None and latest is not None and latest.leader != catch_up.leader:
             continue  # its leader was deposed
         end = catch_up.finished or facts.end
@@ -68,33 +68,37 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
-    """Followers that came back without entries that they had acknowledged, and that may be committed by that."""
-    for one in facts.catch_ups:
-        if one.lost:
+    """Report followers that returned without entries that they had acknowledged, and that may have been committed."""
+    for catch_up in facts.catch_ups:
+        if catch_up.lost:
             again = (
                 "and has not caught up"
-                if one.finished is None
-                else f"and recovered them after {duration(seconds_between(one.place, one.finished))}"
+                if catch_up.finished is None
+                else f"and recovered them after {duration(seconds_between(catch_up.place, catch_up.finished))}"
             )
             yield Finding(
                 "warning",
                 "lost_entries",
-                f"{capital(server(one.follower))} came back without {counted(one.lost, 'entry')} that it had "
+                f"{capital(server(catch_up.follower))} came back without {counted(catch_up.lost, 'entry')} that it had "
                 f"acknowledged, {again}. If it votes before it has caught up, committed entries can be lost.",
-                f"Check whether {server(one.follower)} was restored from an old backup, or its disk loses writes. "
+                f"Check whether {server(catch_up.follower)} was restored from an old backup, or its disk loses writes. "
                 "Instead of restoring a member, remove it and join it again.",
-                (one.follower, one.leader),
-                (one.place,),
-                ended=one.finished,
+                (catch_up.follower, catch_up.leader),
+                (catch_up.place,),
+                ended=catch_up.finished,
             )
 
 
 def failed_writes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Followers that said that they had not stored what they were sent, and whether they did so later."""
-    failed = [one for one in facts.rejections if one.reason == "write_failed"]
-    for follower, count in Counter(one.by for one in failed).items():
-        last = max(one.place for one in failed if one.by == follower)
-        caught_up = (one.finished for one in facts.catch_ups if one.follower == follower and one.finished is not None)
+    """Report followers that failed to persist entries, and whether they succeeded later."""
+    failed = [rejection for rejection in facts.rejections if rejection.reason == "write_failed"]
+    for follower, count in Counter(rejection.by for rejection in failed).items():
+        last = max(rejection.place for rejection in failed if rejection.by == follower)
+        caught_up = (
+            catch_up.finished
+            for catch_up in facts.catch_ups
+            if catch_up.follower == follower and catch_up.finished is not None
+        )
         stored = min((place for place in caught_up if place > last), default=None)
         later = "" if stored is None else f", and persisted them {duration(seconds_between(last, stored))} later"
         yield Finding(
@@ -104,24 +108,24 @@ def failed_writes(facts: ClusterFacts) -> Iterator[Finding]:
             f"Check whether the disk of {server(follower)} is full, read-only or failing (`df`, `dmesg`, its log). "
             "A server that is shutting down causes this too.",
             (follower,),
-            tuple(one.place for one in failed if one.by == follower)[:10],
+            tuple(rejection.place for rejection in failed if rejection.by == follower)[:10],
             ended=stored,
         )
 
 
 def truncated_logs(facts: ClusterFacts) -> Iterator[Finding]:
-    """Entries that followers had and that a new leader replaced: normal after a change of leaders, if uncommitted."""
-    times = Counter(one.follower for one in facts.truncations)
-    for one in facts.truncations:
-        if times[one.follower] <= MANY:
+    """Report entries that a new leader overwrote. This is normal after a leader change if they were uncommitted."""
+    times = Counter(truncation.follower for truncation in facts.truncations)
+    for truncation in facts.truncations:
+        if times[truncation.follower] <= MANY:
             what = (
-                f"its log from index {one.first_index} ({counted(one.entries, 'known entry')}), because it conflicted "
-                f"with the leader's ({server(one.leader)}, term {one.term})."
+                f"its log from index {truncation.first_index} ({counted(truncation.entries, 'known entry')}), "
+                f"because it conflicted with the leader's ({server(truncation.leader)}, term {truncation.term})."
             )
-            yield _truncated(what, [one])
+            yield _truncated(what, [truncation])
     for follower in (name for name, count in times.items() if count > MANY):
-        truncations = [one for one in facts.truncations if one.follower == follower]
-        entries = sum(one.entries for one in truncations)
+        truncations = [truncation for truncation in facts.truncations if truncation.follower == follower]
+        entries = sum(truncation.entries for truncation in truncations)
         what = f"its log {len(truncations):,} times ({entries:,} known entries), because of conflicts with leaders."
         yield _truncated(what, truncations)
 
@@ -133,6 +137,6 @@ def _truncated(what: str, truncations: Sequence[Truncation]) -> Finding:
         "log_truncated",
         f"{capital(server(follower))} truncated {what}",
         "No action is needed: Raft overwrites uncommitted entries after a change of leader.",
-        (follower, *dict.fromkeys(one.leader for one in truncations)),
-        tuple(one.place for one in truncations[:10]),
+        (follower, *dict.fromkeys(truncation.leader for truncation in truncations)),
+        tuple(truncation.place for truncation in truncations[:10]),
     )

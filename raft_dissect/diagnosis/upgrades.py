@@ -32,7 +32,7 @@ class _Member(NamedTuple):
 
 
 def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report that the latest list of all members had different versions. No value of the rows is shown."""
+    """Report members with different versions in the latest result from the table `nodes`. No row value is shown."""
     responses = sorted(response for _, clients in evidence.clients for response in clients.member_rows)
     lists = ((place, _members(response)) for place, response in reversed(responses) if place <= evidence.end)
     place, members = next(((place, members) for place, members in lists if len(members) > 1), (None, []))
@@ -58,8 +58,8 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
 
 
 def _members(response: bytes) -> list[_Member]:
-    """The rows of a response; none if it did not fit into one segment."""
-    from raft_dissect.wire.client_codec import decode_response  # start-up counts: few captures have such rows
+    """Return the rows of a response; none if it did not fit into one segment."""
+    from raft_dissect.wire.client_codec import decode_response  # imported late for startup time
 
     try:
         fields = decode_response(_ROWS, 0, response[_HEAD:])

@@ -45,8 +45,14 @@ def _blocking(
 ) -> Finding | None:
     silent_ns = gap.first.time_ns
     resumed = evidence.raft_from(name).first_from(silent_ns + TOGETHER_NS)
-    outages = [one for one in facts.absences if one.server == name and one.overlaps(gap.first, gap.last)]
-    meanwhile = (one for one in facts.absences if one.server == name and one.overlaps(gap.first, resumed or gap.last))
+    outages = [
+        absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, gap.last)
+    ]
+    meanwhile = (
+        absence
+        for absence in facts.absences
+        if absence.server == name and absence.overlaps(gap.first, resumed or gap.last)
+    )
     if any(absence.kind not in ("hung", "unresponsive") for absence in (*outages, *meanwhile)):
         return None
     until_ns = silent_ns + min(HUNG_NS, 2 * round(facts.election_timeout_seconds * 1e9)) - _QUEUED_NS
@@ -85,8 +91,8 @@ def _is_running(
 
 
 def _can_block(wait: Wait, *, is_running: bool) -> bool:
-    """Any request is unanswered while a process is paused, so a statement that is usually quick is not blamed."""
-    from raft_dissect.clients.observed import sql_of  # start-up counts: few captures have a stall
+    """Whether a statement can have blocked the leader. A usually quick one more likely met a paused process."""
+    from raft_dissect.clients.observed import sql_of  # imported late for startup time
 
     sql = sql_of(wait.request.body)
     if not wait.is_execution:
@@ -173,7 +179,7 @@ def _hung(facts: ClusterFacts) -> set[ServerName]:
 
 
 def _unanswered(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerName, _Waiting]]:
-    """A FIN queues behind unacknowledged data: it shows only where the server's host still acknowledges."""
+    """Yield the connections that await a missing server. A client's FIN shows only if that host still acknowledges."""
     hung = _hung(facts)
     missing = {absence.server for absence in facts.absences if absence.ended is None}
     for name, clients in evidence.clients:
@@ -187,7 +193,7 @@ def _unanswered(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[Serve
 
 
 def _is_written(facts: ClusterFacts, evidence: Evidence, leader: Leadership) -> bool:
-    """Whether the leader may have written lately. The entry with which it starts its term does not count."""
+    """Whether the leader may have written recently. The barrier entry that starts its term does not count."""
     since_ns = max(evidence.end.time_ns - WRITING_NS, leader.first.time_ns + TOGETHER_NS)
     if facts.estimated:
         return evidence.sent_large_ns(leader.leader) > since_ns
@@ -195,7 +201,7 @@ def _is_written(facts: ClusterFacts, evidence: Evidence, leader: Leadership) -> 
 
 
 def _active_hosts(evidence: Evidence, leader: Leadership) -> set[str]:
-    """The hosts that have sent the leader a statement, so that their clients may have given up and reconnected."""
+    """Return the hosts that have sent the leader a statement, so that their clients may have reconnected."""
     since_ns = leader.first.time_ns
     sessions = (session for name, clients in evidence.clients if name == leader.leader for session in clients.sessions)
     hosts = {session.stream.source.host for session in sessions if session.asked_ns >= since_ns}

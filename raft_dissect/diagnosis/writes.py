@@ -39,7 +39,7 @@ _ADVICE = {
 def writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quorum: bool | None) -> bool | None:
     """Return whether writes succeed at the end of the facts; None if the capture does not show it.
 
-    `lasting` are the root causes that still last. `has_quorum` says whether a leader has one; None if unknown.
+    `lasting` are the ongoing root causes. `has_quorum` is whether a leader has a quorum; None if that is unknown.
     """
     if has_quorum is False:
         return False
@@ -68,7 +68,7 @@ def _is_held(clients: ServerActivity, holder: Request | None) -> bool:
 
 
 def _is_deposed(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
-    """Whether a server lost its leadership after a place, which rolls back its transactions."""
+    """Whether a server lost its leadership after the given packet, which rolls back its transactions."""
     changed = any(leader.first > since and leader.leader != name for leader in facts.leaders)
     return changed or any(gap.last > since for gap in facts.leaderless)
 
@@ -115,7 +115,7 @@ def _end_holder(client: str) -> str:
 
 
 def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tuple[str, str]:
-    """A transaction that began before the capture is on a connection that has sent nothing since."""
+    """Describe the likely holder of a lock taken before the capture: a connection that has been idle since."""
     idle = [str(client) for client in evidence.idle_clients(name, run.latest.place)]
     if len(idle) == 1:
         who = f"The likely holder is client {idle[0]}, which has been connected and idle since before the capture."
@@ -131,7 +131,7 @@ def _unseen_holder(evidence: Evidence, name: ServerName, run: FailureRun) -> tup
 def _queued_writers(
     facts: ClusterFacts, evidence: Evidence, name: ServerName, clients: ServerActivity
 ) -> Iterator[Finding]:
-    """With a busy timeout, dqlite lets writers wait for the lock instead of refusing them."""
+    """Report writers that waited for the lock. With a busy timeout, dqlite queues them instead of refusing them."""
     before_ns = evidence.end.time_ns - FAILING_NS
     waiting = [s for s in clients.sessions if s.is_waiting and s.asked_ns <= before_ns and s.observed.end is None]
     if not waiting or evidence.raft_from(name).first_from(evidence.end.time_ns - FAILING_NS // 2) is None:
@@ -212,7 +212,7 @@ def _is_misdirected(facts: ClusterFacts, name: ServerName, run: FailureRun) -> b
 
 
 def _failing(facts: ClusterFacts, evidence: Evidence, episode: Sequence[tuple[FailureRun, ServerName]]) -> Finding:
-    from raft_dissect.clients.observed import failure_of  # start-up counts: few captures have failures
+    from raft_dissect.clients.observed import failure_of  # imported late for startup time
 
     first, latest = episode[0][0].first, _latest(episode)
     names = tuple(dict.fromkeys(name for _, name in episode))

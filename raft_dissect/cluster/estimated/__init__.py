@@ -1,4 +1,4 @@
-"""Clusters of which no Raft message can be read: TLS without keys, or servers that reach no peer at all.
+"""Clusters without readable Raft messages: TLS without keys, or servers that reach no peer at all.
 
-They get the same `ClusterFacts` as any other cluster, through the same `state/`, but without terms and ids.
+They yield the same `ClusterFacts` as other clusters, through the same `state/` package, but without terms and ids.
 """

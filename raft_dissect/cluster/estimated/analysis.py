@@ -26,11 +26,11 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import Observations
 
 _MIN_REQUESTS = 3
-"""Unanswered requests that make a silence."""
+"""Minimum number of unanswered requests for a follower to count as silent."""
 
 
 class EstimatedAnalysis:
-    """Answers like an `Analysis`. Servers are named by host, and every term is 0."""
+    """The counterpart of `Analysis` for encrypted traffic. Servers are named by host, and every term is 0."""
 
     def __init__(self, clusters: EstimatedClusters, observations: Observations) -> None:
         self._clusters = clusters
@@ -50,7 +50,7 @@ class EstimatedAnalysis:
         *,
         is_confirmed: bool,
     ) -> None:
-        """Take the hosts and ports that are now known to belong to the cluster, and the capture's `transfers`."""
+        """Set the cluster's current hosts and ports, and the bulk `transfers` found in the capture."""
         self.hosts, self.ports, self._is_confirmed = hosts, ports, is_confirmed
         links = () if traffic is None else traffic.attributed()
         self._links = [link for link in links if link.sender in hosts and link.receiver.port in ports]
@@ -72,7 +72,7 @@ class EstimatedAnalysis:
         return Evidence(self._observations, topology(links, addresses, sources), Place(end_ns, 0), self._is_bulk)
 
     def facts(self, end_ns: int, *, since_ns: int | None = None) -> ClusterFacts:
-        """Return what is known at a time. With `since_ns`, faults that ended long before it may be left out."""
+        """Return the facts at `end_ns`. With `since_ns`, faults that ended long before that time may be omitted."""
         evidence = self.evidence(end_ns)
         interval_ns, _ = heartbeat(self._links)
         leaderships = self._prolonged(tuple(self._leaderships(interval_ns, end_ns)), evidence.end)
@@ -98,7 +98,7 @@ class EstimatedAnalysis:
         return str(next(listening, Endpoint(host, min(self.ports))))
 
     def _name_at(self, host: str, port: int | None) -> str | None:
-        """A host that a member tries at the cluster's port is a member too, as is one that a member list names."""
+        """Return the member at a host: one that others try at the cluster's port, or that a member list names."""
         if port is not None:
             return host if port in self.ports else None
         if alias := next((link.sender for link in self._links if link.source == host != link.sender), None):
@@ -120,7 +120,7 @@ class EstimatedAnalysis:
             )
 
     def _prolonged(self, leaderships: tuple[Leadership, ...], end: Place) -> tuple[Leadership, ...]:
-        """A leader whose only follower is sent one long message has no heartbeats to show."""
+        """Extend the last leadership over a bulk transfer, during which its only follower gets no heartbeats."""
         if not self._transfers or any(leadership.ended_by == "capture_end" for leadership in leaderships):
             return leaderships
         transfer = self._transfers[0]
@@ -148,7 +148,7 @@ class EstimatedAnalysis:
         return ServerFact(host, addresses, (), "unknown", "", first, last, host=links[0].source if links else host)
 
     def _responses(self, host: str, evidence: Evidence) -> Signs:
-        """Responses that may be of several followers count for each, if enough connections carry them."""
+        """Return when a follower responded. Those from a NAT address count if each follower has a connection."""
         links = [link for link in self._links if link.sender == host]
         shared = [link for link in self._links if host in link.candidates]
         recently_ns = evidence.end.time_ns - thresholds.FOLLOWING_NS
@@ -183,7 +183,7 @@ class EstimatedAnalysis:
         return followers > 1 and evidence.packets_of_others(()).within(*inside) is not None
 
     def _silences(self, evidence: Evidence) -> Iterator[Silence]:
-        """The times in which a leader kept sending requests to a follower that sent no response."""
+        """Yield the periods in which a leader kept sending requests to a follower that sent no response."""
         unattributed = {host for link in self._links for host in link.candidates}
         for link in (link for link in self._links if link.receiver.host not in unattributed):
             follower = link.receiver.host
@@ -200,7 +200,7 @@ class EstimatedAnalysis:
 
 
 def _gaps(leaderships: Sequence[Leadership], start: Place, end: Place) -> Iterator[Leaderless]:
-    """The times in which no leader's requests were seen."""
+    """Yield the periods in which no leader's requests were seen."""
     heard, before = start, None
     for leadership in leaderships:
         if leadership.first.time_ns - heard.time_ns > PAUSE_NS:

@@ -23,17 +23,17 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import Observations, ObservedConnection
 
 _STEP = 2
-"""Seconds over which two followers are compared."""
+"""Length in seconds of the intervals in which two followers' traffic is compared."""
 _MIN_STEPS = 3
-"""A difference must hold in so many consecutive steps up to the end; a follower that merely returns is done sooner."""
+"""Consecutive intervals in which a difference must hold. An ordinary catch-up is over sooner."""
 _LASTING_NS = 6 * SECOND_NS
-"""A leader probe takes less time, even over a congested link."""
+"""Minimum duration of a bulk transfer. A leader probe takes less time, even over a congested link."""
 _STALL_NS = 4 * SECOND_NS
 """A connection without progress for this long may be blocked."""
 _MIN_TRANSFER_BYTES = 32 * 1024
 _SURPLUS = 2
 _MIN_SURPLUS_BYTES = 8 * 1024
-"""Two entries of one page in a step: a single entry may be sent to two followers in different steps."""
+"""Minimum surplus per interval: two one-page entries. A single entry may reach two followers in different intervals."""
 _MIN_RESENDS = 10
 _MIN_INCREASES = 4
 _FRAMING = 256
@@ -102,7 +102,7 @@ def _is_client(host: str, port: int, observations: Observations) -> bool:
 
 
 def _surplus(link: EncryptedLink, others: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
-    """It is sent much more than another follower, step after step."""
+    """Return a backlog if the follower is sent much more than another one, in interval after interval."""
     for other in others:
         pairs = zip(link.throughput.back_from(end_ns, _STEP), other.throughput.back_from(end_ns, _STEP), strict=True)
         steps = [own for own, _ in takewhile(_exceeds, pairs)]
@@ -119,7 +119,7 @@ def _exceeds(usages: tuple[Usage, Usage]) -> bool:
 
 
 def _resent(link: EncryptedLink, end_ns: int) -> Backlog | None:
-    """With each heartbeat it is sent all that it was sent before, and the new entries too."""
+    """Whether each heartbeat resends everything that was sent before, plus the new entries."""
     growing: list[Burst] = []
     for burst in link.latest_bursts():
         later_ns = growing[-1].first.time_ns if growing else end_ns
@@ -131,7 +131,7 @@ def _resent(link: EncryptedLink, end_ns: int) -> Backlog | None:
 
 
 def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
-    """It alone is sent large transfers, and the next one is not overdue."""
+    """Return a backlog if only this follower is sent repeated large transfers, and the next one is not overdue."""
     large = [burst for burst in reversed(link.bursts()) if burst.bytes >= _MIN_SNAPSHOT_BYTES][:_MAX_SNAPSHOTS]
     if len(links) == 1 or len(large) < _MIN_SNAPSHOTS:
         return None
@@ -158,7 +158,7 @@ def _of_bursts(link: EncryptedLink, evidence: BacklogEvidence, latest_first: Seq
 
 
 def _compared(found: Backlog, others: Iterable[EncryptedLink], end_ns: int) -> Backlog:
-    """Add what the follower that is sent least was sent in the same time."""
+    """Add, for comparison, the smallest amount that another follower was sent in the same period."""
     seconds = end_ns // SECOND_NS - found.place.time_ns // SECOND_NS
     usual = min((next(other.throughput.back_from(end_ns, seconds)).bytes for other in others), default=None)
     return found._replace(usual_bytes=usual)

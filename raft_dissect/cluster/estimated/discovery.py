@@ -39,7 +39,7 @@ class EstimatedClusters:
         self._known: list[EstimatedAnalysis] = []
 
     def feed(self, batch: MessageBatch) -> None:
-        """Take the events of a batch."""
+        """Record the transport, ARP, ICMP and process events of a batch."""
         for _, event in batch.others:
             if isinstance(event, TransportEvent):
                 self.reach.event(event)
@@ -58,7 +58,7 @@ class EstimatedClusters:
     def present(
         self, observations: Observations, traffic: EncryptedTraffic | None, end_ns: int
     ) -> list[EstimatedAnalysis]:
-        """Return the clusters at a time. Each stays the same object while it gains hosts or is confirmed."""
+        """Return the clusters at `end_ns`. A cluster keeps its object identity when it gains hosts or is confirmed."""
         groups = [] if traffic is None else traffic.groups()
         found = [
             (
@@ -74,7 +74,7 @@ class EstimatedClusters:
         if not found:
             return self._known
         from raft_dissect.cluster.estimated.analysis import (
-            EstimatedAnalysis,  # start-up counts: most captures have none
+            EstimatedAnalysis,  # imported late for startup time
         )
 
         known, self._known = self._known, []
@@ -88,7 +88,7 @@ class EstimatedClusters:
     def _suspected(
         self, observations: Observations, traffic: EncryptedTraffic | None
     ) -> list[tuple[set[str], set[int]]]:
-        """Hosts that keep failing to reach one port of others, as a member does whose peers are down."""
+        """Return groups of hosts that keep failing to reach one port on each other, like members with dead peers."""
         attempts: dict[int, dict[tuple[str, str], int]] = {}
         for client, address, times in self._failures(observations, traffic):
             host, number = split(address)
@@ -104,7 +104,7 @@ class EstimatedClusters:
         return found
 
     def _failures(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[tuple[str, str, int]]:
-        """Client, address and number of the attempts that got no response from a process."""
+        """Return the client, the address and the count of the connection attempts that no process answered."""
         found = [
             (str(sign.sender), sign.address, sign.times * (_REJECTION_WEIGHT if sign.kind == "rejected" else 1))
             for sign in self.unreached()
@@ -133,13 +133,13 @@ class EstimatedClusters:
 def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end_ns: int) -> list[tuple[int, Backlog]]:
     if traffic is None:
         return []
-    from raft_dissect.cluster.estimated.backlogs import transfers  # start-up counts: most captures have no TLS
+    from raft_dissect.cluster.estimated.backlogs import transfers  # imported late for startup time
 
     return list(transfers(traffic, observations, end_ns))
 
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:
-    """The aborted TLS handshakes of hosts that connect to the same port of each other, which only peers do."""
+    """Yield the aborted TLS handshakes of hosts that connect to the same port on each other, as only peers do."""
     for client, address, route in observations.all_routes() if observations.sees_hellos else ():
         host, port = split(address)
         if route.aborts and host in observations.routes.get(str(Endpoint(client, int(port))), ()):

@@ -42,9 +42,9 @@ _LEAST_NS = {
 
 
 def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence, since_ns: int) -> tuple[Absence, ...]:
-    """Return the absences in the order of time; `facts.link_faults` must be known.
+    """Return the absences in chronological order; `facts.link_faults` must already be set.
 
-    Of those that ended before `since_ns`, some may be left out.
+    Absences that ended before `since_ns` may be omitted.
     """
     losses = [fault for fault in facts.link_faults if fault.kind == "loss"]
     cut_off = [*locked_out(facts, evidence), *_cut_off(facts, evidence)]
@@ -91,7 +91,7 @@ def _was_replaced(begun: Place, ended: Place, facts: ClusterFacts) -> bool:
 
 
 def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
-    """The silence of a host around the attempts that failed to reach it."""
+    """Yield an absence if the receiver's host sent no packet while the attempts to reach it failed."""
     name, first = outage.receiver, outage.first
     if not evidence.sees_tcp:
         if name != evidence.vantage and (sum(sign.times for sign in outage.signs) > 1 or evidence.links(name)):
@@ -100,7 +100,7 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     gap = evidence.packets(name).gap_at(first.time_ns + thresholds.IN_FLIGHT_NS)
     if outage.is_up or gap is None:
         return
-    # A candidate behind a firewall is silent for seconds too: only the link's recovery tells the two apart.
+    # A candidate behind a firewall also pauses for seconds. Only the link's recovery distinguishes the two.
     is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < thresholds.CAMPAIGN_NS
     if is_pause and (gap.since is None or outage.ended is None):
         return
@@ -122,7 +122,7 @@ def _is_explained(absence: Absence, outages: Iterable[Outage], evidence: Evidenc
 
 
 def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
-    """Attribute each blocked link to the end that the rest of the cluster does without."""
+    """Yield an absence for each blocked link, attributed to the server that it separates from the cluster."""
     blocked = [fault for fault in facts.link_faults if fault.kind != "loss" and not fault.raft_flows]
     for fault in blocked:
         until = fault.ended or evidence.end
@@ -130,7 +130,7 @@ def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
             other for other in blocked if other.place <= until and (other.ended or evidence.end) >= fault.place
         ]
         hub = _hub(fault, concurrent)
-        # The observer cannot tell its own isolation from that of all its peers.
+        # The capturing server cannot distinguish its own isolation from a failure of all its peers.
         is_ambiguous = hub is not None and hub == facts.vantage and _fails_to_send(hub, concurrent, facts)
         if hub is not None and _is_alone(hub, concurrent, evidence):
             if is_ambiguous:
@@ -146,7 +146,7 @@ def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
 
 
 def _fails_to_send(name: ServerName, concurrent: Sequence[LinkFault], facts: ClusterFacts) -> bool:
-    """Whether a server's own packets are lost too; the first retransmissions are no link fault yet."""
+    """Whether a server's outgoing packets are lost too, including losses too recent to count as a link fault."""
     lost = (
         sign for sign in facts.unreached if sign.sender == name and sign.kind == "unacknowledged" and not sign.ended
     )
@@ -159,7 +159,7 @@ def _peers(name: ServerName, faults: Iterable[LinkFault]) -> set[ServerName]:
 
 
 def _hub(fault: LinkFault, concurrent: Sequence[LinkFault]) -> ServerName | None:
-    """The end of a link that has lost more peers than the other."""
+    """Return the end of a blocked link that has lost more peers than the other end; None if both lost as many."""
     lost = {name: len(_peers(name, concurrent)) for name in (fault.sender, fault.receiver)}
     return max(lost, key=lost.__getitem__) if len(set(lost.values())) > 1 else None
 
@@ -182,7 +182,7 @@ def _is_alone(name: ServerName, concurrent: Sequence[LinkFault], evidence: Evide
 def _without_leader(
     fault: LinkFault, hub: ServerName | None, facts: ClusterFacts, evidence: Evidence
 ) -> ServerName | None:
-    """The end of a blocked link that lost its leader, or its leadership."""
+    """Return the end of a blocked link that lost its leader or its leadership; None if that is unknown."""
     ends, until = {fault.sender, fault.receiver}, fault.ended or evidence.end
     before, after = _leader_until(facts, fault.place), _leader_until(facts, until)
     leads = after is not None and until.time_ns - after.last.time_ns <= thresholds.FOLLOWING_NS
@@ -213,7 +213,7 @@ def _leader_until(facts: ClusterFacts, place: Place) -> Leadership | None:
 
 
 def _follows_another(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> Place | None:
-    """When it began to follow a later leader, to which the blocked link does not matter."""
+    """Return when a server began to follow a new leader, which it reaches without the blocked link."""
     leader = _leader_until(facts, evidence.end)
     if leader is None or leader.first < fault.place or leader.leader in (fault.sender, fault.receiver):
         return None
@@ -222,7 +222,7 @@ def _follows_another(name: ServerName, fault: LinkFault, facts: ClusterFacts, ev
 
 
 def _merged(found: Iterable[Absence]) -> list[Absence]:
-    """Join absences that overlap. A silence that only a vote request interrupts is one absence, too."""
+    """Merge absences that overlap, or that only a vote request separates."""
     merged: list[Absence] = []
     for absence in sorted(found, key=lambda absence: absence.begun):
         last = merged[-1] if merged else None
@@ -237,7 +237,7 @@ def _merged(found: Iterable[Absence]) -> list[Absence]:
 
 
 def _outside(absence: Absence, others: Iterable[Absence]) -> Iterator[Absence]:
-    """The parts of an absence that no other one explains."""
+    """Yield the parts of an absence that none of the other absences covers."""
     begun: Place | None = absence.begun
     for other in sorted(others, key=lambda other: other.begun):
         if begun is None or other.begun.time_ns > _until_ns(absence):
@@ -254,7 +254,7 @@ def _outside(absence: Absence, others: Iterable[Absence]) -> Iterator[Absence]:
 
 
 def _without_the_observer(found: list[Absence], outages: Sequence[Outage], evidence: Evidence) -> list[Absence]:
-    """When all peers vanish at once, the observer's own link may be down: blame none of their hosts."""
+    """Downgrade `gone` to `unresponsive` if all peers vanished at once: the capturing server's link may be down."""
     unwitnessed = []
     for absence in found:
         if absence.kind == "gone":

@@ -1,7 +1,7 @@
-"""Servers that run but are not reached at their address, and what their failed connections therefore do not prove.
+"""Running servers that cannot be reached at their address: address conflicts, changed addresses and closed ports.
 
-A refused connection normally proves that a process is down, and a lost segment that a link is blocked. Neither holds
-if another host has the address, if the server has left it, or if the server has only stopped listening.
+A refused connection normally proves that a process is down, and a lost segment that a link is blocked. Neither holds if
+another host has taken the address, if the server has moved, or if it has only stopped listening.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
     from raft_dissect.values.hardware import Claim
 
 _MIN_CHANGES = 2
-"""An address that returns to a former MAC address has not merely moved."""
+"""One change of MAC address may be a move. This many changes are a conflict."""
 _SETTLED_NS = 60 * thresholds.TOGETHER_NS
 """Linux verifies a neighbour's address within this time, so a conflict that is quiet for longer is over."""
 
 
 class Conflict(NamedTuple):
-    """A time in which a server's IP address led to another host."""
+    """A period in which a server's IP address resolved to another host."""
 
     server: ServerName
     host: str
     changes: tuple[Claim, ...]
-    """The claims that changed the MAC address."""
+    """The packets that changed the MAC address."""
     macs: tuple[str, ...]
-    """In the order of their first claim."""
+    """The MAC addresses, in order of first appearance."""
     begun: Place
     ended: Place | None
 
@@ -50,7 +50,7 @@ class AddressChange(NamedTuple):
 
 
 class ClosedPort(NamedTuple):
-    """A server that has refused all connections since some time, while its process kept its established ones."""
+    """A server that refuses all new connections while its established connections keep working."""
 
     server: ServerName
     first: Place
@@ -98,7 +98,7 @@ def _recovery(name: ServerName, last_change: Place, evidence: Evidence) -> Place
 
 
 def address_changes(facts: ClusterFacts, evidence: Evidence) -> Iterator[AddressChange]:
-    """Yield the moves that MAC addresses prove, and that Raft traffic does not show yet."""
+    """Yield the IP address changes that MAC addresses prove, and that Raft traffic does not show yet."""
     unresolved = {sign.receiver: sign for sign in facts.unreached if sign.kind == "unresolved"}
     for name in [name for name in unresolved if all(name != lost.receiver for _, lost in moves(facts))]:
         lost = unresolved[name]
@@ -134,7 +134,7 @@ def closed_ports(facts: ClusterFacts, evidence: Evidence) -> Iterator[ClosedPort
 
 def corrected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts without the absences and link faults that a wrong or closed address explains."""
-    followed = {name for name, _ in evidence.lifecycle}  # one process, whichever addresses it connects from
+    followed = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
     facts = facts._replace(two_hosts=tuple(double for double in facts.two_hosts if double.server not in followed))
     if not facts.unreached:
         return facts
@@ -151,7 +151,7 @@ def corrected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     for change in list(address_changes(facts, evidence)):
         facts = _misaddressed(facts, {change.lost.receiver}, change.claim.place, evidence.end, evidence)
     for server, lost in list(moves(facts)):
-        if not lost.elsewhere:  # else its failed attempts were never taken for evidence
+        if not lost.elsewhere:  # otherwise the failed attempts were already ignored
             facts = _misaddressed(facts, {server.name, lost.receiver}, lost.place, evidence.end, evidence)
     return facts
 
@@ -159,7 +159,7 @@ def corrected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
 def _misaddressed(
     facts: ClusterFacts, names: Collection[ServerName], first: Place, last: Place, evidence: Evidence
 ) -> ClusterFacts:
-    """A server that gets no packets is merely unresponsive, and is no witness to the state of its peers."""
+    """Downgrade misaddressed servers to `unresponsive`, and discard their evidence about their peers."""
     kept: list[Absence] = []
     for absence in facts.absences:
         if not absence.overlaps(first, last) or absence.evidence == "exited":

@@ -1,4 +1,4 @@
-"""Which followers are behind at the end, by how much, and whether they are catching up."""
+"""Follower lag at the end of the capture: its size, its trend, and whether the follower is catching up."""
 
 from __future__ import annotations
 
@@ -16,29 +16,29 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _FAR_BEHIND = 1000
-"""Entries; under load a follower that is well lacks a few."""
+"""Lag in entries that counts as a backlog. Under load, a healthy follower lags by a few entries."""
 _RETURNED_BEHIND = 100
 _BEYOND_PIPELINE = 20
 _REPEATED = 2
 _LARGE_BYTES = 1 << 20
-"""Less than this may be the entries that piled up during stalls of TCP."""
+"""Minimum size of a backlog in bytes. Smaller ones build up during ordinary TCP stalls."""
 _LONG_BEHIND_NS = 5 * SECOND_NS
 """No working disk takes this long to persist an entry."""
 _TREND_NS = 30 * SECOND_NS
 _MIN_TREND_NS = 2 * SECOND_NS
 _NOISE = 0.05
-"""Changes in lag below this share of its peak are no trend."""
+"""Changes in lag below this fraction of its peak are noise, not a trend."""
 
 
 def backlogs(facts: ClusterFacts) -> tuple[Backlog, ...]:
-    """Return the backlogs of the followers that are not missing: from acknowledgements, or as estimated in `facts`."""
+    """Return the backlogs of the running followers, measured from acknowledgements or estimated from TLS traffic."""
     missing = {absence.server for absence in facts.absences if absence.ended is None}
     found = (*(backlog for backlog in facts.backlogs if not _follows_returns(backlog, facts)), *_acknowledged(facts))
     return tuple(backlog for backlog in found if backlog.follower not in missing)
 
 
 def _follows_returns(backlog: Backlog, facts: ClusterFacts) -> bool:
-    """Whether what looks like repeated snapshots is one catch-up after each outage or stall."""
+    """Whether apparently repeated snapshots are separate catch-ups, one after each outage or stall."""
     since_ns = backlog.place.time_ns - thresholds.LOSSY_STALL_NS
     ends = (absence.ended for absence in facts.absences if absence.server == backlog.follower)
     returns = sum(ended is not None and ended.time_ns >= since_ns for ended in ends)
@@ -49,7 +49,7 @@ def _follows_returns(backlog: Backlog, facts: ClusterFacts) -> bool:
 
 
 def is_congested(facts: ClusterFacts, sender: ServerName, receiver: ServerName, since: Place) -> bool:
-    """Whether a transfer between two servers has kept their link full since a place, which delays and drops packets."""
+    """Whether a bulk transfer has saturated the link between two servers, which delays and drops packets."""
     return any(
         backlog.evidence == "saturated"
         and {sender, receiver} == {backlog.leader, backlog.follower}
@@ -77,7 +77,7 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
 
 
 def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]], end: Place) -> Iterator[Backlog]:
-    """Yield the backlogs of followers of which nothing but the lag is known; `pairs` has their leaders first."""
+    """Yield the backlogs of followers whose lag is the only evidence; `pairs` are (leader, follower)."""
     for leader, follower, lags in pairs:
         behind = list(takewhile(lambda lag: lag.entries >= _BEYOND_PIPELINE, reversed(lags)))[::-1]
         if not behind or end.time_ns - behind[-1].place.time_ns > thresholds.CAMPAIGN_NS:
@@ -99,7 +99,7 @@ def worked_off_backlog(facts: ClusterFacts, pair: ReplicationFact) -> bool:
 
 
 def _since_up_to_date(facts: ClusterFacts, pair: ReplicationFact) -> list[Lag]:
-    """The samples of the lag since the follower last had every entry but the one in flight, or since it returned."""
+    """Return the lag samples since the follower was last up to date, or since it returned from an outage."""
     returns = [absence.ended for absence in facts.absences if absence.server == pair.follower and absence.ended]
     since = max([*returns, *(lag.place for lag in pair.lag if lag.entries <= 1)], default=None)
     return [lag for lag in pair.lag if since is None or lag.place > since]
@@ -111,7 +111,7 @@ def _trend(lags: Sequence[Lag]) -> float | None:
     recent = [lag for lag in lags if last_ns - lag.place.time_ns <= _TREND_NS]
     if not recent or last_ns - recent[0].place.time_ns < _MIN_TREND_NS:
         return None
-    from statistics import linear_regression  # start-up counts: few captures have a backlog
+    from statistics import linear_regression  # imported late for startup time: few captures have a backlog
 
     seconds = [(lag.place.time_ns - last_ns) / SECOND_NS for lag in recent]
     slope = linear_regression(seconds, [lag.entries for lag in recent]).slope

@@ -1,4 +1,4 @@
-"""The one step from evidence to state, for clear text, TLS without keys and `--process` alike."""
+"""Derive server, link and cluster state from the evidence, for clear text, TLS without keys and `--process` alike."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ if TYPE_CHECKING:
 def concluded(
     facts: ClusterFacts, evidence: Evidence, last_gap: Leaderless | None, since_ns: int | None = None
 ) -> ClusterFacts:
-    """Return the facts with the state of each link, each server and the cluster.
+    """Return the facts extended by the state of each link, each server and the cluster.
 
-    `last_gap` is the latest time in which no leader was seen. With `since_ns`, faults that ended long before that time
-    may be left out.
+    `last_gap` is the latest period without a visible leader. With `since_ns`, faults that ended long before that time
+    may be omitted.
     """
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, rosters=rosters(facts, evidence))
-    # A server that is looked for at an address that it has left is not missing.
+    # Failed attempts at a server's former address do not show that it is missing.
     signs = (sign for sign in facts.unreached if not sign.elsewhere and not _is_congestion(sign, facts))
     current = facts._replace(unreached=tuple(signs))
     losses = [loss for loss in lossy_links(evidence) if not _is_overflow(loss, facts)]
@@ -51,12 +51,12 @@ def _is_congestion(sign: Unreached, facts: ClusterFacts) -> bool:
 
 
 def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
-    """Whether a full queue dropped whole windows: no transfer would get through random loss at such a rate."""
+    """Whether the loss is a queue overflow on a saturated link. Random loss at this rate would stop the transfer."""
     return (loss.loss_rate or 0) > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
 
 
 def _responses_are_stuck(silence: Silence, failed: Sequence[Outage]) -> bool:
-    """Whether a follower did respond, and TCP could not deliver that to the leader."""
+    """Whether a silent follower did respond, but TCP could not deliver the responses to the leader."""
     link, shown_ns = (silence.follower, silence.leader), silence.place.time_ns
     if silence.ended is not None:  # if the requests were held back too, the silence shows only when it ends
         shown_ns = min(shown_ns, silence.ended.time_ns - round(silence.seconds * 1e9) + thresholds.CAMPAIGN_NS)

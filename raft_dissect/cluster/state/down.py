@@ -1,4 +1,4 @@
-"""When a server's process did not run: a gap in its connections that holds a refusal, an exit or a restart."""
+"""Detect periods in which a server's process was not running, from refused connections, exits and restarts."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ _SAME_MOMENT_NS = 10_000_000
 
 
 def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Absence]:
-    """Return the times in which a server was down, as far as they touch the time since `since_ns`."""
+    """Return the periods in which a server was down. Those that ended before `since_ns` may be omitted."""
     exits = list(_exits(name, evidence))
     if not exits and any(server == name for server, _ in evidence.lifecycle):
-        return []  # a followed process runs until it is seen to exit
+        return []  # a traced process is running until its exit is recorded
     server = _Server(facts, name, evidence, since_ns)
-    # Several signs may show one outage; the later ones in this order are the stronger evidence.
+    # Several kinds of evidence may show one outage. Later ones in this tuple are stronger, and take precedence.
     signs = (*server.disconnected(), *server.refusing_others(), *server.refusing())
     found = {absence.begun: absence for absence in {absence.ended: absence for absence in signs}.values()}
     inferred = [
@@ -39,9 +39,9 @@ def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: in
 
 
 def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Place | None:
-    """Return when a server closed all its connections, if the capture cannot show whether it has returned since.
+    """Return when a server closed all its connections, if the capture cannot show whether it has restarted since.
 
-    That is no absence: a former leader that is back as a follower sends nothing to the other followers.
+    This is not an absence: a former leader that restarts as a follower sends nothing to the other followers.
     """
     if any(server == name for server, _ in evidence.lifecycle):
         return None
@@ -54,7 +54,7 @@ def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) ->
 
 
 def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
-    """A followed process is down from its exit until it has connections again."""
+    """Yield the outages of a traced process, from each exit until it has connections again."""
     for server, event in evidence.lifecycle:
         if server == name and event.kind == "exited":
             back = evidence.process(name).first_from(event.place.time_ns + thresholds.IN_FLIGHT_NS)
@@ -71,7 +71,7 @@ class _Server:
             for end in link.connections.ended(since_ns)
             if evidence.since_ns <= end.place.time_ns <= evidence.end.time_ns
         )
-        """When its Raft connections ended, with which peer, and whether it ended them itself."""
+        """For each end of one of the server's Raft connections: when, the peer, and whether the server closed it."""
 
     @cached_property
     def _process(self) -> Signs:
@@ -86,7 +86,7 @@ class _Server:
         return self._evidence.raft_from(self._name)
 
     def refusing(self) -> Iterator[Absence]:
-        """Gaps in which its host refused connections."""
+        """Yield the outages in which the server's host refused connections from other servers."""
         signs = [sign for sign in self._facts.unreached if sign.receiver == self._name and sign.kind == "refused"]
         for gap, inside in _by_gap(signs, self._gaps_of).items():
             first = max(inside[0].place, gap.since or inside[0].place)
@@ -101,22 +101,22 @@ class _Server:
                 yield absence._replace(unwatched=self._unwatched(max(sign.last for sign in inside), ended))
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
-        """The last refusal, if it may have returned unseen long before the end of the absence."""
+        """Return the last refusal if the server may have restarted unnoticed long before the absence ends."""
         if (ended or self._evidence.end).time_ns - refusal.time_ns <= thresholds.RECONNECT_NS:
             return None
-        # An interface shows the next connection of any client, and a leader keeps trying.
+        # An interface shows the next connection of any client, and a leader keeps reconnecting.
         return refusal if ended is not None or not (self._evidence.sees_tcp or self._is_at_its_leader) else None
 
     @cached_property
     def _is_at_its_leader(self) -> bool:
-        """Whether the capture would show the last leader's messages to it."""
+        """Whether the capture would show the last leader's messages to this server."""
         leader = max(self._facts.leaders, key=lambda leadership: leadership.last, default=None)
         if leader is None or leader.leader in (self._name, self._facts.vantage):
             return True
         return self._evidence.raft_from(leader.leader, self._name).first_from(leader.first.time_ns) is not None
 
     def refusing_others(self) -> Iterator[Absence]:
-        """Gaps in which it refused hosts that are not known as servers, after it had lost its connections."""
+        """Yield the outages in which the server lost its connections and then refused hosts that are not members."""
         if not self._ends or self._refused.first_from(self._ends[0][0].time_ns - thresholds.TOGETHER_NS) is None:
             return
         for gap in self._disconnections:
@@ -127,7 +127,7 @@ class _Server:
 
     @cached_property
     def _disconnections(self) -> dict[Gap, Place]:
-        """The gaps that begin with the end of a connection, and that end; the others may end a moment later."""
+        """The periods without any connection to the server, each with the connection end that began it."""
         found: dict[Gap, Place] = {}
         until_ns = 0
         for place, _, _ in self._ends:
@@ -146,13 +146,13 @@ class _Server:
         return self._process.gaps(sign.place.time_ns, sign.last.time_ns)
 
     def _back(self, gap: Gap, signs: Sequence[Unreached]) -> Place | None:
-        """When it listened again, or when a new member took its address."""
+        """Return when the server listened again, or when a new member took its address."""
         last = max(signs, key=lambda sign: sign.last)
         accepted = self._evidence.at_port(self._name, "accepted").first_from(last.last.time_ns)
         return last.back or min(filter(None, (gap.until, accepted)), default=None)
 
     def _last_disconnection(self, gap: Gap, refusal: Place) -> Place | None:
-        """When it lost the connections that it had before a refusal."""
+        """Return when the server lost the connections that it had before a refusal."""
         earliest_ns = refusal.time_ns - thresholds.RECONNECT_NS
         if gap.since is not None:
             earliest_ns = max(earliest_ns, gap.since.time_ns - thresholds.TOGETHER_NS)
@@ -169,13 +169,13 @@ class _Server:
         return self._ends[bisect_left(self._ends, ((first_ns,),)) : bisect_left(self._ends, ((last_ns + 1,),))]
 
     def disconnected(self) -> Iterator[Absence]:
-        """Gaps that begin with the end of all its connections, where the capture shows no refusal."""
+        """Yield the outages that show only as the end of all the server's connections, without a refusal."""
         for gap, begun in self.closings():
             if self._is_watched(begun, gap):
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
 
     def closings(self) -> Iterator[tuple[Gap, Place]]:
-        """The gaps that begin with its exit, and the first connection that ended."""
+        """Yield each period that begins with the server's exit, and the first connection end of that exit."""
         for gap, place in self._disconnections.items():
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
             ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)
@@ -185,7 +185,7 @@ class _Server:
             if not ends or (len(peers) == 1 and self._peer_may_have_exited(peers.pop(), place)):
                 continue
             if self._was_restarted(gap) or self._exited(gap, ends):
-                # A connection that a peer ended while it was still sending is no part of its exit.
+                # A connection that a peer closed while the server was still sending does not mark the exit.
                 spoke = self._raft.last_until(ends[-1][0].time_ns) or ends[0][0]
                 yield gap, next((end for end, _, _ in ends if end >= spoke), ends[0][0])
 
@@ -198,7 +198,7 @@ class _Server:
         return bool(following) and following[0].time_ns - gap.until.time_ns <= thresholds.TOGETHER_NS
 
     def _exited(self, gap: Gap, ends: Sequence[tuple[Place, str, bool]]) -> bool:
-        """Whether the ends are those of this server's exit, and neither of a peer's exit nor of a timeout."""
+        """Whether this server's exit closed the connections, rather than a peer's exit or a timeout."""
         first = ends[0][0]
         spoke = self._raft.last_until(first.time_ns)
         if spoke is None or first.time_ns - spoke.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
@@ -217,14 +217,14 @@ class _Server:
         return all(own) or self._left_its_leader(first, gap)
 
     def _left_its_leader(self, begun: Place, gap: Gap) -> bool:
-        """Whether a leader stayed in office while the server had no connection; it would reconnect within a second."""
+        """Whether the server had no connection to a stable leader, which would have reconnected within a second."""
         leader, until = self._facts.leader_at(begun), gap.until
         if leader is None or until is None or leader.leader == self._name:
             return False
         return leader.last >= until and until.time_ns - begun.time_ns >= thresholds.BLOCKED_NS
 
     def _peer_may_have_exited(self, peer: str, place: Place) -> bool:
-        """Whether its only peer refused a connection just then, or lost a third server at the same moment."""
+        """Whether a peer refused a connection at that moment, or lost its connection to a third server too."""
         evidence = self._evidence
         name = next((server.name for server in self._facts.servers if str(server.name) == peer), peer)
         around = place.time_ns - thresholds.TOGETHER_NS, place.time_ns + thresholds.TOGETHER_NS
@@ -235,12 +235,12 @@ class _Server:
         return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
 
     def _is_behind_proxy(self, since: Place, gap: Gap) -> bool:
-        """Whether its port kept accepting connections that ended at once, which is how a proxy refuses."""
+        """Whether the server's port kept accepting connections that closed at once, as a proxy without backend does."""
         brief = self._evidence.at_port(self._name, "brief")
         return len(brief.starts(since.time_ns, (gap.until or self._evidence.end).time_ns)) >= thresholds.MIN_REFUSALS
 
     def _has_open_connection(self, place: Place, gap: Gap) -> bool:
-        """Whether a Raft connection that it used just before outlived the others."""
+        """Whether a Raft connection that the server had just used stayed open when the others ended."""
         recent_ns = place.time_ns - thresholds.FOLLOWING_NS
         return any(
             connection.end is None and recent_ns <= connection.sent.last_ns <= (gap.until or place).time_ns - 1
@@ -250,7 +250,7 @@ class _Server:
         )
 
     def _is_watched(self, begun: Place, gap: Gap) -> bool:
-        """Whether its return showed, or would show. Without refusals, it may be back and contact no captured host."""
+        """Whether the capture shows or would show a restart. A restarted server may contact no captured host."""
         evidence, until = self._evidence, gap.until or self._evidence.end
         leaderless_ns = sum(
             min(interval.last, until).time_ns - max(interval.first, begun).time_ns

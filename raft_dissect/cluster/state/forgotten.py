@@ -1,4 +1,4 @@
-"""Established connections that deliver nothing while new ones work: a firewall or NAT has lost their state."""
+"""Detect established connections that deliver nothing while new ones work: a firewall or NAT lost their state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def with_forgotten(
     faults: Sequence[LinkFault], signs: Sequence[Unreached], evidence: Evidence
 ) -> tuple[LinkFault, ...]:
-    """Return the faults, with the kind `forgotten` for both directions of a link on which that is proven."""
+    """Return the link faults, marking both directions of a link `forgotten` where lost connection state is proven."""
     proven = [sign for sign in signs if faults and _is_bypassed(sign, evidence)]
     return tuple(
         fault._replace(kind="forgotten")

@@ -34,36 +34,38 @@ class Aborted(NamedTuple):
 
     @property
     def by(self) -> ServerName:
-        """The side that sent the alert."""
+        """The server that sent the TLS alert."""
         return self.client if self.abort.by_client else self.server
 
     @property
     def rejected(self) -> ServerName:
-        """The other side."""
+        """The server that received the TLS alert."""
         return self.server if self.abort.by_client else self.client
 
 
 class Mistrust(NamedTuple):
-    """A time in which no handshake between two servers succeeded."""
+    """A period in which no TLS handshake between two servers succeeded."""
 
     ends: tuple[ServerName, ServerName]
     handshakes: Sequence[Aborted]
-    """In the order of time."""
+    """The aborted handshakes, in chronological order."""
     ended: Place | None
-    """The first handshake that succeeded again."""
+    """The first successful handshake after them."""
     of_members: bool = False
-    """Whether the servers themselves evidently make these handshakes, and no other program."""
+    """Whether the handshakes evidently come from the servers, and not from another program on their hosts."""
 
 
 def mistrusts(facts: ClusterFacts, evidence: Evidence) -> list[Mistrust]:
-    """Return the latest such time of each pair of hosts of which at least one is a known server."""
+    """Return the latest period of aborted handshakes for each pair of hosts that includes a known server."""
     pairs: dict[frozenset[ServerName], list[Aborted]] = {}
     for client, server, route in evidence.visits if evidence.sees_aborts else ():
         aborts = (abort for abort in route.aborts if evidence.since_ns <= abort.place.time_ns <= evidence.end.time_ns)
         if client != server and route.aborts:
             pairs.setdefault(frozenset((client, server)), []).extend(Aborted(abort, client, server) for abort in aborts)
     found = (
-        _latest(sorted(aborted, key=lambda one: one.abort.place), evidence) for aborted in pairs.values() if aborted
+        _latest(sorted(aborted, key=lambda handshake: handshake.abort.place), evidence)
+        for aborted in pairs.values()
+        if aborted
     )
     known = [mistrust for mistrust in found if mistrust is not None and any(map(facts.server, mistrust.ends))]
     return [mistrust._replace(of_members=_is_of_members(mistrust, facts, evidence)) for mistrust in known]
@@ -94,7 +96,7 @@ def _is_of_members(mistrust: Mistrust, facts: ClusterFacts, evidence: Evidence) 
     leader = _leader(facts, evidence)
     if leader is None and not facts.confirmed:
         return facts.server(client) is not None
-    # A follower sees no other follower, but only members have a reason to present a certificate to it.
+    # A follower sees no other follower, but only members present a client certificate to it.
     is_presented = all(not found.abort.by_client and found.abort.has_certificate for found in mistrust.handshakes)
     if is_presented and len(facts.servers) < FEW:
         return True
@@ -114,7 +116,7 @@ def _leader(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
 
 
 def outsider(found: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
-    """Return the one server that all the pairs have in common, if the others evidently trust each other."""
+    """Return the server that is part of every failing pair, if the other servers evidently trust each other."""
     counts = Counter(name for mistrust in found for name in mistrust.ends)
     common = [name for name, count in counts.items() if count == len(found)]
     trusted = [name for name in common if _is_trusted(name, found, facts, evidence)]
@@ -125,7 +127,7 @@ def outsider(found: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence)
 
 
 def _is_trusted(name: ServerName, found: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a server works with another member, with which none of its handshakes fails."""
+    """Whether a server exchanges traffic with another member without any failed handshake."""
     mistrusting = {end for mistrust in found if name in mistrust.ends for end in mistrust.ends}
     others = (server.name for server in facts.servers if server.name not in mistrusting)
     return any(_exchange_raft(name, other, evidence) for other in others)

@@ -1,4 +1,4 @@
-"""How a cluster is at the end of what was captured: who leads, who is missing, and how many more may fail."""
+"""The health of a cluster at the end of the capture: its leader, its missing voters and its fault tolerance."""
 
 from __future__ import annotations
 
@@ -22,14 +22,14 @@ class Health(NamedTuple):
     """`healthy`: there is a leader, and all voters follow. `degraded`: voters are missing or lag behind the leader.
     `no_leader`: there is none. `unknown`: the capture does not show the leader, or whether the others follow."""
     leader: Leadership | None
-    """Who leads; None when nobody does, and when it is not known."""
+    """The current leader; None if there is none, or if it is unknown."""
     members: Quorum
 
 
 def health(facts: ClusterFacts, least: int = FEW) -> Health:
-    """How a cluster is at the end of its facts.
+    """Return the health of a cluster at the end of its facts.
 
-    Where no configuration says who votes, fewer than `least` servers are not all of them.
+    Without a known configuration, a capture that shows fewer than `least` servers is assumed to be incomplete.
     """
     end = facts.end or Place(0, 0)
     members = quorum(facts, Place(end.time_ns + 1, 0))
@@ -41,7 +41,7 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
     if leader is not None and not has_exited:
         return _led(facts, leader, members, least)
     nobody = any(gap.ended_by == "capture_end" for gap in facts.leaderless)
-    # The user who says that there are no other servers knows more than the capture.
+    # If the user states that there are no other servers, that overrides the limits of the capture.
     is_complete = facts.confirmed and not members.is_known and members.said_to_be_all and len(members.voters) < FEW
     nobody = nobody or bool(facts.leader_unknown and is_complete and members.lacking)
     absent = {absence.server for absence in members.missing}
@@ -52,7 +52,7 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
 
 
 def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
-    """Whether a server sent a message since a place, or tried to connect without being cut off itself."""
+    """Whether a server sent a message since `since`, or tried to connect without being cut off itself."""
     kinds = ("refused", "unanswered") if name == facts.vantage else ("refused",)
     attempts = (sign for sign in facts.unreached if sign.sender == name and sign.kind in kinds)
     return (facts.last_seen(name) or Place(0, 0)) >= since or any(sign.last >= since for sign in attempts)
@@ -63,7 +63,7 @@ def _leads(leadership: Leadership, end: Place) -> bool:
 
 
 def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -> Health:
-    """The state of a cluster that has a leader."""
+    """Return the health of a cluster that has a leader."""
     missing = tuple(absence for absence in members.missing if absence.server != leader.leader)
     absent = {leader.leader, *(absence.server for absence in missing)}
     present = [name for name in members.voters if name not in absent]
@@ -90,9 +90,13 @@ def _follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
 
 
 def _is_behind(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
-    """Whether a follower refused entries and has not caught up since, or has a backlog."""
+    """Whether a follower rejected entries and has not caught up since, or has a backlog."""
     pair = (leader.leader, name)
-    refused = [one for one in facts.catch_ups if (one.leader, one.follower) == pair and one.term == leader.term]
+    refused = [
+        catch_up
+        for catch_up in facts.catch_ups
+        if (catch_up.leader, catch_up.follower) == pair and catch_up.term == leader.term
+    ]
     if refused and refused[-1].finished is None and not refused[-1].unread:
         return True
     return any(backlog.follower == name for backlog in facts.backlogs)

@@ -1,4 +1,4 @@
-"""Whether a time in which no leader was seen is a time without one, given who was missing and where the capture was."""
+"""Decide whether the cluster really had no leader in a period, or the capture point merely could not see one."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | None = None) -> ClusterFacts:
-    """Return the facts with each gap in `leaderless` or `leader_unknown`; `last` is the latest gap of either sort."""
+    """Assign each period without a visible leader to `leaderless` or `leader_unknown`; `last` is the latest one."""
     hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap) or _is_stall(facts, gap)]
     verdict = None
     if last is not None and last.ended_by == "capture_end":
@@ -34,7 +34,7 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
 
 
 def _observer_was_missing(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether the capture lost sight of the leader because its own server failed, so that others may have had one."""
+    """Whether the capturing server itself had failed, so that the other servers may have had a leader."""
     before = facts.leader_at(gap.first)
     is_brief = gap.last.time_ns - gap.first.time_ns <= facts.election_timeout_seconds * 2e9
     observers = _observers(facts)
@@ -48,7 +48,7 @@ def _observer_was_missing(facts: ClusterFacts, gap: Leaderless) -> bool:
 
 
 def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether a server that was not missing asked for votes round after round, up to the end of a gap."""
+    """Whether a healthy server requested votes in round after round, up to the end of the period."""
     missing = {absence.server for absence in facts.absences if absence.overlaps(gap.first, gap.last)}
     rounds: dict[ServerName, list[int]] = {}
     for election in between(facts.elections, gap.first, gap.last):
@@ -63,7 +63,7 @@ def _others_kept_campaigning(facts: ClusterFacts, gap: Leaderless) -> bool:
 
 
 def _observers(facts: ClusterFacts) -> set[ServerName]:
-    """The servers at which the capture may have been taken; none if it shows a link between two others."""
+    """Return the servers at which the capture may have been taken."""
     if facts.vantage is not None:
         return {facts.vantage}
     configuration = facts.configuration
@@ -102,7 +102,7 @@ def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidenc
 
 
 def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> bool:
-    """Whether there are no further voters: a leader, a candidate and a client that looks for the leader address all."""
+    """Whether all voters are known, because a leader, a candidate or a client's leader search addressed them all."""
     if facts.vantage is not None and any(leadership.leader == facts.vantage for leadership in facts.leaders):
         return True
     voters, since_ns = set(quorum(facts, gap.last).voters), gap.first.time_ns + thresholds.TOGETHER_NS
@@ -114,9 +114,9 @@ def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> 
 
 
 def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether the capture only seems to be at the last leader: a switch floods the packets for a host that is gone.
+    """Whether the capture only seems to be from the last leader, because a switch floods packets for a lost host.
 
-    At the leader, that host's responses would have been captured until then.
+    A capture at the leader would contain that host's responses up to the failure.
     """
     leader = facts.leader_at(gap.first)
     return leader is not None and any(
@@ -129,7 +129,7 @@ def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
 
 
 def _is_witnessed(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether the capture would show a new leader. One at a leader that has exited shows only refused connections."""
+    """Whether the capture would show a new leader. A capture at a dead leader shows only refused connections."""
     leader = facts.leader_at(gap.first)
     down = {absence.server for absence in facts.absences if absence.kind == "down" and absence.ended is None}
     since_ns = gap.first.time_ns + thresholds.FOLLOWING_NS
@@ -138,12 +138,12 @@ def _is_witnessed(facts: ClusterFacts, gap: Leaderless) -> bool:
 
 
 def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
-    """Whether the capture shows several hosts that a server refused, which no other member's interface does."""
+    """Whether a server refused several hosts, which only a capture on its own interface shows."""
     return len({sign.sender for sign in facts.unreached if sign.receiver == name and sign.kind == "refused"}) > 1
 
 
 def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
-    """Whether nobody can lead at the end: True, False if the capture cannot show it, None if absences do not decide."""
+    """Return True if no leader is possible at the end, False if that cannot be seen, None if absences do not decide."""
     members = quorum(facts, gap.last)
     if _observer_was_missing(facts, gap) or not facts.confirmed or _is_flooded(facts, gap):
         return False
@@ -164,5 +164,5 @@ def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
         return False  # the others may have a quorum without the observer
     missing = {absence.server for absence in members.missing}
     asking = {election.candidate for election in facts.elections if election.place >= gap.first}
-    # Two servers may have others, which a capture at one of them does not show unless it asks them for votes.
+    # Two visible servers may not be the whole cluster. Only their vote requests would reveal further voters.
     return members.shows_all or bool(asking - missing)

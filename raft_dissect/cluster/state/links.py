@@ -1,7 +1,7 @@
-"""The state of the links between servers: which were blocked or lossy, when, and how.
+"""Detect blocked and lossy links between servers.
 
-A link is blocked only while its receiver's host is demonstrably up. Failed attempts towards a silent host say that the
-host is unreachable, which is an absence.
+A link counts as blocked only while the receiver's host is demonstrably up. Failed attempts towards a silent host mean
+that the host is unreachable, which is an absence.
 """
 
 from __future__ import annotations
@@ -26,7 +26,7 @@ _SUSTAINED_NS = 1_500_000_000
 
 
 class Outage(NamedTuple):
-    """A time in which one server's attempts to reach another failed."""
+    """A period in which one server's attempts to reach another failed."""
 
     sender: ServerName
     receiver: ServerName
@@ -46,7 +46,7 @@ class Outage(NamedTuple):
         return max(sign.last for sign in self.signs)
 
     def overlaps(self, first_ns: int, last_ns: int) -> bool:
-        """Whether it lasted at any moment from one time to another."""
+        """Whether the outage overlaps the interval from `first_ns` to `last_ns`."""
         return self.first.time_ns <= last_ns and (self.ended is None or self.ended.time_ns >= first_ns)
 
 
@@ -75,9 +75,9 @@ def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end
 
 
 def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
-    """Whether random loss at a server, or between two, explains a stall from one place to another.
+    """Whether random loss at a server, or between two, explains a stall from `first` to `last`.
 
-    It explains a long stall only if other segments kept getting through.
+    Loss explains a long stall only if other segments kept getting through.
     """
     stall_ns = thresholds.LOSSY_STALL_NS
     return any(
@@ -90,7 +90,7 @@ def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, 
 
 
 def outages(signs: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
-    """Group failed attempts by link and time; `signs` are in the order of time."""
+    """Group failed attempts by link and time; `signs` must be in chronological order."""
     by_link: dict[tuple[ServerName, ServerName], list[Outage]] = {}
     for sign in signs:
         if sign.kind not in _FAILURES:
@@ -105,7 +105,7 @@ def outages(signs: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
 
 
 def _recovery(signs: Sequence[Unreached], evidence: Evidence) -> Place | None:
-    """The first proof after the last attempt that the link delivers again."""
+    """Return the first proof after the last failed attempt that the link delivers again."""
     last = max(signs, key=lambda sign: sign.last)
     sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
     proofs = [sign.ended or sign.back for sign in signs if sign.last == last.last]
@@ -123,14 +123,14 @@ def _are_large(signs: Iterable[Unreached]) -> bool:
 
 
 def _is_up(outage: Outage, evidence: Evidence) -> bool:
-    """Whether the receiver's host was heard, and a later attempt still failed.
+    """Whether the receiver's host sent a packet, and a later attempt to reach it still failed.
 
-    Being heard after the last failure proves nothing: the host may be back while TCP waits to retransmit.
+    A packet after the last failure proves nothing: the host may have recovered while TCP waits to retransmit.
     """
     if any(sign.kind == "rejected" or (sign.kind == "unresolved" and sign.alive) for sign in outage.signs):
         return True
     if outage.receiver == evidence.vantage and outage.last > outage.first:
-        return True  # its host is capturing
+        return True  # the capture runs on its host
     packets = evidence.packets(outage.receiver)
     failed_ns = max(_last_failure_ns(sign, evidence.end) for sign in outage.signs)
     if packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
@@ -142,7 +142,7 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
 
 
 def _last_failure_ns(sign: Unreached, end: Place) -> int:
-    """The time of the last attempt that is known to have failed. TCP doubles the pause before each attempt."""
+    """Return the time of the last attempt that is known to have failed. TCP doubles its timeout after each one."""
     verdict = sign.ended or end
     if sign.kind != "unresolved" and verdict.time_ns - sign.last.time_ns >= thresholds.IN_FLIGHT_NS:
         return sign.last.time_ns
@@ -186,7 +186,7 @@ def blocked_links(
 
 
 def _least_ns(outage: Outage, others: Iterable[Outage]) -> int:
-    """How long a link must fail to count as blocked. Chance rarely stalls both directions at once."""
+    """Return how long a link must fail to count as blocked. Random loss rarely stalls both directions at once."""
     reverse = (other for other in others if other[:2] == (outage.receiver, outage.sender) and other.is_up)
     is_mutual = any(other.overlaps(outage.first.time_ns, outage.last.time_ns) for other in reverse)
     return thresholds.GONE_NS if is_mutual else thresholds.BLOCKED_NS

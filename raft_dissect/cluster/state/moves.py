@@ -1,4 +1,4 @@
-"""Which servers are at another address than the one where others look for them."""
+"""Detect servers that have moved while the other members still try their old address."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName, Unreached
 
 _NOT_THERE = ("refused", "unresolved", "unreachable")
-"""What shows that a server is not at an address. A firewall would cause the other kinds of failure too."""
+"""Failures that show that no server is at an address. A firewall could cause all other kinds too."""
 
 
 def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
@@ -32,7 +32,7 @@ def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
 
 
 def old_names(facts: ClusterFacts) -> set[ServerName]:
-    """Return the names that stand for the former address of a server, and so for no member of their own."""
+    """Return the names that are only the former address of a moved server, and not separate members."""
     return {lost.receiver for server, lost in moves(facts) if server.name != lost.receiver}
 
 
@@ -42,9 +42,9 @@ def reachable_addresses(server: ServerFact) -> list[str]:
 
 
 def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
-    """The latest sign for each address that a leader fails to reach, or that a server is known to have left."""
+    """Return the latest failure for each address that a leader cannot reach, or that a server is known to have left."""
     leaders = {leadership.leader for leadership in facts.leaders}
-    there = ("rejected", "untaken")  # it has no other address, but a firewall, or it hangs
+    there = ("rejected", "untaken")  # the server has not moved: it is behind a firewall, or hung
     seen = {sign.address for sign in facts.unreached if sign.kind in there}
     for sign in reversed(facts.unreached):
         if (sign.elsewhere or sign.sender in leaders) and sign.address not in seen and sign.times > 1:
@@ -53,9 +53,10 @@ def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
 
 
 def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a server asks for votes from another host while its own address fails.
+    """Whether a server requests votes from another host while its own address is unreachable.
 
-    Without handshakes, it is a sender that nobody connects to, which appeared after the lost server fell silent.
+    Without handshakes, this shows as a sender that appeared after the lost server fell silent, and that no server
+    connects to.
     """
     if server.host in (None, split(lost.address)[0]) or server.first_seen is None or server.restarts:
         return False
@@ -70,7 +71,7 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
 
 
 def _is_it(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a server is the one that is looked for elsewhere: it campaigns, and nobody tries to replicate to it."""
+    """Whether a sender is the server that others cannot reach: it campaigns, and no leader replicates to it."""
     addresses = reachable_addresses(server)
     if server.first_seen is None or server.first_seen > lost.last or addresses in ([], [lost.address]):
         return False

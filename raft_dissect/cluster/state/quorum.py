@@ -1,4 +1,4 @@
-"""Who votes in a cluster, who of them is missing, and how many more may fail before nobody can lead."""
+"""The voters of a cluster, the missing ones among them, and the remaining fault tolerance."""
 
 from __future__ import annotations
 
@@ -13,44 +13,44 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 FEW = 3
-"""Servers of which dqlite makes all voters."""
+"""dqlite makes every member a voter in clusters up to this size."""
 _PAIR = 2
 
 
 class Quorum(NamedTuple):
-    """The voters of a cluster at a time."""
+    """The voters of a cluster at one time."""
 
     voters: tuple[ServerName, ...]
     is_known: bool
-    """Whether a configuration or a member list says so; else they are all servers that were seen or addressed."""
+    """Whether a configuration or a member list names the voters. Otherwise `voters` has every server seen."""
     all_vote: bool
-    """Whether all of them vote. Up to three servers do, and those whose votes are asked for; more may have standbys."""
+    """Whether all of `voters` are known to vote: there are at most three, or all took part in elections."""
     missing: tuple[Absence, ...]
-    """Those of them that are missing, the first ones first."""
+    """The absences of voters, oldest first."""
     others: tuple[ServerName, ...]
     """Standbys and spares, which have no vote."""
     unseen: tuple[ServerName, ...] = ()
-    """Voters of which the capture does not show whether they are there."""
+    """Voters whose state the capture does not show."""
     said_to_be_all: bool = False
     """Whether the user stated that the cluster has no other servers."""
     behind: tuple[ServerName, ...] = ()
-    """Voters that are there, and that their leader still has to bring up to date."""
+    """Running voters whose log lags behind the leader's."""
     sees_leader: bool = True
-    """False if the capture cannot show whether there is a leader, and so not who is up to date either."""
+    """False if the capture cannot show whether there is a leader, and therefore cannot show follower lag."""
 
     @property
     def needed(self) -> int:
-        """How many voters make a majority."""
+        """The quorum size: a majority of the voters."""
         return majority(len(self.voters))
 
     @property
     def up(self) -> int:
-        """How many voters are there."""
+        """The number of voters that are known to be up."""
         return len(self.voters) - len(self.missing) - len(self.unseen)
 
     @property
     def spare(self) -> int:
-        """How many more may fail; less than 0 when nobody can lead."""
+        """The number of running voters beyond the quorum size; negative if the quorum is lost."""
         return self.up - self.needed
 
     @property
@@ -60,21 +60,21 @@ class Quorum(NamedTuple):
 
     @property
     def shows_all(self) -> bool:
-        """Whether there are no other voters: a capture at a follower shows two servers, however many there are."""
+        """Whether all voters are known. A capture at a follower shows only two servers, whatever the cluster's size."""
         return self.is_known or self.said_to_be_all or len(self.voters) > _PAIR
 
     @property
     def may_fail(self) -> int | None:
-        """How many more may fail before nothing can be committed: those that are behind are no help in that.
+        """The fault tolerance: how many more voters can fail before commits stop. Lagging voters do not count.
 
-        0 when nobody can lead, None when it is not known who votes or is there.
+        0 if the quorum is lost; None if the voters or their states are unknown.
         """
         is_known = self.all_vote and self.shows_all and not self.unseen and (self.sees_leader or self.spare <= 0)
         return max(self.spare - len(self.behind), 0) if is_known else None
 
 
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
-    """Return the voters at a place, and which of them were missing at any moment from then until another place."""
+    """Return the voters at `first`, and those of them that were missing at any time from `first` to `last`."""
     roles = _roles(facts, first)
     voters, others = roles or (_participants(facts), ())
     missing: dict[ServerName, Absence] = {}
@@ -88,7 +88,7 @@ def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quor
 
 
 def _roles(facts: ClusterFacts, place: Place) -> tuple[tuple[ServerName, ...], tuple[ServerName, ...]] | None:
-    """The voters and the other members: from a configuration, else a `Cluster` response, else the user's list."""
+    """Return the voters and the other members: from a configuration, a `Cluster` response, or the user's list."""
     seen = (found for found in facts.configurations if found.committed is not False and found.place <= place)
     configuration = max(seen, key=lambda found: found.conf_index, default=None)
     if configuration is not None:
@@ -99,7 +99,7 @@ def _roles(facts: ClusterFacts, place: Place) -> tuple[tuple[ServerName, ...], t
 
 
 def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
-    """The servers that send Raft traffic, then those that they address or miss."""
+    """Return the servers that send Raft traffic, followed by those that they address or fail to reach."""
     sending = {server.name for server in facts.servers if server.first_seen is not None}
     addressed = {name for election in facts.elections for name in election.requests}
     addressed |= {absence.server for absence in facts.absences}

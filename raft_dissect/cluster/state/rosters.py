@@ -1,4 +1,4 @@
-"""The member lists that servers sent or the user supplied, under the names that the capture gives the servers."""
+"""Map the member lists from `Cluster` responses and `--members` to the server names of the capture."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def rosters(facts: ClusterFacts, evidence: Evidence) -> tuple[Roster, ...]:
-    """Return each list that differs from the one before it, the user's first."""
+    """Return each member list that differs from the previous one, starting with the user's."""
     found: list[Roster] = []
     previous = None
     for listed in evidence.member_lists:
@@ -28,7 +28,7 @@ def rosters(facts: ClusterFacts, evidence: Evidence) -> tuple[Roster, ...]:
 
 
 def _roster(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> Roster | None:
-    """None for a list without roles, or one that does not fit this cluster: it must name every server that was seen."""
+    """Convert a member list; None if it has no roles, or omits a server that the capture shows."""
     names = {member: _name(member, facts, evidence) for member in listed.members}
     since = listed.place or Place(0, 0)
     present = {server.name for server in facts.servers if server.last_seen is not None and server.last_seen >= since}
@@ -43,7 +43,7 @@ def _roster(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> Rost
 
 
 def _still_follows(name: ServerName, facts: ClusterFacts) -> bool:
-    """Whether a server sends Raft messages at the end, and is no candidate that has missed its own demotion."""
+    """Whether a server still responds to a leader at the end. A candidate may just have missed its demotion."""
     seen = facts.last_seen(name)
     is_recent = seen is not None and facts.end is not None and facts.end.time_ns - seen.time_ns <= FOLLOWING_NS
     return is_recent and all(election.candidate != name for election in facts.elections)

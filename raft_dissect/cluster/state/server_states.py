@@ -1,4 +1,4 @@
-"""What each server of a cluster is doing at a time: its part, its term, how far its log reaches, who it hears."""
+"""The current Raft state of each server for live views: role, term, log position and last activity."""
 
 from __future__ import annotations
 
@@ -23,52 +23,51 @@ State = Literal["leader", "follower", "candidate", "unknown"]
 class ServerState(NamedTuple):
     name: ServerName
     address: str
-    """What it advertises, or else where it was seen."""
+    """The advertised address, or else the host that it was seen on."""
     state: State
-    """`unknown` when it was not heard for a second and a half, a candidate for ten."""
+    """`unknown` after 1.5 s without a message from the server, or after 10 s for a candidate."""
     role: str | int | None
-    """In the configuration in force, such as voter; None when none was seen, or it does not stand in it."""
+    """Its role in the current configuration, such as voter; None if it is not listed or none was seen."""
     term: int | None
-    """The highest that it has proven."""
+    """The highest term that its messages prove."""
     last_index: int | None
     commit: int | None
-    """The last entry that it knows to be committed, as its leader told it."""
+    """The commit index that it has learned from its leader."""
     behind: int | None
-    """Entries that it lacks of what the leader has sent to anybody; None for the leader, and while unknown."""
+    """Lag in entries behind the end of the leader's log; None for the leader, or if unknown."""
     heard_ns: int | None
-    """When the leader last sent it something, or of the leader, when it last sent something to anybody."""
+    """When the leader last sent to this server; for the leader, when it last sent to any follower."""
     seen_ns: int | None
-    """When it was last seen to send anything, or to try to connect to another server."""
+    """When it last sent a message or tried to connect to another server."""
 
 
 class PairState(NamedTuple):
     leader: ServerName
     follower: ServerName
     ack: Histogram
-    """Nanoseconds from requests to their answers, of all terms."""
+    """Acknowledgement latency in nanoseconds, over all terms."""
 
 
 class ClusterState(NamedTuple):
     leader: ServerName | None
-    """Who leads as far as is known; None also when it fell silent for longer than a second and a half."""
+    """The current leader; None if it is unknown, or has been silent for more than 1.5 s."""
     term: int | None
-    """The highest that anybody has proven."""
+    """The highest term that any server's messages prove."""
     servers: tuple[ServerState, ...]
     pairs: tuple[PairState, ...]
     traffic: tuple[Traffic, ...]
     commits: tuple[tuple[ServerName, Histogram], ...]
-    """Per leader: nanoseconds from when it first sent an entry until the last sign that it was not committed yet."""
+    """For each leader, a lower bound of the commit latency in nanoseconds."""
     number: int = 0
-    """In the order in which clusters were seen, from 0; as in what happens in it."""
+    """The cluster's index in order of first appearance, from 0, as in its events."""
     parts: frozenset[int] = frozenset([0])
-    """Numbers that it keeps wherever it stands, with those of clusters that turned out to be parts of it."""
+    """The stable indexes of this cluster and of the clusters that were merged into it."""
 
 
 SILENT_NS = 1_500_000_000
-"""Nanoseconds without a message after which it is not known any more what a server is; C-Raft's heartbeat is 100 ms,
-dqlite's 500 ms."""
+"""A server's state is unknown after this long without a message. Heartbeats are sent every 100 to 500 ms."""
 _CAMPAIGN_NS = 10_000_000_000
-"""The same for a candidate, which asks again after its election timeout: dqlite's is 6 s at most."""
+"""The same limit for a candidate, which retries after its election timeout: at most 6 s in dqlite."""
 
 
 class Present:
@@ -82,8 +81,8 @@ class Present:
         if not servers:
             return None
         progresses = list(progresses)
-        roles = {} if configuration is None else {one.id: one.role_name for one in configuration.servers}
-        logs = {one.log.leader.resolved: one.log for one in progresses}
+        roles = {} if configuration is None else {member.id: member.role_name for member in configuration.servers}
+        logs = {progress.log.leader.resolved: progress.log for progress in progresses}
         end = max(((log.term, log.end) for log in logs.values()), default=(0, -1))[1]
         reign = self._trackers.leaders.latest()
         if reign is not None and now_ns - reign.last_ns > SILENT_NS:
@@ -99,9 +98,13 @@ class Present:
             states.append(state._replace(role=role))
         return ClusterState(
             None if reign is None else reign.leader.name,
-            max((one.term for one in states if one.term is not None), default=None),
+            max((state.term for state in states if state.term is not None), default=None),
             tuple(states),
-            tuple(PairState(one.leader.name, one.follower.name, one.times) for one in progresses if one.times.samples),
+            tuple(
+                PairState(progress.leader.name, progress.follower.name, progress.times)
+                for progress in progresses
+                if progress.times.samples
+            ),
             self._trackers.flows.traffic(),
             tuple((log.leader.name, log.at_least) for log in logs.values() if log.at_least.samples),
         )
@@ -111,7 +114,7 @@ class Present:
         return self._server(server)._replace(state="leader", commit=told, heard_ns=reign.last_ns)
 
     def _other(self, server: Server, end: int, progress: Progress | None) -> ServerState:
-        """What is known of a server that does not lead; `end` is where the log of the last leader ends, or -1."""
+        """Return the state of a server other than the leader; `end` is the last leader's last index, or -1."""
         state = self._server(server)
         if progress is not None and progress.sent_ns >= 0:
             state = state._replace(heard_ns=progress.sent_ns)
@@ -123,20 +126,20 @@ class Present:
         return state
 
     def _part(self, server: Server, seen_ns: int, reign: Reign | None, now_ns: int) -> State:
-        """What a server is that does not lead; who speaks, and neither asks for votes nor led until now, follows."""
+        """Return the Raft state of a non-leader. An active server that is not a candidate counts as a follower."""
         if self._asks(server, 0 if reign is None else reign.term) and now_ns - seen_ns <= _CAMPAIGN_NS:
             return "candidate"
         speaks = server.last_seen is not None and now_ns - server.last_seen.time_ns <= SILENT_NS
         return "follower" if speaks and self._trackers.leaders.current(server) is None else "unknown"
 
     def _asks(self, server: Server, term: int) -> bool:
-        """Whether a server asked for votes for a later term than this, and neither led it nor went on to another."""
+        """Whether a server campaigns for a term after `term`, and has neither won it nor moved on to a later one."""
         trackers = self._trackers
         asked = trackers.elections.campaigns(server)
         return asked > term and asked >= trackers.terms.current(server) and not trackers.leaders.leads(server, asked)
 
     def _server(self, server: Server) -> ServerState:
-        """What is known of a server whatever its part is."""
+        """Return the part of a server's state that does not depend on its role."""
         last, seen, tried = self._trackers.logs.last(server), server.last_seen, self._trackers.paths.tried_ns(server)
         return ServerState(
             server.name,
@@ -155,6 +158,6 @@ class Present:
 
 
 def _latest(follower: Server, progresses: Iterable[Progress]) -> Progress | None:
-    """What is known of a follower's log by the leader of the highest term."""
-    own = [one for one in progresses if one.follower.resolved is follower]
-    return max(own, key=lambda one: one.term, default=None)
+    """Return a follower's replication progress under the leader with the highest term."""
+    own = [progress for progress in progresses if progress.follower.resolved is follower]
+    return max(own, key=lambda progress: progress.term, default=None)

@@ -1,4 +1,4 @@
-"""When a server did not respond, although nothing shows that its process had exited or its link was blocked."""
+"""Detect servers that do not respond, although nothing shows that their process exited or their link is blocked."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Absence]:
-    """Return the times in which a server left requests unanswered; they may overlap."""
+    """Return the periods in which a server left requests unanswered; they may overlap."""
     server = _Server(facts, name, evidence)
     unanswered = (found for found in (*server.as_follower(), *server.at_the_end()) if not server.may_respond(found))
     return [*unanswered, *server.as_former_leader(), *server.campaigning()]
@@ -43,16 +43,16 @@ class _Server:
 
     @cached_property
     def _working(self) -> Signs:
-        """When it sent Raft traffic or served a client. This visits every client, so ask `_raft` first."""
+        """When the server sent Raft traffic or served a client. This is slow with many clients: check `_raft` first."""
         return self._raft | self._evidence.at_port(self._name, "served")
 
     def _absence(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Absence:
-        """It hung if its host kept sending packets. Without that, process and network cannot be told apart.
+        """Classify a silence: the process hung if its host kept sending packets, else the cause is unknown.
 
-        `asked` is the first unanswered request, if that is not the packet that `shown` cites.
+        `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if that is another packet.
         """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
-        # What is heard only later shows its return: from a pause, or from being off the network.
+        # Much later packets show only that the server recovered, whether from a pause or from a network fault.
         soon_ns = (asked or shown).time_ns + thresholds.CAMPAIGN_NS
         spoke = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
         last_ns = min(last_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
@@ -64,7 +64,7 @@ class _Server:
         return Absence(self._name, kind, shown, begun, ended)
 
     def _receives(self, begun: Place, ended: Place | None) -> bool:
-        """Whether a lost request would show: one that is known only from a system call may never have arrived."""
+        """Whether the requests provably arrived. One that is known only from a system call may have been lost."""
         evidence = self._evidence
         if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
             return True
@@ -86,14 +86,14 @@ class _Server:
         return steady is not None and steady.time_ns == since_ns
 
     def as_follower(self) -> Iterator[Absence]:
-        """It left its leader's heartbeats unanswered."""
+        """Yield the periods in which the server left its leader's heartbeats unanswered."""
         for silence in self._facts.silences:
             if silence.follower != self._name:
                 continue
             sending = self._evidence.raft_from(silence.leader, self._name)
             until = silence.ended or sending.last_until(self._end.time_ns) or self._end
             begun = Place(min(until.time_ns - round(silence.seconds * 1e9), silence.place.time_ns), 0)
-            # A follower that was demoted meanwhile is sent nothing, and returns only to its clients.
+            # A follower that was demoted meanwhile gets no heartbeats, so only its clients show its recovery.
             stopped = next(sending.gaps(silence.place.time_ns, self._end.time_ns), None)
             idle_ns = self._end.time_ns if stopped is None or stopped.since is None else stopped.since.time_ns
             served = self._working.first_from(idle_ns + thresholds.FOLLOWING_NS)
@@ -101,7 +101,7 @@ class _Server:
             yield self._absence(silence.place, begun, ended, asked=begun)
 
     def as_former_leader(self) -> Iterator[Absence]:
-        """Its heartbeats stopped, and it answered neither the candidates nor its clients."""
+        """Yield the periods in which a leader stopped sending heartbeats and responded to no candidate or client."""
         facts, evidence = self._facts, self._evidence
         for first in [gap.first for gap in facts.leaderless] + [gap.first for gap in facts.leader_unknown]:
             leader = facts.leader_at(first)
@@ -110,7 +110,7 @@ class _Server:
                 continue
             idle = self._working.gap_at(first.time_ns + thresholds.NEW_REQUEST_NS)
             asked = self._unanswered(evidence.raft_to(self._name), gap)
-            # If it serves clients, only its replacement shows that its Raft thread, and not the link back, was stuck.
+            # If it still serves clients, only a new leader proves that its Raft thread hung, and not the link.
             if asked is not None and (
                 (idle is not None and idle.until == gap.until) or self._was_replaced(first, idle)
             ):
@@ -126,7 +126,7 @@ class _Server:
         return asked if asked is not None and until_ns - asked.time_ns >= thresholds.UNANSWERED_NS else None
 
     def _closed_a_connection(self, last: Place) -> bool:
-        """Whether it closed a Raft connection right after its last message, which a hung process cannot do."""
+        """Whether the server closed a Raft connection right after its last message, which a hung process cannot do."""
         return any(
             end.by_client == (link.sender == self._name) and 0 <= end.place.time_ns - last.time_ns <= thresholds.HUNG_NS
             for link in self._evidence.links(self._name)
@@ -138,7 +138,7 @@ class _Server:
         return is_idle or any(gap.first == last and gap.ended_by != "capture_end" for gap in self._facts.leaderless)
 
     def _returned(self, gap: Gap, idle: Gap | None) -> Place | None:
-        """A follower does not see a former leader's Raft traffic, so serving a client shows that it is back."""
+        """Return when a former leader recovered. At a follower, that shows only when it serves a client again."""
         leader = self._facts.leaders[-1].leader
         is_addressed = self._evidence.raft_from(leader, self._name).last_until(self._end.time_ns)
         if gap.since is not None and is_addressed is not None and is_addressed > gap.since and gap.until:
@@ -150,20 +150,20 @@ class _Server:
         )
 
     def _unanswered(self, requests: Signs, gap: Gap) -> Place | None:
-        """The first request in a gap, if the server left it unanswered for too long."""
+        """Return the first request in a gap, if the server left it unanswered for too long."""
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + thresholds.NEW_REQUEST_NS
         wait_ns = thresholds.UNANSWERED_NS if gap.until is None else thresholds.UNANSWERED_NS // 2
         return requests.within(since_ns, (gap.until or self._end).time_ns - wait_ns)
 
     def at_the_end(self) -> Iterator[Absence]:
-        """It is silent at the end of the capture, perhaps since before its start."""
+        """Yield an absence if the server is silent at the end of the capture, possibly since before its start."""
         spoke = self._raft.last_until(self._end.time_ns)
         if spoke is None or self._end.time_ns - spoke.time_ns >= thresholds.UNANSWERED_NS:
             yield from self._without_raft(spoke)
         yield from self._full_window()
 
     def _without_raft(self, spoke: Place | None) -> Iterator[Absence]:
-        """It has sent no Raft traffic for a while; `spoke` is its last."""
+        """Yield an absence for a server without recent Raft traffic; `spoke` is its last message."""
         gap = self._working.gap_at(self._end.time_ns)
         assert gap is not None
         is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= thresholds.UNANSWERED_NS
@@ -179,18 +179,18 @@ class _Server:
             yield vanished
 
     def _has_idle_connection(self) -> bool:
-        """Whether the observer acknowledges its keep-alives, and none of its connections there has anything to send."""
+        """Whether the server has only idle, acknowledged connections to the capturing server, so none is blocked."""
         observer = self._facts.vantage
         routes = () if observer is None else self._evidence.routes(observer, self._name)
         held = [connection for route in routes for connection in route.open if connection.is_established]
-        return bool(held) and all(one.is_acknowledged and not one.sent.last_ns for one in held)
+        return bool(held) and all(connection.is_acknowledged and not connection.sent.last_ns for connection in held)
 
     def _was_addressed_around(self, place: Place) -> bool:
         around = place.time_ns - thresholds.FOLLOWING_NS, place.time_ns + thresholds.FOLLOWING_NS
         return self._evidence.raft_to(self._name).within(*around) is not None
 
     def _is_led(self, since: Place) -> bool:
-        """Whether a leader kept sending to it after a place, or it had been responding until then."""
+        """Whether an established leader sent to the server after `since`."""
         leaders = {leader.leader for leader in self._facts.leaders if leader.seconds >= 1 and leader.last >= since}
         return any(self._evidence.raft_from(leader, self._name).first_from(since.time_ns) for leader in leaders)
 
@@ -207,7 +207,7 @@ class _Server:
         ]
         first = min(filter(None, asked), default=None)
         if first is not None and any(seen.leader == name and seen.last >= first for seen in self._facts.unseen_leaders):
-            return None  # those are responses to it, so it is only its requests that cannot be read
+            return None  # the messages are responses to it: it is the leader, and its requests are unreadable
         # Inside TLS a connection with few records is not yet known to carry Raft, and may hold the response.
         is_doubtful = (
             first is not None
@@ -217,12 +217,12 @@ class _Server:
         return None if is_doubtful else first
 
     def _repeated(self, requests: Signs, gap: Gap) -> Place | None:
-        """The first unanswered request, if there was another: a single one may be stale, and rightly ignored."""
+        """Return the first unanswered request if another followed. A single one may be stale, and rightly ignored."""
         first = self._unanswered(requests, gap)
         return first if first is not None and requests.first_from(first.time_ns + thresholds.NEW_REQUEST_NS) else None
 
     def _response_would_show(self, sender: ServerName) -> bool:
-        """Whether the capture has traffic towards a sender: it may hold only one direction."""
+        """Whether a response to `sender` would be in the capture, which may hold only one direction."""
         evidence, end_ns = self._evidence, self._end.time_ns
         if self._facts.one_way or any(map(self._shares_host, self._facts.servers)):
             return False
@@ -237,7 +237,7 @@ class _Server:
         return True
 
     def _shares_host(self, other: ServerFact) -> bool:
-        """Whether its responses may be in the capture under another name."""
+        """Whether an unidentified server on the same host may be this one, and account for its responses."""
         hosts = self._evidence.hosts(self._name)
         is_anonymous = other.known_by is None and other.first_seen is not None and other.name != self._name
         return is_anonymous and other.host in hosts
@@ -248,7 +248,7 @@ class _Server:
         return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)
 
     def _vanished(self, spoke: Place) -> Absence | None:
-        """Its Raft traffic stopped, and soon so did every other packet of its host, even the keep-alives."""
+        """Return an absence if the server's Raft traffic stopped, and then even its host's keep-alives."""
         evidence, name = self._evidence, self._name
         if self._end.time_ns - spoke.time_ns < thresholds.VANISHED_NS:
             return None
@@ -275,14 +275,14 @@ class _Server:
         return None
 
     def _full_window(self) -> Iterator[Absence]:
-        """It stopped reading before the capture began, so its TCP window is zero."""
+        """Yield an absence if the server's TCP window is zero because it stopped reading before the capture began."""
         for sign in self._facts.unreached:
             gap = self._working.gap_at(sign.place.time_ns) if sign.kind == "untaken" else None
             if sign.receiver == self._name and gap is not None and (gap.until is None or gap.until > sign.last):
                 yield Absence(self._name, "hung", sign.place, sign.place, gap.until)
 
     def campaigning(self) -> Iterator[Absence]:
-        """It keeps asking for votes while another server leads, so the heartbeats do not reach it."""
+        """Yield an absence if the server keeps requesting votes while another leads: heartbeats do not reach it."""
         facts = self._facts
         leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
         if leader is None or leader.leader == self._name or leader.ended_by != "capture_end":
@@ -295,7 +295,7 @@ class _Server:
                 break
             if election.candidate == self._name and election.term > leader.term:
                 rounds.append(election.place)
-        # Away from the leader its responses do not show, and one lost heartbeat or a restart explains a few rounds.
+        # Only a capture at the leader shows its responses. One lost heartbeat or a restart explains a few rounds.
         is_addressed = self._evidence.raft_from(leader.leader, self._name).last_until(self._end.time_ns)
         least = 1 if is_addressed or facts.vantage == leader.leader else thresholds.MIN_REFUSALS
         if len(rounds) < least or self._end.time_ns - rounds[0].time_ns > thresholds.CAMPAIGN_NS:

@@ -1,4 +1,4 @@
-"""For which times a capture can show that nobody led, and for which a leader may be what it lacks."""
+"""Decide whether a capture can prove that a period had no leader, or may just lack the leader's traffic."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.unread import Unread
 
 _FEW = 2
-"""Servers of which all speak with each other, so that a capture at one of them has everything."""
+"""With up to this many servers, a capture at any of them contains all traffic."""
 
 _BELIEVED_NS = 6_000_000_000
-"""Nanoseconds for which a voter says that it has a leader that it does not hear any more: dqlite's longest timeout."""
+"""How long a voter may still report a leader after its last heartbeat: dqlite's longest election timeout."""
 
 
 class Visibility:
@@ -45,17 +45,17 @@ class Visibility:
         self._leaderships = leaderships
         self._unread = unread
         self._elections = elections
-        self._unseen = Spans((one.first.time_ns, one.last.time_ns) for one in unseen)
+        self._unseen = Spans((leader.first.time_ns, leader.last.time_ns) for leader in unseen)
         self._timeout_ns = round(election_timeout * 1e9)
-        self._senders = {one.sender for one in traffic}
+        self._senders = {flow.sender for flow in traffic}
         self._places = ends_of_all((*traffic, *paths)) if len(servers) > _FEW else set()
         self._others = len(servers) // 2
-        """So many are a majority with the one at which the capture was made."""
+        """The number of other servers that form a majority with the capturing server."""
         self.depends = len(self._senders) < _FEW, unseen, self._places, self._timeout_ns, self._others, *unread
-        """What says for all times whether a leader is missing, beside elections and leaders."""
+        """Cache key: the inputs of `cause` other than elections and leaders."""
 
     def cause(self, gap: Leaderless) -> LeaderUnknownCause | None:
-        """Why a leader may be missing from the capture; None when it would be there."""
+        """Return why the capture may lack a leader's traffic in a period; None if it would show any leader."""
         if len(self._senders) < _FEW:
             return "one_sender"
         if self._unread and self._is_unread(gap):
@@ -66,7 +66,7 @@ class Visibility:
         if gap.last.time_ns <= believed_ns and not gap.begins and not self._places:
             return None
         inside = between(self._elections, gap.first, gap.last)
-        if any(one.place.time_ns > believed_ns and _has_leader(one) for one in inside):
+        if any(election.place.time_ns > believed_ns and _has_leader(election) for election in inside):
             return "voter_has_leader"
         if gap.begins and gap.cause != "start" and not inside:
             return "begun_midway"
@@ -75,20 +75,27 @@ class Visibility:
         return None
 
     def _is_unread(self, gap: Leaderless) -> bool:
-        """Whether the last leader had a connection for most of the time that could not be read any more."""
-        leader = next((one.leader for one in reversed(self._leaderships) if one.first <= gap.first), None)
+        """Whether one of the last leader's connections was unreadable for most of the period."""
+        leader = next(
+            (leadership.leader for leadership in reversed(self._leaderships) if leadership.first <= gap.first), None
+        )
         begin, end = gap.first.time_ns, gap.last.time_ns
-        common = (min(one.last_ns, end) - max(one.first_ns, begin) for one in self._unread if one.sender == leader)
+        common = (
+            min(period.last_ns, end) - max(period.first_ns, begin) for period in self._unread if period.sender == leader
+        )
         return 2 * max(common, default=0) > end - begin
 
     def _majority_has_no_leader(self, gap: Leaderless, elections: Sequence[Election]) -> bool:
-        """Whether so many others are seen to ask for votes all the time that nobody can lead unseen."""
+        """Whether enough other servers campaigned throughout the period to rule out an unseen leader."""
         begin, end = gap.first.time_ns + 2 * self._timeout_ns, gap.last.time_ns
         asked: dict[ServerName, list[int]] = {}
         for election in elections:
             if election.candidate not in self._places:
                 asked.setdefault(election.candidate, []).append(election.place.time_ns)
-        changes = [(begin, 0), *(one for times in asked.values() for one in _changes(sorted(times), self._timeout_ns))]
+        changes = [
+            (begin, 0),
+            *(change for times in asked.values() for change in _changes(sorted(times), self._timeout_ns)),
+        ]
         leaderless = 0
         for (time, step), (next_, _) in pairwise([*sorted(changes), (end, 0)]):
             leaderless += step
@@ -98,7 +105,7 @@ class Visibility:
 
 
 def _changes(times: Sequence[int], timeout_ns: int) -> Iterator[tuple[int, int]]:
-    """When a server that asked for votes begins (1) and ceases (-1) to have no leader: a timeout before and after."""
+    """Yield when a candidate begins (1) and ceases (-1) to be without a leader: one timeout around each request."""
     end: int | None = None
     for time in times:
         if end is None or time - timeout_ns > end:
@@ -111,11 +118,11 @@ def _changes(times: Sequence[int], timeout_ns: int) -> Iterator[tuple[int, int]]
 
 
 def _has_leader(election: Election) -> bool:
-    """Whether a voter refused because it hears a leader; it says so for an election timeout after the last message."""
+    """Whether a voter refused because it has a leader, as it does for one election timeout after a heartbeat."""
     return any(refusal.reason == "has_leader" for refusal in election.refused)
 
 
 def ends_of_all(traffic: Sequence[Traffic | PathFact]) -> set[ServerName]:
-    """The servers that all packets come from or go to: there is one where the capture was made at that server."""
-    ends = [{one.sender, one.receiver} for one in traffic]
+    """Return the servers that are an endpoint of all traffic. If there is exactly one, it is the capture point."""
+    ends = [{flow.sender, flow.receiver} for flow in traffic]
     return set.intersection(*ends) if ends else set()
