@@ -1,4 +1,4 @@
-"""Statements for which dqlite's clients waited long, and what the time went to."""
+"""Findings about slow SQL statements, and where their time was spent."""
 
 from __future__ import annotations
 
@@ -19,21 +19,23 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place
 
 _LONG_SECONDS = 1.0
-"""For how long somebody waits for one statement before that is a warning."""
+"""A statement that takes at least this long is a warning."""
 _LONGEST_TEXT = 120
-"""Characters of a statement that are shown."""
+"""Maximum number of characters shown of a statement."""
 
 
 def client_waits(facts: ClusterFacts, waited: Waited | None) -> Iterator[Finding]:
-    """What clients of a cluster waited for longest."""
+    """Report the statements for which a cluster's clients waited longest."""
     if waited is None:
         return
     of_cluster = [
-        (name, one) for one in waited.statements if (name := _server_at(facts, one.stream.destination)) is not None
+        (name, statement)
+        for statement in waited.statements
+        if (name := _server_at(facts, statement.stream.destination)) is not None
     ]
     slow = [(name, one) for name, one in of_cluster if one.failure is None or not one.failure.is_busy]
     if slow:
-        yield _long_wait(*max(slow, key=lambda one: one[1].seconds or 0.0))
+        yield _long_wait(*max(slow, key=lambda item: item[1].seconds or 0.0))
 
 
 def _long_wait(name: ServerName, statement: Statement) -> Finding:
@@ -52,8 +54,8 @@ def _long_wait(name: ServerName, statement: Statement) -> Finding:
 
 
 def quoted(body: bytes) -> str:
-    """Return the statement of an observed request for a sentence, without its values."""
-    from raft_dissect.clients.observed import sql_of  # start-up counts: few captures have findings about clients
+    """Return the SQL of an observed request for use in a sentence, with its values redacted."""
+    from raft_dissect.clients.observed import sql_of  # imported late for startup time
 
     sql = sql_of(body)
     return "a statement that was prepared before the capture" if sql is None else _shortened(sql.normal)
@@ -69,22 +71,22 @@ def _sql(statement: Statement) -> str:
 
 
 def _server_at(facts: ClusterFacts, endpoint: Endpoint) -> ServerName | None:
-    """The server that listens there; one that is alone on its host may be known by that only."""
+    """Return the server that listens at an endpoint. A server that is alone on its host may be known by host only."""
     hosts = {endpoint.host, f"[{endpoint.host}]"}
-    found = [one for one in facts.servers if str(endpoint) in one.addresses] or [
-        one for one in facts.servers if any(at in hosts or split(at)[0] == endpoint.host for at in one.addresses)
+    found = [known for known in facts.servers if str(endpoint) in known.addresses] or [
+        known for known in facts.servers if any(at in hosts or split(at)[0] == endpoint.host for at in known.addresses)
     ]
     return found[0].name if len(found) == 1 else None
 
 
 def _where_it_went(statement: Statement, name: ServerName) -> tuple[str, str]:
-    """What most of the time went to, and what to look at."""
+    """Return the largest component of a statement's latency, and the advice for it."""
     waits = statement.waits
     if waits is not None and waits.longest == "followers":
-        stored = f"the other servers took {duration(waits.followers)} of that to store it"
+        stored = f"the followers took {duration(waits.followers)} of that to persist it"
         return stored, "Check their disks with `iostat -x`, and the network to them"
     if waits is not None and waits.longest == "leader":
-        stored = f"the leader took {duration(waits.leader)} of that to store it itself"
+        stored = f"the leader took {duration(waits.leader)} of that to persist it"
         return stored, f"Check the disk of {server(name)} with `iostat -x`"
     if statement.locked_by is not None and statement.ended is not None:
         return _who_wrote(statement.locked_by, statement.ended), "Check what keeps its transaction open"
@@ -96,19 +98,19 @@ def _where_it_went(statement: Statement, name: ServerName) -> tuple[str, str]:
 
 
 def _who_wrote(holder: Holder, ended: Place) -> str:
-    """Who was writing meanwhile; each database has a lock of its own."""
+    """Describe the clients that were writing meanwhile. Each database has its own lock."""
     wrote = duration(holder.seconds(holder.until or ended))
     perhaps = "" if holder.is_certain else ", perhaps to the same database"
     return f"meanwhile client {holder.stream.source} was writing for {wrote}{perhaps}"
 
 
 def _without_entry(statement: Statement) -> tuple[str, str]:
-    """The same of what replicated nothing, as far as the capture shows."""
+    """Describe the latency of a statement that replicated no log entry."""
     if statement.rows is not None:
         return _executed("that long")
-    return "the capture does not show what for", "Check the other statements at that time"
+    return "the capture does not show why", "Check the other statements at that time"
 
 
 def _executed(took: str) -> tuple[str, str]:
     advice = "Check for long transactions and for queries without an index"
-    return f"SQLite took {took}, or what it executed before", advice
+    return f"SQLite took {took} to execute it or earlier statements", advice

@@ -1,4 +1,4 @@
-"""Followers that are still behind their leader: the lag and its trend, or inside TLS the sizes that show it."""
+"""Findings about lagging followers: the lag and its trend or, inside TLS, the traffic volumes that show it."""
 
 from __future__ import annotations
 
@@ -90,10 +90,10 @@ def _estimated(backlog: Backlog, seconds: float) -> tuple[str, str]:
 
 
 def _prospect(backlog: Backlog) -> str:
-    """Whether a saturated connection carries less than the leader writes."""
+    """Describe whether a saturated connection can keep up with the leader's write rate."""
     assert backlog.bytes is not None
     if (backlog.usual_bytes or 0) > _MARGIN * backlog.bytes:
-        return "So it is falling further behind."
+        return "Its lag is growing."
     if (backlog.writes or 0) * _PAGE > _MARGIN * backlog.bytes:
         return (
             f"Clients completed {backlog.writes:,} writes of at least one page each, so it is falling further behind."

@@ -1,4 +1,4 @@
-"""Findings from the timing of Raft traffic alone, so they need no keys: round trips, stalls and futile campaigns."""
+"""Findings that need no TLS keys, only the timing of Raft traffic: round-trip time, stalls and ignored candidates."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ def stalling_followers(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
 
 
 def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evidence) -> Iterator[tuple[Place, Place]]:
-    """The pauses between a follower's responses in which its leader kept sending, and its host kept acknowledging."""
+    """Return the pauses in a follower's responses while its host kept acknowledging the requests."""
     for first, last in evidence.raft_from(name, leader).gaps(since_ns, evidence.end.time_ns):
         if first is not None and last is not None and first.time_ns >= since_ns:
             steady = [evidence.raft_from(leader, name), *([evidence.packets(name)] if evidence.sees_tcp else [])]
@@ -105,7 +105,7 @@ def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
         yield Finding(
             severity="warning",
             kind="former_member",
-            text=f"{capital(server(name))} seems to be no voter any more, and does not know it: it requested votes "
+            text=f"{capital(server(name))} seems unaware that it is no longer a voter: it requested votes "
             f"{len(rounds)} times in {duration(seconds_between(rounds[0], rounds[-1]))}, and the leader "
             f"({server(leader.leader)}) responded but sent it no heartbeats.",
             advice=f"Check the member list. If {server(name)} was removed, stop it and clear its data before it joins "

@@ -55,9 +55,9 @@ def found(path: Path, *frames: Timed, kind: str = "long_wait") -> str:
 @pytest.mark.parametrize(
     ("sent", "stored", "answered", "went"),
     [
-        (200, (205, 206), 207, "SQLite took 200 ms of that, or what it executed before"),
-        (5, (140, 160), 161, "the other servers took 155 ms of that to store it"),
-        (5, (20, 60), 130, "the leader took 110 ms of that to store it itself"),
+        (200, (205, 206), 207, "SQLite took 200 ms of that to execute it or earlier statements"),
+        (5, (140, 160), 161, "the followers took 155 ms of that to persist it"),
+        (5, (20, 60), 130, "the leader took 110 ms of that to persist it"),
     ],
 )
 def test_what_most_of_the_time_went_to(
@@ -73,7 +73,7 @@ def test_query_waits_for_sqlite_alone(tmp_path: Path) -> None:
     query = encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT n FROM t"})
     talk = Talk(connection=Connection(A, LEADER)).send(query).answer(ROWS)
     said = found(tmp_path / "a.pcap", *spread(talk, 100, 600), *replicated(5, 6, 7))
-    assert said.endswith("`SELECT n FROM t`: SQLite took that long, or what it executed before.")
+    assert said.endswith("`SELECT n FROM t`: SQLite took that long to execute it or earlier statements.")
 
 
 def test_who_was_writing_meanwhile_is_named(tmp_path: Path) -> None:
