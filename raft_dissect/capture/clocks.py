@@ -131,7 +131,7 @@ def corrected(items: Iterator[Item], file: int, clock: ClockDifference) -> Gener
     if file == clock.place.file:
         which = "ahead of" if clock.ahead_ns > 0 else "behind"
         by = duration(abs(clock.ahead_ns) / 1e9)
-        detail = f"the clock of this file is {by} {which} that of the others; its times were corrected"
+        detail = f"this file's clock is {by} {which} the other files; its timestamps were corrected"
         yield CaptureProblem("clocks_differ", file, clock.place.frame, 0, detail, time_ns=clock.place.time_ns)
     for item in items:
         if isinstance(item, PacketBlock):

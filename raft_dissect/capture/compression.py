@@ -131,7 +131,7 @@ class DecompressedStream:
         if not data:
             raise CompressionError(
                 "file_truncated",
-                f"the {self._name} data ends too early, after {self._bytes_in} compressed bytes",
+                f"the {self._name} data is truncated after {self._bytes_in} compressed bytes",
             )
         return data
 
@@ -149,7 +149,7 @@ class DecompressedStream:
             raise CompressionError(
                 "file_damaged",
                 f"the {self._name} data cannot be decompressed up to compressed byte {self._bytes_in}: {error}; "
-                "what follows is lost",
+                "the rest is lost",
             ) from error
 
 

@@ -50,13 +50,13 @@ def in_order(items: Iterable[Item], path: str) -> Iterator[Item]:
 
 
 def _problem(block: PacketBlock, row: int, path: str) -> CaptureProblem:
-    from raft_dissect.capture.strangers import for_shell  # imported lazily: few captures need it
+    from raft_dissect.capture.foreign_formats import for_shell  # imported lazily: few captures need it
 
     frame = block.frame + row - block.begin
     command = for_shell("reordercap {old} {new}", path)
     detail = (
-        f"frame {frame} is from before the others, as when parts are merged in a wrong order; it and what follows "
-        f"are not read. Wireshark's reordercap puts them in order: {command}"
+        f"frame {frame} jumps back in time, as when parts are merged in the wrong order, so the rest is not read. "
+        f"Sort the file with Wireshark's reordercap: {command}"
     )
     return CaptureProblem("file_damaged", block.file, frame - 1, 0, detail)
 

@@ -58,7 +58,7 @@ class PcapReader(RecordReader):
         order, fraction_ns = MAGICS[buffer[:4]]
         major, minor, snaplen, link_type = struct.unpack_from(order + "HH8xII", buffer, 4)
         if major != 2:
-            return f"pcap version {major}.{minor} is unknown; 2.4 is the usual one"
+            return f"pcap version {major}.{minor} is unknown; 2.4 is expected"
         self._link_type = link_type & _LINK_TYPE_MASK
         largest = min(max(snaplen, MIN_LARGEST_RECORD), LARGEST_RECORD)
         # Before version 2.3 the two length fields were swapped, and they still are in some 2.3 files.

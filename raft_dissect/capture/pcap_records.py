@@ -66,17 +66,17 @@ class RecordFormat:
         """Return why this header cannot be valid; None if it can."""
         if header.captured > self.largest:
             return f"claims {header.captured} captured bytes; at most {self.largest} are plausible"
-        return None if any(header) else "has a header of zeros only"
+        return None if any(header) else "has an all-zero header"
 
     def oddities(self, header: RecordHeader, seconds_before: int | None) -> set[str]:
         """Return what is unusual about a record. `seconds_before` is the time of the previous record."""
         odd = set()
         if header.fraction >= self.fractions:
-            odd.add("has a fraction of a second that is a second or more")
+            odd.add("has a timestamp fraction of a second or more")
         if header.captured > header.original:
             odd.add("claims more captured bytes than its packet had")
         if header.original == 0:
-            odd.add("is of a packet of no bytes")
+            odd.add("has a packet length of 0")
         if seconds_before is not None and abs(header.seconds - seconds_before) > DAY:
             odd.add("is more than a day from the packet before it")
         return odd
@@ -101,7 +101,7 @@ def examine(
     header = records.header(buffer, position)
     damage = records.impossible(header)
     allowed = records.oddities(header, seconds_before)
-    oddity = " and ".join(sorted(allowed)) + ", and none follows it"
+    oddity = " and ".join(sorted(allowed)) + ", and no valid record follows it"
     for _ in range(ENOUGH_RECORDS - 1):
         if damage:
             return Suspicion(damage)

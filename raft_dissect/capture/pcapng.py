@@ -272,7 +272,7 @@ class PcapngReader(RecordReader):
         _check_body("a Section Header Block", stop - start, 16)
         major, minor, _length = self._layout.section.unpack_from(buffer, start)
         if major != 1:
-            raise _UnknownVersionError(f"pcapng version {major}.{minor} is unknown; 1.0 is the usual one")
+            raise _UnknownVersionError(f"pcapng version {major}.{minor} is unknown; 1.0 is expected")
         self._in_section = True
         self._event_interfaces.clear()
         self._interfaces = []
@@ -304,14 +304,14 @@ def _section_layout(buffer: bytes, position: int) -> BlockLayout:
     layout = section_layout(buffer, position)
     if layout is None:
         mark = buffer[position + BODY : position + BODY + 4]
-        raise _DamagedBlockError(f"the section header has no byte-order magic but {mark.hex(' ')}")
+        raise _DamagedBlockError(f"the section header has the invalid byte-order magic {mark.hex(' ')}")
     return layout
 
 
 def _impossible_length(block_type: int, length: int) -> str:
     return (
         f"a block of type {block_type:#x} claims {length} bytes; "
-        f"plausible are {SMALLEST_BLOCK} to {LARGEST_RECORD}, in steps of 4"
+        f"expected a multiple of 4 from {SMALLEST_BLOCK} to {LARGEST_RECORD}"
     )
 
 

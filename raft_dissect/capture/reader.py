@@ -6,9 +6,9 @@ import heapq
 from itertools import chain
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.deduplication import Deduplicator
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.source import STANDARD_INPUT, CaptureFile
-from raft_dissect.capture.tellers import Tellers
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
@@ -149,7 +149,7 @@ def _merge(
         (source.first_time_ns, source.index, items, no_item) for source, items in zip(sources, all_items, strict=True)
     ]
     heapq.heapify(turns)
-    tellers = Tellers()
+    deduplicator = Deduplicator()
     while turns:
         time_ns, index, items, item = heapq.heappop(turns)
         end_of_turn = turns[0][:2] if turns else (NEVER_NS, 0)
@@ -163,12 +163,12 @@ def _merge(
             begin, time_ns = _in_turn(current, end_of_turn, index)
             if begin > current.begin:
                 part = current.part(current.begin, begin)
-                yield from tellers.choose(part) if part.is_told else (part,)
+                yield from deduplicator.choose(part) if part.is_told else (part,)
             if begin < current.end:
                 heapq.heappush(turns, (time_ns, index, items, current.part(begin, current.end)))
                 break
         else:
-            tellers.end(index)
+            deduplicator.end(index)
 
 
 def _in_turn(block: PacketBlock, end_of_turn: tuple[int, int], source: int) -> tuple[int, int]:

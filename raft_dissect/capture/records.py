@@ -83,7 +83,7 @@ class RecordReader(ABC):
         items = self._read_to_end()
         if self._pending:
             detail = (
-                f"the file ends inside a record: {len(self._pending)} of at least {self._needed} bytes are there "
+                f"the file ends inside a record: {len(self._pending)} of at least {self._needed} bytes are present "
                 "(perhaps the capture was still being written, its copy is incomplete, or other parts follow it)"
             )
             items.append(self._stop("file_truncated", 0, detail))
@@ -155,12 +155,12 @@ class RecordReader(ABC):
             return damage.offset
         if found:
             passed = search.position - damage.offset
-            behind = f"{passed} bytes were passed over, and reading goes on at byte {search.position}"
+            behind = f"{passed} bytes were skipped, and reading resumes at byte {search.position}"
         elif search.steps <= 0:
-            behind = "the search behind it was given up, for too much of the file is damaged"
+            behind = "recovery was abandoned, because too much of the file is damaged"
             self.stopped = True
         elif self._at_end:
-            behind = "nothing behind it could be read"
+            behind = "nothing after it could be read"
             self.stopped = True
         else:
             self._needed = search.position - search.keep + search.needed

@@ -21,7 +21,7 @@ from raft_dissect.capture.follow import FollowedFile
 from raft_dissect.capture.formats import HEAD_SIZE, MAGIC_SIZE, reader_class
 from raft_dissect.capture.order import in_order
 from raft_dissect.capture.stream import PeekableStream
-from raft_dissect.capture.terminal import FromTerminal, is_only_said, went_through_terminal
+from raft_dissect.capture.terminal import FromTerminal, is_only_banner, went_through_terminal
 from raft_dissect.values import CaptureProblem, ProcessEvent, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
@@ -184,7 +184,7 @@ class _OpenFile:
 
     def _undo_terminal(self) -> None:
         head = self._peek()
-        while is_only_said(head) and len(more := self._peek(len(head) + HEAD_SIZE)) > len(head):
+        while is_only_banner(head) and len(more := self._peek(len(head) + HEAD_SIZE)) > len(head):
             head = more
         if went_through_terminal(head):
             self.content = PeekableStream(FromTerminal(self.content))
@@ -206,7 +206,9 @@ class _OpenFile:
             raise CaptureError(self._path, "it is empty; was anything captured?")
         found = reader_class(head)
         if found is None:
-            from raft_dissect.capture.strangers import describe_unknown  # start-up counts: most files are captures
+            from raft_dissect.capture.foreign_formats import (
+                describe_unknown,  # start-up counts: most files are captures
+            )
 
             inside = "" if self.content is self._raw else "what is compressed in it is no capture: "
             # Who writes into a pipe may have nothing more to say, and leave it open.

@@ -25,7 +25,7 @@ _PARTIAL_AFTER = rb"(?:\^C?)?(?:\d[\da-z \n]*)?\Z"
 """Matches a possible start of those statistics at the end of the data so far."""
 
 
-def is_only_said(head: bytes) -> bool:
+def is_only_banner(head: bytes) -> bool:
     """Whether `head` consists only of tcpdump's start-up messages, with the capture still to come."""
     return bool(head) and not _without_beginning(head.replace(b"\r\n", b"\n"))
 

@@ -62,7 +62,7 @@ class CaptureWriter:
         with several link types, for a rotation without a size or time limit, and for an existing file.
         """
         if rotation.files is not None and rotation.size is None and rotation.seconds is None:
-            raise CaptureError(path, "how many files to keep needs a size or a time at which the next one is begun")
+            raise CaptureError(path, "a limit on the number of files requires a size or a time at which to rotate")
         self._path = Path(path)
         self._rotation = rotation
         self._format = _format(path, capture)
@@ -118,7 +118,7 @@ class CaptureWriter:
             self._missing += block.end - row
             return self._suspend(error)
         missing, self._missing = self._missing, 0
-        return f"{self.path}: packets are written again; {missing:,} are missing" if missing else None
+        return f"{self.path}: writing has resumed; {missing:,} packets are missing" if missing else None
 
     def write_event(self, event: ProcessEvent) -> str | None:
         """Write a process event, which only pcapng can hold; errors are handled as in `write`."""
@@ -261,9 +261,9 @@ class CaptureWriter:
         self._abandon_file()
         problem = f"{error.filename or self.path}: {error.strerror}"
         if not self._rotates:
-            return f"{problem}: no more packets are written; the capture goes on without it"
+            return f"{problem}: no more packets are written; the capture continues"
         self._retry = time.monotonic() + _RETRY_SECONDS
-        return f"{problem}: no packets are written until the next file can be begun; the capture goes on"
+        return f"{problem}: no packets are written until the next file can be created; the capture continues"
 
     def _abandon_file(self) -> None:
         """Close the file, truncated to its size before the failed write."""
@@ -281,7 +281,7 @@ class CaptureWriter:
             return None
         self._has_skipped = True
         return (
-            f"{self.path}: packets of link type {link_type} are not written, for a .pcap file has only one link type; "
+            f"{self.path}: packets of link type {link_type} are not written, because .pcap allows only one link type; "
             "write .pcapng"
         )
 
@@ -291,7 +291,7 @@ def _format(path: str, capture: Capturing) -> Format:
     if suffix == _PCAPNG:
         return Pcapng(capture)
     if suffix != _PCAP:
-        raise CaptureError(path, f"its name must end in {_PCAPNG} or {_PCAP}, which is the format")
+        raise CaptureError(path, f"its name must end in {_PCAPNG} or {_PCAP}, which selects the format")
     link_types = capture.link_types
     if len(link_types) > 1:
         raise CaptureError(path, "a .pcap file has one link type, and the interfaces have several; write .pcapng")
@@ -308,10 +308,10 @@ def _create(path: Path) -> int:
 
 def _cannot_write(path: str, error: OSError) -> CaptureError:
     if isinstance(error, FileExistsError):
-        return CaptureError(path, "it exists, and captures are not written over; give another name or remove it")
+        return CaptureError(path, "it exists, and captures are never overwritten; choose another name or remove it")
     directory = Path(path).absolute().parent
     if isinstance(error, FileNotFoundError):
-        return UnavailableError(path, f"there is no directory {directory}; make it first")
+        return UnavailableError(path, f"there is no directory {directory}; create it first")
     if isinstance(error, PermissionError):
         return _not_permitted(path, directory)
     return UnavailableError(path, f"it cannot be written: {error.strerror}")
@@ -330,5 +330,5 @@ def _not_permitted(path: str, directory: Path) -> UnavailableError:
     return UnavailableError(
         path,
         f"user {user} may not {problem}",
-        (f"give a directory that {user} may write to", f"or make one{where}: sudo install -d -o {user} DIRECTORY"),
+        (f"choose a directory that {user} may write to", f"or create one{where}: sudo install -d -o {user} DIRECTORY"),
     )

@@ -158,7 +158,7 @@ class Pcapng(Format):
     def _statistics(self, number: int, time_ns: int, read: int, dropped: int | None) -> bytes:
         if dropped is None:
             total = sum(counts.dropped for counts in self._capture.statistics())
-            comment = f"{total} packets of all interfaces were dropped; it is not known of which"
+            comment = f"{total} packets were dropped in total; the count per interface is unknown"
             options = _option(_COMMENT, comment.encode())
         else:
             options = _option(_RECEIVED, struct.pack("<Q", read + dropped)) + _option(

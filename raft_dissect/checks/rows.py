@@ -144,6 +144,6 @@ def _problem(dissection: Dissection, damage: str | None) -> Problem | None:
     decryption = dissection.decryption
     if decryption is None or not decryption.required:
         return None
-    from raft_dissect.tls.words import fits_nothing, remarks  # imported lazily: few captures have TLS
+    from raft_dissect.tls.notices import fits_nothing, remarks  # imported lazily: few captures have TLS
 
     return Problem("unavailable", "; ".join(remarks(decryption))) if fits_nothing(decryption) else None

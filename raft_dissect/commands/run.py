@@ -194,7 +194,7 @@ class Run:
         decryption = self.dissection.decryption
         if decryption is None:
             return FINE
-        from raft_dissect.tls.words import fits_nothing, remarks  # few captures are of TLS
+        from raft_dissect.tls.notices import fits_nothing, remarks  # few captures are of TLS
 
         failed = decryption.required and fits_nothing(decryption)
         for line in remarks(decryption):

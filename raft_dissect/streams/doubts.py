@@ -48,7 +48,7 @@ def can_begin(prefix: bytes) -> bool:
     return all(byte in values for byte, values in zip(prefix, allowed, strict=False)) and not any(prefix[12:])
 
 
-def message_stands(content: bytearray, start: int) -> bool | None:
+def message_starts_at(content: bytearray, start: int) -> bool | None:
     """Whether a consistent message starts at offset `start`; None if more of its header is needed."""
     preamble = wire.decode_preamble(content, start)
     if preamble is None:
@@ -67,7 +67,7 @@ def confirms_handshake(handshake: Handshake, content: bytearray) -> bool | None:
     SQL parameters can look like one, and two of their values would then be shown as a server's id and address.
     """
     _, colon, port = handshake.address.rpartition(":")
-    return bool(colon and port.isdecimal()) or message_stands(content, handshake.length)
+    return bool(colon and port.isdecimal()) or message_starts_at(content, handshake.length)
 
 
 def is_odd(preamble: Preamble, buffer: bytearray) -> bool:

@@ -175,7 +175,7 @@ class Fragments:
             self._drop_oldest()
         if not self._limited:
             self._limited = True
-            detail = f"more than {MAX_HELD} bytes of IP fragments wait for others: the oldest are given up"
+            detail = f"more than {MAX_HELD} bytes of IP fragments await reassembly: the oldest are dropped"
             place = Place(packet.time_ns, packet.frame, packet.file)
             self._events.append(Diagnostic("limit", place, None, None, MAX_HELD, detail))
 

@@ -17,7 +17,7 @@ from raft_dissect.streams.directions import (
     UNSURE,
     FramerState,
 )
-from raft_dissect.streams.doubts import acceptable, confirms_handshake, is_odd, message_stands, other_kind
+from raft_dissect.streams.doubts import acceptable, confirms_handshake, is_odd, message_starts_at, other_kind
 from raft_dissect.streams.gaps import Gaps, Hole
 from raft_dissect.streams.payload import Samples, sink_for
 from raft_dissect.streams.search import Search
@@ -37,9 +37,9 @@ _MAX_REMAINING = 2**64 - 1
 _END_TEXTS: dict[StreamEnd, str] = {
     "fin": "the connection was closed",
     "rst": "the connection was reset",
-    "reused": "a new connection took its place",
+    "reused": "a new connection replaced it",
     "capture_end": "the capture ends",
-    "limit": "it is forgotten for the sake of newer connections",
+    "limit": "it was dropped to make room for newer connections",
 }
 
 
@@ -290,7 +290,7 @@ class Framer(FramerState):
         broken = wire.broken_handshake(bytes(self._buffer.content[:_MAX_OPENING]))
         follows: bool | None = broken is not None
         if broken is not None:
-            follows = None if broken == "more" else message_stands(self._buffer.content, broken.length)
+            follows = None if broken == "more" else message_starts_at(self._buffer.content, broken.length)
         if follows is None and not final:
             return False
         if broken is None or broken == "more" or not follows:
@@ -578,7 +578,7 @@ class Framer(FramerState):
             self._recognised()
         self._gaps.found(self._search.skipped, self.message)
         if self._search.skipped and not self._quiet:
-            detail = "bytes passed over before framing was found again"
+            detail = "bytes skipped to find the next message"
             self._events.append(Diagnostic("resync", place, self.stream, offset, self._search.skipped, detail))
         self._search.skipped = 0
         self.state = state

@@ -114,14 +114,14 @@ def _consequence(cost: GapCost, message: Message | None, passed: int | None) -> 
         return f"inside {_described(message)}: it is partial, and no other message is lost"
     lost = _lost_from(message)
     if cost == "unframed":
-        return f"{lost}: none was found in the {passed} bytes behind the gap"
+        return f"{lost}: none was found in the {passed} bytes after the gap"
     if not passed:
-        return f"{lost}: the next one begins right behind the gap"
-    return f"{lost}: {passed} bytes behind the gap were passed over up to the next one"
+        return f"{lost}: the next one starts right after the gap"
+    return f"{lost}: {passed} bytes after the gap were skipped to reach the next one"
 
 
 def _lost_from(message: Message | None) -> str:
-    return "messages may be lost" if message is None else f"from inside {_described(message)} on messages may be lost"
+    return "messages may be lost" if message is None else f"messages may be lost, starting inside {_described(message)}"
 
 
 def _described(message: Message | None) -> str:

@@ -125,7 +125,7 @@ class _Decrypted:
         """Record the start of the stream."""
 
     def midway(self) -> None:
-        self._decryption.end(self, self.last, "the begin of its handshake is missing from the capture")
+        self._decryption.end(self, self.last, "the start of its handshake is missing from the capture")
 
     def data(self, chunk: Chunk) -> None:
         self.last = chunk.place
@@ -138,7 +138,7 @@ class _Decrypted:
             for record in self.stream.feed(chunk.data):
                 self._decryption.record(self, record)
         except records.NotTlsError:
-            self._decryption.end(self, chunk.place, "it carries something else than TLS from here on")
+            self._decryption.end(self, chunk.place, "it no longer carries TLS")
 
     def hole(
         self,
@@ -153,7 +153,7 @@ class _Decrypted:
         Each record is encrypted with its sequence number, and the number of lost records is unknown.
         """
         if cut:
-            reason = f"the capture cut the end of a packet off, and with it {size} bytes of TLS"
+            reason = f"the snaplen cut off {size} bytes of TLS"
         else:
             reason = f"{size} bytes of TLS are missing from the capture"
         self._decryption.end(self, before, reason, place)
@@ -487,7 +487,7 @@ class Decryption:
 
     def _renew(self) -> None:
         """Restart tshark to free its memory. Decryption of the existing connections ends."""
-        reason = f"limit: tshark was given {self._given} bytes and is started anew, for connections that come"
+        reason = f"limit: tshark was restarted after {self._given} bytes; only new connections are decrypted"
         for direction in self._directions.values():
             self.end(direction, direction.last, reason)
         if self._tshark is not None:

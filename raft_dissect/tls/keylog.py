@@ -82,7 +82,7 @@ class KeyLog:
         except OSError as error:
             raise self._unreadable(error) from error
         except ValueError as error:
-            raise UnavailableError(path, "no file can have this name") from error
+            raise UnavailableError(path, "invalid file name") from error
         try:
             self.refresh()
             if not len(self.secrets) and not grows:
@@ -115,7 +115,7 @@ class KeyLog:
     def _without_secrets(self) -> str:
         if not self._file.tell():
             return "this key log is empty; was it set before the servers were started?"
-        return "this is no key log: it has no line with a secret of TLS"
+        return "this is not a key log: no line holds a TLS secret"
 
     def _take(self, data: bytes) -> None:
         whole, newline, rest = (self._rest + data).replace(b"\r", b"\n").rpartition(b"\n")

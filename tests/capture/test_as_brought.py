@@ -166,7 +166,7 @@ def test_a_later_part_of_a_split_file_is_said_to_be_one(content: bytes, tmp_path
 def test_what_powershell_has_written_says_so(tmp_path: Path) -> None:
     path = tmp_path / "raft.pcap"
     path.write_bytes(b"\xff\xfe" + CAPTURE.decode("cp437").encode("utf-16-le"))
-    with pytest.raises(CaptureError, match=r"PowerShell.*tcpdump write it with -w FILE"):
+    with pytest.raises(CaptureError, match=r"PowerShell.*tcpdump -w FILE"):
         read(path)
 
 

@@ -95,7 +95,7 @@ def test_damage_in_compressed_data_ends_the_file_where_it_is_noticed(
     assert isinstance(problem, CaptureProblem)
     assert problem.kind == "file_damaged"
     assert "cannot be decompressed" in problem.detail
-    assert "what follows is lost" in problem.detail
+    assert "the rest is lost" in problem.detail
     assert items[:100] == packets[:100]
 
 
@@ -113,7 +113,7 @@ def test_a_damaged_capture_that_was_compressed_is_read_on_behind_the_damage(
         item.data for item in packets if item.frame != 5
     ]
     assert isinstance(items[4], CaptureProblem)
-    assert f"goes on at byte {24 + 5 * 1016}" in items[4].detail
+    assert f"resumes at byte {24 + 5 * 1016}" in items[4].detail
 
 
 @compressions
@@ -129,7 +129,7 @@ def test_damage_behind_which_the_compressed_data_ends_is_said_too(
     assert isinstance(damaged, CaptureProblem)
     assert isinstance(cut, CaptureProblem)
     assert (damaged.kind, cut.kind) == ("file_damaged", "file_truncated")
-    assert "nothing behind it could be read" in damaged.detail
+    assert "nothing after it could be read" in damaged.detail
 
 
 @compressions

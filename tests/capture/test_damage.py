@@ -126,9 +126,9 @@ def test_damaged_records_are_passed_over_and_all_others_read(
     for each, problem in zip(damaged, problems(items), strict=True):
         assert problem.kind == "file_damaged"
         if each == len(packets) - 1:
-            assert problem.detail.endswith("; nothing behind it could be read")
+            assert problem.detail.endswith("; nothing after it could be read")
         else:
-            passed = f"; {len(records[each])} bytes were passed over, and reading goes on at byte {starts[each + 1]}"
+            passed = f"; {len(records[each])} bytes were skipped, and reading resumes at byte {starts[each + 1]}"
             assert problem.detail.endswith(passed)
 
 
@@ -152,7 +152,7 @@ def test_noise_between_two_packets_is_passed_over(form: Format, size: int) -> No
     assert contents(items) == [each.data for each in packets]
     (problem,) = problems(items)
     assert items[4] == problem
-    assert f"{size} bytes were passed over" in problem.detail
+    assert f"{size} bytes were skipped" in problem.detail
 
 
 @formats
@@ -273,7 +273,7 @@ def test_two_pcap_files_put_one_after_the_other_are_read_as_one() -> None:
     items = fed(PcapReader(), [pcap(*packets[:4]), pcap(*packets[4:])])
     assert contents(items) == [each.data for each in packets]
     (problem,) = problems(items)
-    assert "24 bytes were passed over" in problem.detail
+    assert "24 bytes were skipped" in problem.detail
 
 
 @two_formats
@@ -320,7 +320,7 @@ def test_an_odd_record_is_no_packet_when_none_follows_it() -> None:
     items = fed(PcapReader(), [pcap(*packets[:4]), odd, *map(pcap_record, packets[4:])])
     assert contents(items) == [each.data for each in packets]
     (problem,) = problems(items)
-    assert f"{len(odd)} bytes were passed over" in problem.detail
+    assert f"{len(odd)} bytes were skipped" in problem.detail
 
 
 def test_odd_records_are_no_packets_when_each_is_odd_in_another_way() -> None:
@@ -331,7 +331,7 @@ def test_odd_records_are_no_packets_when_each_is_odd_in_another_way() -> None:
     items = fed(PcapReader(), [pcap(*packets[:4]), odd, *map(pcap_record, packets[4:])])
     assert contents(items) == [each.data for each in packets]
     (problem,) = problems(items)
-    assert f"{len(odd)} bytes were passed over" in problem.detail
+    assert f"{len(odd)} bytes were skipped" in problem.detail
 
 
 @pytest.mark.parametrize("offset", range(16))
@@ -434,7 +434,7 @@ def test_a_capture_inside_a_block_that_is_damaged_and_ends_well_is_no_packets() 
 
 def test_behind_damage_without_packets_the_search_ends_with_the_file() -> None:
     items = fed(PcapReader(), [pcap(packet(1)), b"\xff" * 100_000])
-    assert "nothing behind it could be read" in only_problem(items).detail
+    assert "nothing after it could be read" in only_problem(items).detail
 
 
 GARBAGE = {
@@ -469,7 +469,7 @@ def test_a_file_of_nothing_but_damage_is_given_up(monkeypatch: pytest.MonkeyPatc
     record = pcap_record(packet(1, size=2))
     items = fed(PcapReader(), [pcap_header(), *[record * 3 + b"\xff" * 17] * 120])
     assert isinstance(items[-1], CaptureProblem)
-    assert "given up" in items[-1].detail
+    assert "abandoned" in items[-1].detail
     assert len(problems(items)) < 110
 
 

@@ -121,7 +121,7 @@ def test_damage_is_passed_over_while_the_file_grows(followed: tuple[Path, Captur
     assert next(items) == packet(1)
     problem = next(items)
     assert isinstance(problem, CaptureProblem)
-    assert "40 bytes were passed over" in problem.detail
+    assert "40 bytes were skipped" in problem.detail
     assert next(items) == packet(2)
 
 

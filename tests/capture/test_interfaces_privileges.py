@@ -315,7 +315,7 @@ with open_interfaces(["lo"]) as capture:
     assert run(script, public, str(path)) == [
         "UnavailableError",
         f"{path}: user nobody may not write to the directory {roots}",
-        ["give a directory that nobody may write to", "or make one: sudo install -d -o nobody DIRECTORY"],
+        ["choose a directory that nobody may write to", "or create one: sudo install -d -o nobody DIRECTORY"],
     ]
     assert list(roots.iterdir()) == []
 
@@ -337,7 +337,7 @@ with open_interfaces(["lo"]) as capture:
         "UnavailableError",
         f"{path}: user nobody may not enter the directory {home}",
         [
-            "give a directory that nobody may write to",
-            f"or make one outside of {home}: sudo install -d -o nobody DIRECTORY",
+            "choose a directory that nobody may write to",
+            f"or create one outside of {home}: sudo install -d -o nobody DIRECTORY",
         ],
     ]

@@ -54,7 +54,7 @@ NO_CAPTURES = {
     "half a magic": (b"\xd4\xc3", "2 bytes"),
     "gzipped text": (gzip.compress(b"hello"), "compressed"),
     "gzipped nothing": (gzip.compress(b""), "empty"),
-    "cut gzip": (b"\x1f\x8b\x08", "gzip data ends too early"),
+    "cut gzip": (b"\x1f\x8b\x08", "gzip data is truncated"),
     "damaged zstd": (b"\x28\xb5\x2f\xfd" + b"\xff" * 40, "zstd data cannot be decompressed"),
     "nothing": (b"", "empty"),
 }

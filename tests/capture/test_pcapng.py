@@ -167,8 +167,8 @@ def test_an_implausible_block_is_damage_and_the_blocks_behind_it_are_read(damage
     assert isinstance(problem, CaptureProblem)
     offset = len(b"".join(before))
     assert (problem.kind, problem.frame, problem.offset) == ("file_damaged", 1, offset)
-    assert f"{len(damaged)} bytes were passed over" in problem.detail
-    assert f"goes on at byte {offset + len(damaged)}" in problem.detail
+    assert f"{len(damaged)} bytes were skipped" in problem.detail
+    assert f"resumes at byte {offset + len(damaged)}" in problem.detail
     assert "\n" not in problem.detail
 
 

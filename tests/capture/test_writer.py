@@ -160,7 +160,7 @@ def test_packets_of_a_link_type_that_comes_later_are_left_out_of_a_pcap_file(tmp
             send("t0", numbered(1))
         writer.close()
     assert [line for line in said if line is not None] == [
-        f"{path}: packets of link type 101 are not written, for a .pcap file has only one link type; write .pcapng"
+        f"{path}: packets of link type 101 are not written, because .pcap allows only one link type; write .pcapng"
     ]
     assert {packet.link_type for packet in read(path)} == {1}
 
@@ -265,7 +265,7 @@ def test_a_disk_that_is_full_ends_the_writing_and_not_the_capture(suffix: str, t
                     capture.stop()
             assert writer.close() is None
         assert packets == 9000
-        assert said == [f"{path}: No space left on device: no more packets are written; the capture goes on without it"]
+        assert said == [f"{path}: No space left on device: no more packets are written; the capture continues"]
         assert not writer.is_writing
         assert numbers(read(path)) == list(range(len(read(path))))
     finally:
@@ -308,7 +308,7 @@ def test_a_file_that_may_not_grow_ends_behind_a_whole_packet(tmp_path: Path) -> 
         writer = CaptureWriter(str(path), capture)
         send("lo", numbered(5000))
         said = [line for item in blocks(capture, 5000) if (line := writer.write(item))]
-    assert said == [f"{path}: File too large: no more packets are written; the capture goes on without it"]
+    assert said == [f"{path}: File too large: no more packets are written; the capture continues"]
     assert numbers(read(path)) == list(range(len(read(path))))
 
 
@@ -335,10 +335,10 @@ def largest_file(size: int) -> Iterator[None]:
 @pytest.mark.parametrize(
     ("name", "rotation", "message", "kind"),
     [
-        ("live.cap", UNLIMITED, "its name must end in .pcapng or .pcap, which is the format", CaptureError),
-        ("there.pcap", UNLIMITED, "it exists, and captures are not written over; give another name", CaptureError),
+        ("live.cap", UNLIMITED, "its name must end in .pcapng or .pcap, which selects the format", CaptureError),
+        ("there.pcap", UNLIMITED, "it exists, and captures are never overwritten; choose another name", CaptureError),
         ("no/live.pcap", UNLIMITED, "there is no directory", UnavailableError),
-        ("live.pcap", Rotation(files=3), "how many files to keep needs a size or a time", CaptureError),
+        ("live.pcap", Rotation(files=3), "a limit on the number of files requires a size or a time", CaptureError),
     ],
 )
 def test_what_cannot_be_written_is_said_at_once(

@@ -46,8 +46,8 @@ UNREADABLE: dict[str, tuple[bytes | None, str]] = {
     "missing": (None, "no such file"),
     "empty": (b"", "empty"),
     "text": (b"12:00:01 IP 10.0.0.1.40000 > 10.0.0.2.9001: Flags [S]\n" * 20, "text"),
-    "png": (PNG, "no capture"),
-    "zeros": (bytes(1000), "no capture"),
+    "png": (PNG, "not a pcap or pcapng capture"),
+    "zeros": (bytes(1000), "not a pcap or pcapng capture"),
 }
 
 

@@ -50,7 +50,7 @@ def test_disk_that_is_full_is_told_at_once(tmp_path: Path) -> None:
             line = line_with(process, "written")
             process.terminate()
             _, errors = process.communicate()
-        problem = f"{file}: No space left on device: no more packets are written; the capture goes on without it"
+        problem = f"{file}: No space left on device: no more packets are written; the capture continues"
         assert f"  not_written: {problem}" in line
         assert (process.returncode, errors) == (3, f"raft-dissect: {problem}\n")
     finally:
@@ -68,7 +68,7 @@ def test_rotation_goes_on_once_a_full_disk_has_room_again(tmp_path: Path) -> Non
             assert "No space left on device: no packets are written until" in line_with(process, "not_written")
             other.unlink()
             with sending_from(3000) as sent:
-                again = line_with(process, "written again")
+                again = line_with(process, "has resumed")
             process.terminate()
             process.communicate()
         first, second = sorted(tmp_path.iterdir())
@@ -76,7 +76,7 @@ def test_rotation_goes_on_once_a_full_disk_has_room_again(tmp_path: Path) -> Non
         assert before == list(range(len(before)))
         assert after == list(range(after[0], 3000 + len(sent)))
         missing = after[0] - len(before)
-        assert f"  not_written: {second}: packets are written again; {missing:,} are missing" in again
+        assert f"  not_written: {second}: writing has resumed; {missing:,} packets are missing" in again
         assert process.returncode == 3
     finally:
         subprocess.run(["umount", str(tmp_path)], check=True)

@@ -87,7 +87,7 @@ def test_standard_input_and_several_files_are_decrypted_as_well(tmp_path: Path) 
     [
         (None, "No such file"),
         (b"", "this key log is empty"),
-        (b"# comment\nhello world\n", "this is no key log"),
+        (b"# comment\nhello world\n", "this is not a key log"),
     ],
 )
 def test_a_key_log_without_secrets_is_an_error(content: bytes | None, said: str, tmp_path: Path) -> None:
@@ -106,7 +106,7 @@ def test_secrets_of_something_else_are_an_error(tmp_path: Path) -> None:
     path.write_text(f"CLIENT_RANDOM {'ab' * 32} {'cd' * 48}\n")
     done = run("messages", "--tls-keys", str(path), TLS)
     assert done.code == 4
-    assert "no secret fits any of the 33 TLS connections" in done.err.splitlines()[-1] + done.err.splitlines()[0]
+    assert "no secret matches any of the 33 TLS connections" in done.err.splitlines()[-1] + done.err.splitlines()[0]
 
 
 @pytest.mark.parametrize("command", COMMANDS)
@@ -114,7 +114,7 @@ def test_without_tshark_a_key_log_is_an_error_that_says_how_to_install_it(comman
     done = run(command, "--tls-keys", KEYS, TLS, env=NOWHERE)
     assert done.code == 4
     assert not done.out
-    assert "tshark: it is not installed" in done.err
+    assert "tshark: it is required, but not installed" in done.err
     assert "apt install tshark" in done.err
 
 
@@ -293,7 +293,7 @@ def test_what_needs_no_unwrapping_stays_as_it_is() -> None:
 def test_via_tshark_without_tshark_is_an_error() -> None:
     done = run("messages", "--via-tshark", CLEAR, env=NOWHERE)
     assert done.code == 4
-    assert "tshark: it is not installed" in done.err
+    assert "tshark: it is required, but not installed" in done.err
 
 
 @needs_tshark

@@ -476,10 +476,10 @@ def test_a_gap_is_told_in_words() -> None:
     assert said["in a payload"] == f"{frames}inside {message}: it is partial, and no other message is lost"
     passed = THIRD.end - THIRD.start - 8
     assert said["over a payload's end"] == (
-        f"{frames}from inside {message} on messages may be lost: "
-        f"{passed} bytes behind the gap were passed over up to the next one"
+        f"{frames}messages may be lost, starting inside {message}: "
+        f"{passed} bytes after the gap were skipped to reach the next one"
     )
-    assert said["a whole message"] == f"{frames}messages may be lost: the next one begins right behind the gap"
+    assert said["a whole message"] == f"{frames}messages may be lost: the next one starts right after the gap"
     assert said["in the handshake"] == f"{frames}inside the handshake: no message is lost"
 
 

@@ -15,8 +15,8 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
 from raft_dissect.tls.decryption import Decryption
 from raft_dissect.tls.keylog import KeyLog
+from raft_dissect.tls.notices import remarks
 from raft_dissect.tls.rewriting import Positions
-from raft_dissect.tls.words import remarks
 from raft_dissect.values import Diagnostic, Message, Packet, TransportEvent, Undecrypted
 from tests.support import captures
 from tests.support.build import scenarios
@@ -235,7 +235,7 @@ def test_a_snaplen_ends_decryption_with_that_reason(whole: Whole) -> None:
     (gap,) = opened.diagnostics
     assert gap.kind == "gap"
     assert gap.place.frame == largest.frame
-    assert "the capture cut the end of a packet off" in gap.detail
+    assert "the snaplen cut off" in gap.detail
     assert opened.dissection.statistics.cut_packets == 1
     assert len(opened.messages) < len(whole.messages)
 

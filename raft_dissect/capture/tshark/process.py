@@ -71,7 +71,7 @@ class TsharkProcess:
     def __init__(self, question: str, preferences: Sequence[str] = ()) -> None:
         program = shutil.which(_PROGRAM)
         if program is None:
-            raise TsharkError("it is not installed, and is needed for this", _ADVICE)
+            raise TsharkError("it is required, but not installed", _ADVICE)
         self._errors: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - until `close`
         self._process = _start(program, question, preferences, self._errors)
         stdin, stdout = self._process.stdin, self._process.stdout
@@ -134,7 +134,7 @@ class TsharkProcess:
             end = self._in.find(b"\n", place, place + _LONGEST_LINE)
             if end < 0:
                 if len(self._in) - place >= _LONGEST_LINE:
-                    raise self._failed("it wrote something else than an answer")
+                    raise self._failed("it wrote unexpected output")
                 break
             kind, packet, size, *words = self._in[place:end].decode("latin-1").split()
             stop = end + 1 + int(size)
@@ -166,13 +166,13 @@ class TsharkProcess:
         try:
             written = os.write(self._stdin.fileno(), self._out)
         except BrokenPipeError:
-            raise self._failed("it has ended") from None
+            raise self._failed("it has exited") from None
         del self._out[:written]
 
     def _read(self) -> None:
         data = os.read(self._stdout.fileno(), _READ)
         if not data:
-            raise self._failed("it has ended")
+            raise self._failed("it has exited")
         self._in += data
 
     def _failed(self, problem: str) -> TsharkError:
@@ -181,7 +181,7 @@ class TsharkProcess:
         lines = [line for line in self._errors.read().decode(errors="replace").splitlines() if line.strip()]
         lines = [line for line in lines if "Running as user" not in line]
         quoted = f" ({lines[-1].strip()})" if lines else ""
-        advice = f"Wireshark {_OLDEST} or later is needed, with Lua; see what tshark --version says"
+        advice = f"Wireshark {_OLDEST} or later with Lua is required; check tshark --version"
         return TsharkError(f"{problem}{quoted}; {advice}")
 
 

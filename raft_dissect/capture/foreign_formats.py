@@ -28,8 +28,8 @@ _TAR_MAGIC_AT = 257
 _CONVERT = "convert it with Wireshark's editcap: editcap -F pcapng {old} {new}"
 _AGAIN = "transfer it again in binary mode"
 _BY_POWERSHELL = (
-    "text in UTF-16, as PowerShell's > makes it of a capture, which is lost by that; let tcpdump write it with -w FILE "
-    "and copy that"
+    "UTF-16 text, probably a capture that PowerShell's > has destroyed; write the capture with tcpdump -w FILE, "
+    "and copy that file"
 )
 
 
@@ -47,7 +47,7 @@ def _kind(pattern: bytes, what: str, advice: str | None = _CONVERT) -> _Kind:
 
 _MAGICS = rb"(?:d4 ?c3 ?b2 ?a1|4d ?3c ?b2 ?a1|a1 ?b2 ?c3 ?d4|a1 ?b2 ?3c ?4d|0a ?0d ?0d ?0a)"
 _DUMP = rb"\s*0{3,8} +(?!" + _MAGICS + rb")"
-_FROM_TEXT = "make a capture of it with Wireshark's text2pcap: "
+_FROM_TEXT = "convert it with Wireshark's text2pcap: "
 _KINDS = (
     _kind(rb"snoop\0\0\0", "a Solaris snoop capture"),
     _kind(rb"\xa1\xb2\xcd\x34|\x34\xcd\xb2\xa1", "a modified pcap capture"),
@@ -57,17 +57,17 @@ _KINDS = (
     _kind(rb"\x05VNF", "a Visual Networks capture"),
     _kind(rb"\n\r\n", "a pcapng capture damaged by a transfer in text mode", _AGAIN),
     _kind(rb"\r\n\r\r\r\n", "a pcapng capture damaged by a transfer in text mode", _AGAIN),
-    _kind(rb"PK\x03\x04", "a ZIP archive", "unpack it, and give the captures inside: unzip {old}"),
-    _kind(rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "unpack it, and give the captures inside: 7z x {old}"),
-    _kind(rb".{%d}ustar" % _TAR_MAGIC_AT, "a tar archive", "unpack it, and give the captures inside: tar xf {old}"),
+    _kind(rb"PK\x03\x04", "a ZIP archive", "unpack it, and pass the captures inside: unzip {old}"),
+    _kind(rb"7z\xbc\xaf\x27\x1c", "a 7-Zip archive", "unpack it, and pass the captures inside: 7z x {old}"),
+    _kind(rb".{%d}ustar" % _TAR_MAGIC_AT, "a tar archive", "unpack it, and pass the captures inside: tar xf {old}"),
     _kind(rb"\x1f\x9d", "compressed by compress", "unpack it: uncompress {old}"),
     _kind(rb"\xff\xfe|\xfe\xff", _BY_POWERSHELL, None),
     _kind(
-        rb"\s*(?i:<!doctype|<html)", "a web page, not a capture; the download may have failed or wanted a login", None
+        rb"\s*(?i:<!doctype|<html)", "a web page, not a capture; the download may have failed or required a login", None
     ),
     _kind(rb"1MOyoQ|TTyyoQ|obLD1|obI8T|Cg0NC", "a capture in base64", "decode it: base64 -d {old} > {new}"),
-    _kind(rb"0{8}: " + _MAGICS, "a hex dump of a capture", "turn it back: xxd -r {old} {new}"),
-    _kind(_MAGICS, "a hex dump of a capture", "turn it back: xxd -r -p {old} {new}"),
+    _kind(rb"0{8}: " + _MAGICS, "a hex dump of a capture", "convert it back: xxd -r {old} {new}"),
+    _kind(_MAGICS, "a hex dump of a capture", "convert it back: xxd -r -p {old} {new}"),
     _kind(_DUMP + rb"(?:[0-9a-fA-F]{2} ){16} +\S", "a hex dump of packets", _FROM_TEXT + "text2pcap -a {old} {new}"),
     _kind(_DUMP + rb"(?:[0-9a-fA-F]{2} ){4}", "a hex dump of packets", _FROM_TEXT + "text2pcap {old} {new}"),
 )
@@ -85,10 +85,10 @@ def describe_unknown(head: bytes, path: str) -> str:
     if len(head) < _SHOWN:
         return f"it has {len(head)} bytes, too few for a capture; copy or record it again"
     if _is_part(head):
-        return "it is a later part of a capture that was split; join all parts in their order: cat PART1 PART2 > WHOLE"
+        return "it is a later part of a capture that was split; join all parts in order: cat PART1 PART2 > WHOLE"
     return (
-        f"it is no capture (it begins {head[:_SHOWN].hex(' ')}); pcap and pcapng are read, also compressed, and what "
-        f"else Wireshark opens becomes one by: {for_shell('editcap -F pcapng {old} {new}', path)}"
+        f"it is not a pcap or pcapng capture (it begins {head[:_SHOWN].hex(' ')}); if Wireshark opens it, "
+        f"convert it: {for_shell('editcap -F pcapng {old} {new}', path)}"
     )
 
 

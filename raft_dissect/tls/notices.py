@@ -17,23 +17,21 @@ def remarks(decryption: Decryption) -> list[str]:
     if decryption.without_tshark is not None:
         count = counted(counts["without_tshark"], "TLS connection")
         lines.append(
-            f"the capture holds secrets for {count}, which tshark decrypts: {decryption.without_tshark.problem}"
+            f"the capture holds secrets for {count}, but tshark is needed: {decryption.without_tshark.problem}"
         )
     if fits_nothing(decryption):
         lines.append(
-            f"no secret fits any of the {counted(counts['without_secret'], 'TLS connection')}: "
-            "the key log is of other connections, or was begun after these"
+            f"no secret matches any of the {counted(counts['without_secret'], 'TLS connection')}: "
+            "the key log belongs to other connections, or was started too late"
         )
     elif counts["without_secret"]:
         count = counted(counts["without_secret"], "TLS connection")
-        lines.append(f"{count} could not be decrypted, for there is no secret of {_them(counts['without_secret'])}")
+        lines.append(f"{count} could not be decrypted: no matching secret")
     if counts["failed"]:
         lines.append(f"{counted(counts['failed'], 'TLS connection')} could not be decrypted: {decryption.failure}")
     if counts["begun_midway"]:
         count = counted(counts["begun_midway"], "TLS connection")
-        lines.append(
-            f"{count} could not be decrypted, for the capture lacks the handshake of {_them(counts['begun_midway'])}"
-        )
+        lines.append(f"{count} could not be decrypted: the handshake is not in the capture")
     return lines
 
 
@@ -42,7 +40,3 @@ def fits_nothing(decryption: Decryption) -> bool:
     counts = decryption.counts
     opened = counts["decrypted"] or counts["failed"] or counts["without_tshark"]
     return bool(counts["without_secret"]) and not opened
-
-
-def _them(count: int) -> str:
-    return "it" if count == 1 else "them"

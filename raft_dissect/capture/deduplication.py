@@ -60,7 +60,7 @@ class _Connection:
             self._differences.clear()
 
 
-class Tellers:
+class Deduplicator:
     def __init__(self) -> None:
         self._connections: dict[frozenset[bytes], _Connection] = {}
         self._ended: set[int] = set()
