@@ -10,14 +10,14 @@ from raft_dissect.anonymous.packets import rewrite
 from raft_dissect.anonymous.pseudonyms import Pseudonyms, Seen
 from raft_dissect.anonymous.streams import Streams
 from raft_dissect.streams.segments import Fragment, Segment, decode_segment, host_text
-from raft_dissect.values import Endpoint, Packet, ProcessEvent, TimePassed
+from raft_dissect.values import CaptureProblem, Endpoint, Packet, ProcessEvent, TimePassed
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
 
     from raft_dissect.anonymous.pseudonyms import Names
 
-Item = Packet | ProcessEvent | TimePassed
+Item = Packet | ProcessEvent | TimePassed | CaptureProblem
 
 
 class Anonymizer:
@@ -67,6 +67,8 @@ class Anonymizer:
         for item in items:
             if isinstance(item, Packet):
                 yield item._replace(data=anonymized(item))
+            elif isinstance(item, CaptureProblem):  # a report of dropped packets, of which only numbers are written
+                yield item._replace(detail="")
             else:
                 yield _process_event(item, names) if isinstance(item, ProcessEvent) else TimePassed(item.time_ns)
 

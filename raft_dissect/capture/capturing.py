@@ -14,6 +14,7 @@ if TYPE_CHECKING:
     from typing_extensions import Self
 
     from raft_dissect.capture.interfaces.names import InterfaceNames
+    from raft_dissect.capture.shutdown import Shutdown
 
 LiveItem = PacketBlock | CaptureProblem | TimePassed | ProcessEvent
 
@@ -42,7 +43,8 @@ class InterfaceStatistics(NamedTuple):
 class Capturing(ABC):
     """Packets of interfaces or of processes, to be iterated over once, and a context manager."""
 
-    def __init__(self, files: Sequence[str], names: InterfaceNames) -> None:
+    def __init__(self, files: Sequence[str], names: InterfaceNames, shutdown: Shutdown) -> None:
+        self.shutdown = shutdown
         self.files = files
         """What is captured on, as it was given, all patterns as one; `PacketBlock.file` is an index into this list."""
         self.names = names
@@ -76,9 +78,12 @@ class Capturing(ABC):
         """
         return self._items
 
-    @abstractmethod
     def stop(self) -> None:
-        """End `blocks` soon with what was captured; a signal handler or another thread may call it."""
+        """End `blocks` within a second of CPU time; a signal handler or another thread may call this.
+
+        Packets that were captured before are still yielded, or else reported as dropped.
+        """
+        self.shutdown.request()
 
     def statistics(self) -> list[SourceStatistics]:
         """What was counted of each of `files`; it is also known after `close`."""

@@ -140,6 +140,8 @@ def corrected(items: Iterator[Item], file: int, clock: ClockDifference) -> Gener
                 times[row] -= clock.ahead_ns
         if isinstance(item, ProcessEvent):
             yield item.shifted(-clock.ahead_ns)
+        elif isinstance(item, CaptureProblem) and item.time_ns is not None:
+            yield item._replace(time_ns=item.time_ns - clock.ahead_ns)
         else:
             yield TimePassed(item.time_ns - clock.ahead_ns) if isinstance(item, TimePassed) else item
 

@@ -8,6 +8,7 @@ from __future__ import annotations
 import struct
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.drops import encode_drop, interval
 from raft_dissect.capture.pcapng_blocks import (
     ENHANCED_PACKET,
     EVENTS_INTERFACE,
@@ -19,7 +20,7 @@ from raft_dissect.capture.pcapng_blocks import (
 from raft_dissect.capture.process_records import encode_record
 from raft_dissect.capture.records import OF_PROCESS
 from raft_dissect.util.units import SECOND_NS
-from raft_dissect.values import Packet
+from raft_dissect.values import CaptureProblem, Packet
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -49,12 +50,12 @@ def pcap_file(packets: Iterable[Packet], link_type: int) -> Iterator[bytes]:
 
 
 def pcapng_file(
-    items: Iterable[Packet | ProcessEvent | TimePassed], process_link_type: int | None = None
+    items: Iterable[Packet | ProcessEvent | TimePassed | CaptureProblem], process_link_type: int | None = None
 ) -> Iterator[bytes]:
     """Yield the bytes of a pcapng file with packets of any link types, preserving their frame numbers.
 
     Packets from processes have `OF_PROCESS` in their link type. Process events are written only if there is a
-    `process_link_type` for their interface.
+    `process_link_type` for their interface. Each `CaptureProblem` must be a report of dropped packets.
     """
     yield written_block(SECTION, _SECTION)
     if process_link_type is not None:
@@ -62,12 +63,14 @@ def pcapng_file(
     first_interface = int(process_link_type is not None)
     interfaces: dict[int, int] = {}
     frame = 0
+    drops = b""
     for item in items:
-        time = divmod(item.time_ns, 1 << 32)
+        if isinstance(item, CaptureProblem):
+            drops += _record(interval(item)[0], encode_drop(item))  # it has to wait for an interface
+            continue
         if not isinstance(item, Packet):
             if process_link_type is not None:
-                comment = _option(_COMMENT, encode_record(item))
-                yield written_block(STATISTICS, struct.pack("<III", 0, *time) + comment + bytes(4))
+                yield _record(item.time_ns, encode_record(item))
             continue
         for _ in range(item.frame - frame - 1):  # placeholders for frames that were not packets
             yield written_block(_CUSTOM, _NOBODY)
@@ -76,8 +79,17 @@ def pcapng_file(
         if number is None:
             number = interfaces[item.link_type] = first_interface + len(interfaces)
             yield _interface(item.link_type & ~OF_PROCESS, _PROCESS if item.link_type & OF_PROCESS else b"")
-        head = struct.pack("<IIIII", number, *time, len(item.data), item.original_length)
-        yield written_block(ENHANCED_PACKET, head + item.data)
+        head = struct.pack("<IIIII", number, *divmod(item.time_ns, 1 << 32), len(item.data), item.original_length)
+        yield drops + written_block(ENHANCED_PACKET, head + item.data)
+        drops = b""
+    if drops and (first_interface or interfaces):
+        yield drops
+
+
+def _record(time_ns: int, comment: bytes) -> bytes:
+    """An Interface Statistics Block of the first interface."""
+    head = struct.pack("<III", 0, *divmod(time_ns, 1 << 32))
+    return written_block(STATISTICS, head + _option(_COMMENT, comment) + bytes(4))
 
 
 def _interface(link_type: int, name: bytes) -> bytes:

@@ -47,6 +47,7 @@ _OPTION_NAME = 2
 _OPTION_TSRESOL = 9
 _OPTION_TSOFFSET = 14
 
+_DROP_RECORD = b"dropped packets="
 _PROCESS = re.compile(rb".*\[\d+\]", re.DOTALL)
 """Matches the interface names that `live --process` gives to processes."""
 _LARGEST_TIME = 2**62
@@ -171,8 +172,8 @@ class PcapngReader(RecordReader):
         elif block_type == INTERFACE:
             self._end_block(buffer, items)  # a second process ends the inference of events
             self._add_interface(buffer, start, stop)
-        elif block_type == STATISTICS and self._event_interfaces:
-            self._take_process_record(buffer, start, stop, items)
+        elif block_type == STATISTICS and (self._event_interfaces or buffer.find(_DROP_RECORD, start, stop) >= 0):
+            self._take_record(buffer, start, stop, items)
         elif block_type == SECRETS:
             self._take_secrets(buffer, start, stop, items)
         elif block_type in COUNTED_AS_FRAMES:
@@ -240,12 +241,14 @@ class PcapngReader(RecordReader):
             self._end_block(buffer, items)
             items.append(TlsSecrets(buffer[start : min(start + length, stop)]))
 
-    def _take_process_record(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
-        from raft_dissect.capture.process_records import decode_record  # imported lazily: few files have any
+    def _take_record(self, buffer: bytes, start: int, stop: int, items: list[Item]) -> None:
+        """Read the process event or the report of dropped packets in an Interface Statistics Block."""
+        from raft_dissect.capture.drops import decode_drop  # imported lazily: few files have any
+        from raft_dissect.capture.process_records import decode_record
 
         _check_body("an Interface Statistics Block", stop - start, self._layout.statistics.size)
         number, high, low = self._layout.statistics.unpack_from(buffer, start)
-        if number not in self._event_interfaces:
+        if number not in self._event_interfaces and buffer.find(_DROP_RECORD, start, stop) < 0:
             return
         interface = self._interface(number)
         time_ns = (high << 32 | low) * interface.multiplier // interface.divisor + interface.offset_ns
@@ -253,7 +256,11 @@ class PcapngReader(RecordReader):
             raise _DamagedBodyError("the time of a process event is more than 146 years from 1970")
         options = _options(self._layout, buffer, start + self._layout.statistics.size, stop)
         self._end_block(buffer, items)
-        items.append(decode_record(options.get(_OPTION_COMMENT, b""), Place(time_ns, self.frame, self.file)))
+        comment, place = options.get(_OPTION_COMMENT, b""), Place(time_ns, self.frame, self.file)
+        if drop := decode_drop(comment, place):
+            items.append(drop)
+        elif number in self._event_interfaces:
+            items.append(decode_record(comment, place))
 
     def _interface(self, number: int) -> Interface:
         if number >= len(self._interfaces):

@@ -19,6 +19,7 @@ from raft_dissect.values import Place, ProcessEvent, TimePassed
 if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
+    from raft_dissect.values import CaptureProblem
     from raft_dissect.values.batches import PacketBlock
 
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
@@ -135,6 +136,16 @@ class CaptureWriter:
             return self._suspend(error)
         finally:
             self._remember(event)
+        return None
+
+    def write_drop(self, problem: CaptureProblem) -> str | None:
+        """Write a report of dropped packets, which only pcapng can hold; errors are handled as in `write`."""
+        record = self._format.drop_record(problem)
+        if record and self.is_writing:
+            try:
+                self._put(record)
+            except OSError as error:
+                return self._give_up(error)
         return None
 
     def pass_time(self, time_ns: int) -> str | None:

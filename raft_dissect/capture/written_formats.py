@@ -9,8 +9,10 @@ import os
 import struct
 import sys
 from abc import ABC, abstractmethod
+from collections import deque
 from typing import TYPE_CHECKING, cast
 
+from raft_dissect.capture.drops import encode_drop, interval
 from raft_dissect.capture.interfaces.kernel_filter import LONGEST_PACKET
 from raft_dissect.capture.interfaces.names import CapturedInterface
 from raft_dissect.capture.pcapng_blocks import EVENTS_INTERFACE, INTERFACE, SECTION, STATISTICS, written_block
@@ -27,6 +29,7 @@ from raft_dissect.values import ProcessEvent, TimePassed
 if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing
     from raft_dissect.capture.interfaces.ring_scan import RingColumns
+    from raft_dissect.values import CaptureProblem
     from raft_dissect.values.batches import PacketBlock
 
 _PCAP_HEADER = struct.Struct("<IHHiIII")
@@ -38,6 +41,7 @@ _OS, _APPLICATION = 3, 4
 _NAME, _DESCRIPTION, _RESOLUTION = 2, 3, 9
 _RECEIVED, _DROPPED = 4, 7
 """isb_ifrecv and isb_osdrop. Packets are dropped by the kernel when its buffer is full, not by the interface."""
+_MAX_DROPS = 16
 _PROCESS_AND_THREAD = 8
 _NANOSECONDS = b"\x09"
 _PROCESS, _PROCESS_NAME, _PROCESS_BLOCK = 0x80000001, 2, 0x8001
@@ -66,6 +70,10 @@ class Format(ABC):
 
     def process_record(self, item: ProcessEvent | TimePassed) -> bytes:  # noqa: ARG002 - it depends on the format
         """A process event, or a mark that the recording is still running; empty if the file cannot hold it."""
+        return b""
+
+    def drop_record(self, problem: CaptureProblem) -> bytes:  # noqa: ARG002 - it depends on the format
+        """A report of dropped packets; empty if the file cannot hold it, or if it follows with the first packets."""
         return b""
 
     def takes(self, link_type: int) -> bool:  # noqa: ARG002 - it depends on the format
@@ -102,6 +110,9 @@ class Pcapng(Format):
         self._interfaces = self._processes = 0
         self._ids: dict[int, dict[int, tuple[int, bytes]]] = {}
         """The interface's number in the file and its packet options, by link type and by the capture's own number."""
+        self._drops: deque[CaptureProblem] = deque(maxlen=_MAX_DROPS)
+        """The latest reports. A file repeats those that reach into it, so that it can be read alone."""
+        self._has_packets = False
 
     def around(self, interface: int) -> int:
         return BLOCK_AROUND + MOST_OPTIONS * bool(self._capture.names[interface].process)
@@ -109,6 +120,7 @@ class Pcapng(Format):
     def begin(self) -> bytes:
         self._interfaces = self._processes = 0
         self._ids.clear()
+        self._has_packets = False
         options = _option(_OS, sys.platform.encode()) + _option(_APPLICATION, b"raft_dissect")
         section = _block(SECTION, struct.pack("<IHHq", _BYTE_ORDER_MAGIC, 1, 0, _UNKNOWN_LENGTH), options)
         link_type = self._capture.process_link_type
@@ -121,6 +133,10 @@ class Pcapng(Format):
         if self._capture.process_link_type is None:
             return b""
         return _statistics_block(0, item.time_ns, _option(_COMMENT, encode_record(item)))
+
+    def drop_record(self, problem: CaptureProblem) -> bytes:
+        self._drops.append(problem)
+        return _drop_block(problem) if self._has_packets else b""
 
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
         """Encode Enhanced Packet Blocks, preceded by the interface's description on its first use."""
@@ -137,6 +153,11 @@ class Pcapng(Format):
                 description += _process(interface)
                 ids[number] = self._interfaces - 1, _process_options(interface.process, self._processes)
                 self._processes += 1
+        if not self._has_packets:
+            self._has_packets = True
+            description += b"".join(
+                _drop_block(drop) for drop in self._drops if interval(drop)[1] >= columns.times[row]
+            )
         packets, next_row = enhanced_packets(columns, row, end, block.buffer, ids)
         return description + packets, next_row
 
@@ -165,6 +186,10 @@ class Pcapng(Format):
                 _DROPPED, struct.pack("<Q", dropped)
             )
         return _statistics_block(number, time_ns, options)
+
+
+def _drop_block(problem: CaptureProblem) -> bytes:
+    return _statistics_block(0, interval(problem)[0], _option(_COMMENT, encode_drop(problem)))
 
 
 def _statistics_block(interface: int, time_ns: int, options: bytes) -> bytes:

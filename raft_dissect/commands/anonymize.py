@@ -21,6 +21,7 @@ if TYPE_CHECKING:
     import argparse
     from collections.abc import Iterator, Sequence
 
+    from raft_dissect.anonymous.rewriting import Item as Anonymized
     from raft_dissect.commands.arguments import Commands
     from raft_dissect.values.capture_time import Item
 
@@ -51,7 +52,7 @@ def run(options: argparse.Namespace) -> int:
     _check(options)
     anonymizer, source = Anonymizer(), _Source(options.files)
     for item in source.items():
-        _check_time(item.time_ns, options.out)
+        _check_time(item.time_ns or 0, options.out)
         anonymizer.look(item)
     streams = anonymizer.finish()
     rewritten = anonymizer.rewritten(_Source(options.files).items())
@@ -107,11 +108,13 @@ class _Source:
     def packets(self) -> int:
         return len(self._of_process)
 
-    def items(self) -> Iterator[Packet | ProcessEvent | TimePassed]:
-        """Yield the packets, numbered from 1 and unwrapped where tshark is needed, and the process events."""
+    def items(self) -> Iterator[Anonymized]:
+        """Yield the packets, numbered from 1 and unwrapped where tshark is needed, the process events and the drops."""
         with open_capture(self._files) as capture:
             for item in _unwrapped(capture.blocks()):
-                if isinstance(item, CaptureProblem):
+                if isinstance(item, CaptureProblem) and item.kind == "dropped":
+                    yield item
+                elif isinstance(item, CaptureProblem):
                     self.problems.append(item)
                 elif isinstance(item, (ProcessEvent, TimePassed)):
                     self.has_process = True
@@ -121,7 +124,7 @@ class _Source:
                 elif isinstance(item, Packet):
                     yield self._numbered(item, of_process=False)
 
-    def marked(self, item: Packet | ProcessEvent | TimePassed) -> Packet | ProcessEvent | TimePassed:
+    def marked(self, item: Anonymized) -> Anonymized:
         """Mark a packet that came from a process, so that it is written as one."""
         if isinstance(item, Packet) and self._of_process[item.frame - 1]:
             return item._replace(link_type=item.link_type | OF_PROCESS)

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import argparse
-import os
 import re
 import signal
 import time
@@ -49,8 +48,6 @@ written, 4 something outside is missing, such as the permission to capture (it i
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)([kMG]?)i?B?")
 _UNITS = {"": 1, "k": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 _PATIENCE_SECONDS = 3.0
-_NICE = 10
-"""By how much the servers whose processes are read come first when there is not enough processor time for all."""
 _IMPORTED_LATER = (
     "hashlib",
     "socket",
@@ -129,7 +126,7 @@ def run(options: argparse.Namespace) -> int:
         with ExitStack() as stack:
             capture = stack.enter_context(open_source(options, detected, options.ring_size, clients=options.clients))
             if options.process or detected:
-                os.nice(_NICE)
+                capture.shutdown.lower_priority()
             running = RunningTime()
             metrics = _metrics(options, running, stack)  # the port may be one that only root may open
             key_log = open_key_log(options)

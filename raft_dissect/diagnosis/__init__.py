@@ -53,9 +53,13 @@ def of_cluster(facts: ClusterFacts, evidence: Evidence | None = None, waited: Wa
     """Return the root causes in one cluster, each with its effects."""
     from raft_dissect.diagnosis.causes import folded  # as above
     from raft_dissect.diagnosis.clients import client_waits
+    from raft_dissect.diagnosis.drops import may_be_artifact
     from raft_dissect.diagnosis.kinds import FINDERS, OBSERVERS
 
     found = [finding for find in FINDERS for finding in find(facts)]
     if evidence is not None:
         found += [finding for find in OBSERVERS for finding in find(facts, evidence)]
-    return folded([*found, *client_waits(facts, waited)])
+    found += client_waits(facts, waited)
+    if evidence is not None and evidence.has_drops:
+        found = [finding for finding in found if not may_be_artifact(finding, evidence)]
+    return folded(found)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.cluster.state.drops import is_blind
 from raft_dissect.diagnosis import of_cluster
 from raft_dissect.diagnosis.causes import flattened
 from raft_dissect.diagnosis.kinds import KINDS
@@ -59,7 +60,7 @@ class FindingEvents:
         self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
         self.lasting = of_cluster(facts, evidence)
         found = [finding for finding in flattened(self.lasting) if not KINDS[finding.kind].of_capture]
-        yield from self._ended(found, facts, now, cluster)
+        yield from self._ended(found, facts, evidence, cluster)
         new = [
             finding
             for finding in found
@@ -94,7 +95,10 @@ class FindingEvents:
             del self._closed[next(iter(self._closed))]
         return ClusterEvent("finding_ended", ended, finding._replace(caused_by=None, cluster=cluster), cluster)
 
-    def _ended(self, found: Sequence[Finding], facts: ClusterFacts, now: Place, cluster: int) -> Iterator[ClusterEvent]:
+    def _ended(
+        self, found: Sequence[Finding], facts: ClusterFacts, evidence: Evidence, cluster: int
+    ) -> Iterator[ClusterEvent]:
+        now = evidence.end
         for key, emitted in list(self._open.items()):
             same = [finding for finding in found if key in (_key(finding), *_former_keys(finding, facts))]
             if any(finding.ended is None for finding in same):
@@ -102,6 +106,8 @@ class FindingEvents:
             last = max(same, key=lambda finding: finding.ended or now, default=None)
             if last is not None and last.ended is not None:
                 yield self._end(key, last, last.ended, cluster)
+            elif is_blind(evidence):
+                continue  # it may have vanished only because packets were dropped
             elif not KINDS[emitted.kind].tracks_end:
                 del self._open[key]  # it has left the history
             elif not any(finding.ended is None and key[1] & set(finding.servers) for finding in found):

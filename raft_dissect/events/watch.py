@@ -39,6 +39,8 @@ HISTORY_NS = 600_000_000_000
 """Nanoseconds for which the analysis remembers what happened."""
 _FORGET_NS = 300_000_000_000
 """Nanoseconds between one forgetting and the next."""
+_RESYNC_NS = 2_000_000_000
+"""Nanoseconds after a drop in which messages may still be held back behind the hole that it left."""
 _FOLD_NS = 1_000_000_000
 """Nanoseconds in which several gaps of one stream are told as one."""
 _OF_INTERFACES = ("dropped", "interface_down", "interface_gone", "not_written")
@@ -210,7 +212,7 @@ class Watch:
 
     def _diagnostic(self, event: Diagnostic) -> None:
         if event.kind == "dropped":
-            self._whole_ns = event.place.time_ns
+            self._whole_ns = max(self._whole_ns, event.place.time_ns + _RESYNC_NS)
         key = (event.kind, None if event.stream is None else event.stream.number)
         last = self._gaps.get(key)
         if event.kind in _OF_INTERFACES or last is None or event.place.time_ns - last >= _FOLD_NS:

@@ -40,6 +40,8 @@ class Recording:
             problem, place = writer.write_event(item), item.place
         elif isinstance(item, TimePassed):
             problem, place = writer.pass_time(item.time_ns), Place(item.time_ns, self._capture.frame)
+        elif item.kind == "dropped":
+            problem, place = writer.write_drop(item), Place(item.time_ns or 0, item.frame, item.file)
         else:
             return None
         if problem is None:

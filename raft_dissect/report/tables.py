@@ -170,7 +170,8 @@ FACTS: dict[str, Fact] = {
         "`unseen_leaders` was answered in this time; `begun_midway`, no election was seen since the capture "
         "began; `one_place`, all packets come from or go to one server, and the others may have had a leader "
         "that this one did not hear; `voter_has_leader`, a voter refused its vote because it had a leader; "
-        "`unreadable`, what the last leader sent could not be read for most of this time",
+        "`unreadable`, what the last leader sent could not be read for most of this time; `dropped`, the capture "
+        "dropped packets",
         _BEGIN,
         _END,
         _both("seconds", "cause"),

@@ -80,6 +80,7 @@ LEADER_UNKNOWN: dict[str, str] = {
     "begun_midway": "somebody may have led before it began",
     "one_place": "all packets are with one server, which may have missed a leader",
     "voter_has_leader": "a voter says that it has a leader",
+    "dropped": "the capture dropped packets",
     "unreadable": "what the last leader sent could not be read",
 }
 ABSENCES: dict[str, str] = {

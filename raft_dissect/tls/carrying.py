@@ -35,6 +35,14 @@ _SETTLED_NS = HOLD_NS // 2
 _MAX_CANDIDATES = 16
 """Maximum candidate alignments kept. One is enough if no packet was delayed."""
 _MOST_CONNECTIONS = 4096
+MAX_QUEUED = 48 << 20
+"""Bytes of memory for held packets and records; beyond that the oldest are released early."""
+_ITEM_BYTES = 600
+"""Memory of a held item, without its data."""
+_MAX_UNPLACED = 32
+_MAX_BROUGHT = 128 << 10
+"""Bytes of plaintext that one packet can complete. More is due only after the capture has dropped packets."""
+_BLOCK_PACKETS, _BLOCK_BYTES = 1024, 1 << 20
 _MASK = 0xFFFFFFFF
 _FAR_AWAY = 1 << 31
 
@@ -57,6 +65,7 @@ class _Record:
         "flags",
         "is_emitted",
         "is_late",
+        "missing",
         "on_wire",
         "place",
         "time_ns",
@@ -81,11 +90,21 @@ class _Record:
         self.data = data
         self.on_wire = on_wire
         self.is_emitted = self.is_late = False
+        self.missing = 0
+        """Skipped bytes after `data`."""
+
+    @property
+    def size(self) -> int:
+        return len(self.data) + self.missing
+
+    def is_due(self, end: int) -> bool:
+        """Whether a packet that ends at wire offset `end` carries or completes some of it."""
+        return self.on_wire is not None and self.on_wire.offset < end + self.on_wire.is_end
 
     @property
     def wire_end(self) -> int:
         """The earliest wire offset by which all of it has been sent; 0 if unknown."""
-        return 0 if self.on_wire is None else self.on_wire.offset + (0 if self.on_wire.is_end else len(self.data))
+        return 0 if self.on_wire is None else self.on_wire.offset + (0 if self.on_wire.is_end else self.size)
 
     def split(self, end: int) -> _Record | None:
         """Detach the part that was sent before wire offset `end`; None if that is all of it."""
@@ -138,7 +157,8 @@ class _Direction:
 
     def note(self, time_ns: int, segment: Segment) -> None:
         """Keep a packet for alignment. Duplicates are skipped."""
-        if not self._unplaced or self._unplaced[-1][1].sequence != segment.sequence:
+        is_new = not self._unplaced or self._unplaced[-1][1].sequence != segment.sequence
+        if is_new and len(self._unplaced) < _MAX_UNPLACED:
             self._unplaced.append((time_ns, segment))
 
     def align(self, until_ns: int) -> bool:
@@ -153,7 +173,9 @@ class _Direction:
                 self.begin, self.back.begin = place
             elif place is not None:
                 self._may_begin = {place, *list(self._may_begin)[:_MAX_CANDIDATES]}
-        return not self._unplaced or self.begin is not None
+        if self.begin is not None:
+            self._unplaced.clear()
+        return not self._unplaced
 
     def _candidate_alignment(self, time_ns: int, segment: Segment) -> tuple[int, int] | None:
         """Return the alignment of both directions, assuming that the packet carries the nearest fitting plaintext."""
@@ -180,14 +202,29 @@ class _Direction:
         """Convert a wire offset to a plaintext offset."""
         return self._since + self._positions.interpolated(max(place, 0))
 
+    def unfit(self, end: int) -> list[_Record]:
+        """Return the records that are due at wire offset `end`, but cannot go into the packet that ends there.
+
+        A packet holds contiguous bytes, so these are all records up to the last skipped or dropped byte.
+        """
+        count = size = 0
+        expected = self.next
+        for number, record in enumerate(self.waiting, 1):
+            if not record.is_due(end):
+                break
+            size += record.size
+            if record.missing or size > _MAX_BROUGHT or expected not in (None, record.place):
+                count = number
+            expected = record.place + record.size
+        return self.waiting[:count]
+
     def bring(self, end: int) -> bytes:
         """Consume and return the plaintext carried by a packet that ends at wire offset `end`."""
         self.seen = end
         data = b""
         while self.waiting:
             record = self.waiting[0]
-            is_here = record.on_wire is not None and record.on_wire.offset < end + record.on_wire.is_end
-            if not is_here or self.next not in (None, record.place):
+            if not record.is_due(end) or self.next not in (None, record.place):
                 break  # it belongs to a later packet, or earlier plaintext was lost
             if (head := record.split(end)) is not None:
                 record = head
@@ -202,7 +239,7 @@ class _Direction:
         self.waiting.remove(record)
         if self.next is None:
             self.next = self._since = record.place
-        end = record.place + len(record.data)
+        end = record.place + record.size
         # Plaintext without a packet lies after all packets so far, so their ACKs and retransmissions do not cover it.
         self._marked = max(self._marked, self.seen, record.wire_end)
         self._positions.add(self._marked, end - self.next)
@@ -225,8 +262,9 @@ class Carrying(Packets):
         """A sequence number of each direction whose ciphertext was emitted before its plaintext was known."""
         self._unaligned: dict[_Direction, None] = {}
         """The directions whose alignment is still unknown."""
-        self._queue: list[tuple[int, int, _Captured | _Record | ProcessEvent]] = []
-        """The held items, as a heap ordered by release time."""
+        self._queue: list[tuple[int, int, int, _Captured | _Record | ProcessEvent]] = []
+        """A heap of the held items, each after its release time, its arrival number and its memory in bytes."""
+        self._queued = 0
         self._order = self._now_ns = 0
         self._link_type, self._file = link_type, 0
 
@@ -241,6 +279,7 @@ class Carrying(Packets):
         *,
         acknowledgement: int = 0,
         data: bytes = b"",
+        missing: int = 0,
         on_wire: OnWire | None = None,
     ) -> None:
         """Queue a record from a process. Sequence numbers are relative, as if the connection had just started."""
@@ -249,11 +288,12 @@ class Carrying(Packets):
         if direction is None or (flags & SYN and not flags & ACK):
             direction = self._begin(key, source, destination, interface, is_new=bool(flags & SYN))
         record = _Record(direction, time_ns, flags, sequence, acknowledgement, data, on_wire)
+        record.missing = missing
         if data:
             direction.waiting.append(record)
         if flags & (FIN | RST):
             direction.ended_ns = direction.back.ended_ns = min(direction.ended_ns, time_ns)
-        self._wait(time_ns + HOLD_NS, record)
+        self._wait(time_ns + HOLD_NS, record, len(data))
 
     def put_event(self, event: ProcessEvent) -> None:
         self._wait(event.time_ns + HOLD_NS, event)
@@ -273,7 +313,7 @@ class Carrying(Packets):
             elif direction is not None and direction.begin is None and segment.length:
                 direction.note(packet.time_ns, segment)
                 self._unaligned[direction] = None
-        self._wait(packet.time_ns + HOLD_NS, _Captured(packet, segment, interface))
+        self._wait(packet.time_ns + HOLD_NS, _Captured(packet, segment, interface), 2 * len(packet.data))
 
     def released(self, now_ns: int) -> Iterator[PacketBlock | ProcessEvent]:
         """Yield the packets that have been held long enough that no more can be learned about them.
@@ -285,22 +325,39 @@ class Carrying(Packets):
         for direction in list(self._unaligned):
             if direction.align(now_ns - _SETTLED_NS):
                 del self._unaligned[direction]
-        while self._queue and (is_set_back or self._queue[0][0] <= now_ns):
-            until_ns, _, item = heappop(self._queue)
+        while self._queue and ((is_full := self.is_full) or is_set_back or self._queue[0][0] <= now_ns):
+            if self.count >= _BLOCK_PACKETS or self._size >= _BLOCK_BYTES:
+                yield from self._rest()
+            until_ns, _, memory, item = heappop(self._queue)
+            self._queued -= memory
             if isinstance(item, _Captured):
                 yield from self._pass(item)
             elif isinstance(item, ProcessEvent):
                 super().put_event(item)
-            elif item.on_wire is not None and item.direction.is_carried and not item.is_late:
+            elif item.is_emitted:
+                continue
+            elif item.on_wire is not None and item.direction.is_carried and not item.is_late and not is_full:
                 item.is_late = True
-                self._wait(until_ns + HOLD_NS, item)
-            elif not item.is_emitted:
+                self._wait(until_ns + HOLD_NS, item, len(item.data))
+            else:
                 yield from self._synthesize(item)
         yield from self._rest()
 
-    def _wait(self, until_ns: int, item: _Captured | _Record | ProcessEvent) -> None:
+    @property
+    def is_full(self) -> bool:
+        """Whether `released` must be called before more is added."""
+        return self._queued > MAX_QUEUED
+
+    def discard(self) -> tuple[int, int]:
+        """Empty the queue; return the number of items, and a time before the oldest, in nanoseconds since the epoch."""
+        count, oldest_ns = len(self._queue), self._queue[0][0] - 2 * HOLD_NS if self._queue else NEVER_NS
+        self._queue, self._queued = [], 0
+        return count, oldest_ns
+
+    def _wait(self, until_ns: int, item: _Captured | _Record | ProcessEvent, size: int = 0) -> None:
         self._order += 1
-        heappush(self._queue, (until_ns, self._order, item))
+        self._queued += size + _ITEM_BYTES
+        heappush(self._queue, (until_ns, self._order, size + _ITEM_BYTES, item))
 
     def _begin(self, key: bytes, source: Address, destination: Address, interface: int, *, is_new: bool) -> _Direction:
         direction, back = _Direction(source, destination, interface), _Direction(destination, source, interface)
@@ -331,6 +388,9 @@ class Carrying(Packets):
             and packet.time_ns < direction.ended_ns
             and not (segment.flags & RST and direction.ended_ns < NEVER_NS)
         ):
+            if segment.length:
+                for record in direction.unfit(direction.place(segment.sequence) + segment.length):
+                    yield from self._synthesize(record)
             yield from self._block(self.link_type, packet.file)
             clear = _in_clear(direction, packet, segment)
             self.add_ip(direction.interface, clear.time_ns, clear.data, clear.original_length - len(clear.data))
@@ -350,7 +410,14 @@ class Carrying(Packets):
         answer = direction.back.first + record.acknowledgement - 1 if record.flags & ACK else 0
         sequence = direction.first + record.place
         super().put(
-            direction.interface, record.time_ns, *ends, record.flags, sequence, acknowledgement=answer, data=record.data
+            direction.interface,
+            record.time_ns,
+            *ends,
+            record.flags,
+            sequence,
+            acknowledgement=answer,
+            data=record.data,
+            missing=record.missing,
         )
 
     def _block(self, link_type: int, file: int) -> Iterator[PacketBlock | ProcessEvent]:

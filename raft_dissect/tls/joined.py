@@ -11,7 +11,7 @@ from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET, RingColumns
 from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.tls.carrying import HOLD_NS, Carrying
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values import ProcessEvent, TimePassed
+from raft_dissect.values import CaptureProblem, TimePassed
 from raft_dissect.values.batches import PacketBlock
 
 if TYPE_CHECKING:
@@ -19,6 +19,9 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.capturing import LiveItem
     from raft_dissect.capture.interfaces.live import LiveCapture
+
+_AHEAD_NS = HOLD_NS * 3 // 4
+"""How far the system calls are read ahead of the packets. Any further backlog stays in the kernel's ring."""
 
 
 def open_both(
@@ -53,9 +56,9 @@ class JoinedCapture(Capturing):
         # libpcap reads only files with one link type, so the packets of processes take that of the interfaces.
         link_type = min(interfaces.link_types, default=LINK_ETHERNET)
         self._carrying = Carrying(names.received, file, link_type)
-        self._hearing = Hearing(processes, names, file, self._carrying, ring_size, clients=clients)
+        self._hearing = Hearing(processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients)
         self._given = 0
-        super().__init__([*interfaces.files, self._hearing.name], names)
+        super().__init__([*interfaces.files, self._hearing.name], names, interfaces.shutdown)
 
     @property
     def followed(self) -> int:
@@ -73,9 +76,6 @@ class JoinedCapture(Capturing):
     def explain_silence(self) -> str | None:
         return self._hearing.explain_silence()
 
-    def stop(self) -> None:
-        self._interfaces.stop()
-
     def _counted(self) -> list[SourceStatistics]:
         return [*self._interfaces.statistics(), SourceStatistics(self.files[-1], self._given, self._hearing.lost)]
 
@@ -84,24 +84,31 @@ class JoinedCapture(Capturing):
         self._interfaces.close()
 
     def _all_items(self) -> Generator[LiveItem, None, None]:
+        now_ns = 0
         for item in self._interfaces.blocks():
-            while self._hearing.hear():
-                pass
             if isinstance(item, PacketBlock):
-                yield from self._numbered(self._hold(item))
+                yield from self._read_processes(item.columns.times[item.end - 1] + _AHEAD_NS, now_ns)
+                now_ns = self._hold(item)
+                yield from self._numbered(now_ns, is_losing=item.losing)
             elif isinstance(item, TimePassed):
-                yield from self._numbered(item.time_ns)
-                yield TimePassed(item.time_ns - 2 * HOLD_NS)
-            else:
-                yield item
-            yield from self._hearing.problems(self.frame)
-        end_ns = time.time_ns()
+                yield from self._read_processes(item.time_ns + _AHEAD_NS, now_ns)
+                now_ns = item.time_ns
+                yield from self._numbered(now_ns)
+                yield TimePassed(now_ns - 2 * HOLD_NS)
+            elif isinstance(item, CaptureProblem):
+                yield item._replace(frame=self.frame)
         self._hearing.stop()
-        while self._hearing.hear():
-            pass
+        end_ns = time.time_ns()
+        yield from self._read_processes(NEVER_NS, now_ns)
         yield from self._numbered(NEVER_NS)
-        yield from self._hearing.problems(self.frame)
+        yield from self._hearing.last_problems(end_ns, self.frame, *self._carrying.discard())
         yield TimePassed(end_ns)
+
+    def _read_processes(self, until_ns: int, now_ns: int) -> Iterator[LiveItem]:
+        """Queue the system calls up to a time, and yield what the queue has no room for; packets are at `now_ns`."""
+        while self._hearing.read_ns < until_ns and not self.shutdown.is_overdue and self._hearing.hear():
+            if self._carrying.is_full:
+                yield from self._numbered(now_ns)
 
     def _hold(self, block: PacketBlock) -> int:
         """Queue the packets of a block, and return the time of the last one."""
@@ -111,13 +118,17 @@ class JoinedCapture(Capturing):
             self._carrying.hold(block.packet(row), columns.interfaces[row])
         return columns.times[block.end - 1]
 
-    def _numbered(self, now_ns: int) -> Iterator[PacketBlock | ProcessEvent]:
+    def _numbered(self, now_ns: int, *, is_losing: bool = False) -> Iterator[LiveItem]:
+        """Release the packets that have waited long enough at `now_ns`, with their frame numbers."""
+        yield from self._hearing.problems(max(now_ns, self._hearing.read_ns), self.frame)
         for item in self._carrying.released(now_ns):
             if isinstance(item, PacketBlock):
                 item.frame = self.frame + 1
-                item.losing = self._hearing.is_losing
+                item.losing = is_losing or self._hearing.is_losing
                 self.frame += len(item)
                 self._given += len(item) * (item.file == len(self.files) - 1)
                 yield item
+                if self.shutdown.is_overdue:
+                    return
             else:
                 yield item._replace(place=item.place._replace(frame=self.frame))

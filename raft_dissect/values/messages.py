@@ -49,6 +49,7 @@ class CaptureProblem(NamedTuple):
     - `not_written`: packets of a live capture are missing from its output file.
     - `clock_set`: the capture clock was set back, or forward again.
     - `clocks_differ`: the timestamps of a file were corrected for clock skew.
+    - `limit`: a live capture has fallen behind, and skips payloads.
     """
 
     kind: Literal[
@@ -60,6 +61,7 @@ class CaptureProblem(NamedTuple):
         "not_written",
         "clock_set",
         "clocks_differ",
+        "limit",
     ]
     file: int
     """Index of the file or interface within the capture's list of files."""
@@ -76,6 +78,8 @@ class CaptureProblem(NamedTuple):
 
     For `dropped`, this is the end of the interval in which the drops occurred.
     """
+    duration_ns: int = 0
+    """For `dropped`, the length of that interval."""
 
 
 class ClockDifference(NamedTuple):

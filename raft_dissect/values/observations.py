@@ -361,6 +361,8 @@ class Observations:
         self.member_lists: deque[MemberList] = deque(maxlen=_MAX_REPORTS)
         """The member lists that servers sent, oldest first."""
         self.supplied_members: MemberList | None = None
+        self.drops = Timeline()
+        """When the capture itself dropped packets."""
         self.clients = ClientActivity()
         self.records: list[TlsRecord] | None = None
         """TLS records that have not been consumed yet; None if records are not collected."""
@@ -409,6 +411,7 @@ class Observations:
     def forget(self, before_ns: int) -> None:
         """Drop everything that ended before `before_ns` (nanoseconds since the epoch)."""
         self.clients.forget(before_ns)
+        self.drops.forget(before_ns)
         for activity in self.hosts.values():
             activity.timeline().forget(before_ns)
         for _, _, connections in self.all_routes():

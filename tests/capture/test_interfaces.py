@@ -481,7 +481,7 @@ def test_what_a_ring_that_is_too_small_drops_is_counted(given: str) -> None:
     assert {problem.kind for problem in captured.problems} == {"dropped"}
     assert sum(problem.size or 0 for problem in captured.problems) == sent - len(captured.packets)
     assert capture.statistics() == [(given, len(captured.packets), sent - len(captured.packets))]
-    detail = f"the kernel dropped {captured.problems[0].size} packets of {given}, for which its ring had no room"
+    detail = f"the kernel dropped {captured.problems[0].size:,} packets of {given}: its ring buffer was full"
     assert captured.problems[0].detail == detail
 
 

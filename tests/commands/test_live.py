@@ -38,7 +38,7 @@ def test_packets_that_the_kernel_dropped_are_told_as_packets() -> None:
     with live("-i", "lo", "--ring-size", "1") as process:
         send("lo", numbered(20_000))
         line = line_with(process, "dropped")
-    assert re.search(r"  dropped: the kernel dropped \d+ packets of lo, for which its ring had no room", line)
+    assert re.search(r"  dropped: the kernel dropped [\d,]+ packets of lo: its ring buffer was full", line)
 
 
 def test_disk_that_is_full_is_told_at_once(tmp_path: Path) -> None:

@@ -7,12 +7,12 @@ from itertools import pairwise
 import pytest
 
 from raft_dissect.capture.processes.packets import ACK, PUSH, SYN, OnWire
-from raft_dissect.tls.carrying import Carrying
+from raft_dissect.tls.carrying import MAX_QUEUED, Carrying
 from raft_dissect.values import Packet, TransportEvent
 from raft_dissect.values.batches import PacketBlock
 from tests.support import captures
 from tests.support.build.packets import CLIENT, ETHERNET, MILLISECOND, SERVER, START, Connection
-from tests.support.build.plaintext import HEARTBEAT, HELLO
+from tests.support.build.plaintext import HEARTBEAT, HELLO, LARGE
 
 OVERHEAD = 22
 """Bytes that TLS 1.3 adds to a record."""
@@ -38,11 +38,12 @@ class Sender:
         self._carrying.put(0, time_ns, HERE, THERE, SYN, 0)
         self._carrying.put(0, time_ns, THERE, HERE, SYN | ACK, 0, acknowledgement=1)
 
-    def write(self, at: int, data: bytes) -> tuple[int, int]:
+    def write(self, at: int, data: bytes, missing: int = 0) -> tuple[int, int]:
         """Write a record; return where it begins and ends on the wire."""
         begin, time_ns = self._wire, START + at * MILLISECOND
         self._release(time_ns)
-        self._carrying.put(0, time_ns, HERE, THERE, PUSH, 1 + self._clear, data=data, on_wire=OnWire(begin, False, 0))
+        on_wire, kept = OnWire(begin, False, 0), data[: len(data) - missing]
+        self._carrying.put(0, time_ns, HERE, THERE, PUSH, 1 + self._clear, data=kept, missing=missing, on_wire=on_wire)
         self._clear += len(data)
         self._wire += len(data) + OVERHEAD
         return begin, self._wire
@@ -200,3 +201,24 @@ def test_ciphertext_before_the_first_message_does_not_hide_the_clear_text() -> N
         sender.write(5000 + number * 500, HEARTBEAT)
     result = sender.result()
     assert (len(result.messages), transport(result)) == (3, [])
+
+
+def test_a_skipped_payload_costs_no_message_and_no_delay() -> None:
+    sender = connected()
+    begin, _ = sender.write(100, LARGE, missing=10_000)
+    _, end = sender.write(100, HEARTBEAT)
+    sender.transmit(101, begin, end)
+    sender.acknowledge(103, end)
+    sender.send(200, HEARTBEAT)
+    messages = sender.result().messages
+    times = [(message.place.time_ns - START) // MILLISECOND for message in messages]
+    assert ([message.partial for message in messages], times) == ([True, False, False], [100, 101, 200])
+
+
+def test_the_queue_releases_packets_early_rather_than_grow() -> None:
+    carrying, data, released = Carrying({}, 1, ETHERNET), bytes(30_000), 0
+    count = 2 * MAX_QUEUED // len(data)
+    for number in range(count):
+        carrying.put(0, START, HERE, THERE, PUSH, 1 + number * len(data), data=data)
+        released += sum(len(block) for block in carrying.released(START))
+    assert released >= count // 2

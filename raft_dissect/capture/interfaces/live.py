@@ -8,9 +8,11 @@ import time
 from typing import TYPE_CHECKING
 
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
+from raft_dissect.capture.drops import PendingDrops, discarded, dropped
 from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.interfaces.names import InterfaceNames
-from raft_dissect.util.units import NEVER_NS
+from raft_dissect.capture.shutdown import Shutdown
+from raft_dissect.util.units import NEVER_NS, counted
 from raft_dissect.values import CaptureProblem, TimePassed
 
 if TYPE_CHECKING:
@@ -78,10 +80,14 @@ class LiveCapture(Capturing):
     """
 
     def __init__(self, sources: Sequence[InterfaceSource], devices: Devices, names: InterfaceNames) -> None:
-        super().__init__([source.name for source in sources], names)
+        super().__init__([source.name for source in sources], names, Shutdown())
         self._sources = sources
         self._devices = devices
-        self._stopping = False
+        self._drops = PendingDrops()
+        self._counted_ns = time.time_ns()
+        """When the kernel's drop counters were last read."""
+        self._read_ns = self._counted_ns
+        """The time up to which all packets were yielded."""
         now = time.monotonic()
         self._next_look = now
         self._looked = 0.0
@@ -96,9 +102,6 @@ class LiveCapture(Capturing):
     def link_types(self) -> set[int]:
         return set().union(*(source.link_types for source in self._sources))
 
-    def stop(self) -> None:
-        self._stopping = True
-
     def _counted(self) -> list[SourceStatistics]:
         counts = ((source.name, source.ring.counts()) for source in self._sources)
         return [SourceStatistics(name, each.taken, each.dropped) for name, each in counts]
@@ -110,32 +113,47 @@ class LiveCapture(Capturing):
 
     def _all_items(self) -> Generator[PacketBlock | CaptureProblem | TimePassed, None, None]:
         quiet_since = time.monotonic()
-        while not self._stopping and not all(source.is_over for source in self._sources):
+        while not self.shutdown.is_requested and not all(source.is_over for source in self._sources):
             yield from self._problems()
             now_ns = time.time_ns()
             block = self._next_block(now_ns)
             now = time.monotonic()
             if block is not None:
                 quiet_since = now
-                yield block
+                yield from self._in_order(block)
             elif now - quiet_since >= _QUIET_SECONDS:
                 quiet_since = now
-                yield TimePassed(now_ns - _HOLD_NS)
+                self._read_ns = now_ns - _HOLD_NS
+                yield from self._drops.due(self._read_ns, self.frame)
+                yield TimePassed(self._read_ns)
             else:
                 self._wait()
         yield from self._rest()
         yield from self._problems(at_end=True)
+        for file, source in enumerate(self._sources):
+            if count := source.discard():
+                self._drops.add(discarded(source.name, file, count, self._read_ns, self._counted_ns))
+        yield from self._drops.due(NEVER_NS, self.frame)
 
-    def _rest(self) -> Generator[PacketBlock, None, None]:
-        """Yield what was captured before it was stopped."""
+    def _in_order(self, block: PacketBlock) -> Generator[PacketBlock | CaptureProblem, None, None]:
+        """Yield a block, after the reports of the drops that start before its end."""
+        self._read_ns = block.columns.times[block.end - 1]
+        yield from self._drops.due(self._read_ns, block.frame - 1)
+        yield block
+
+    def _rest(self) -> Generator[PacketBlock | CaptureProblem, None, None]:
+        """Yield the packets that were captured before the stop, as far as there is time."""
         for source in self._sources:
             source.stop()
+        self._count_drops()
         begun = time.monotonic()
         while (passed := time.monotonic() - begun) < _STOP_SECONDS:
             block = self._next_block(time.time_ns())
             if block is not None:
-                yield block
-                begun = time.monotonic()  # what was made of it may have taken long
+                yield from self._in_order(block)
+                begun = time.monotonic()  # its analysis may have taken long
+                if self.shutdown.is_overdue:
+                    break
             elif passed > _SETTLE_SECONDS and all(source.is_empty for source in self._sources):
                 break
             else:
@@ -187,10 +205,16 @@ class LiveCapture(Capturing):
                 yield self._changed(file, change)
         if now >= self._next_count or at_end:
             self._next_count = now + _COUNT_SECONDS
-            for file, source in enumerate(self._sources):
-                if dropped := source.new_drops():
-                    detail = f"the kernel dropped {dropped} packets of {source.name}, for which its ring had no room"
-                    yield CaptureProblem("dropped", file, self.frame, 0, detail, dropped, time.time_ns())
+            self._count_drops()
+
+    def _count_drops(self) -> None:
+        since_ns, started_ns = self._counted_ns, time.time_ns()
+        for file, source in enumerate(self._sources):
+            if count := source.new_drops():
+                self.shutdown.note_drop()
+                detail = f"the kernel dropped {counted(count, 'packet')} of {source.name}: its ring buffer was full"
+                self._drops.add(dropped(file, count, since_ns, time.time_ns(), detail))
+        self._counted_ns = started_ns
 
     def _changed(self, file: int, change: Change) -> CaptureProblem:
         if change.is_gone:

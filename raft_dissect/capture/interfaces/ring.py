@@ -133,6 +133,13 @@ class Ring:
         self._dropped += dropped
         return PacketCounts(self._taken, self._dropped)
 
+    def discard(self, unused: int) -> int:
+        """Count the unread packets, and `unused` of those that were read, as dropped; return their number."""
+        count = max(self.counts().taken - self.passed, 0) + unused
+        self._taken -= count
+        self._dropped += count
+        return count
+
     def error(self) -> int:
         """The error that waits at the socket, which it forgets; 0 if there is none."""
         return self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)

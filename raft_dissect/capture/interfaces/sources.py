@@ -118,6 +118,12 @@ class InterfaceSource(ABC):
         new, self._dropped = dropped - self._dropped, dropped
         return new
 
+    def discard(self) -> int:
+        """Count the packets that are still unread as dropped, and return their number. The source must be stopped."""
+        count = self.ring.discard(sum(map(len, self._blocks)))
+        self._blocks.clear()
+        return count
+
     def changes(self) -> list[Change]:
         """What happened to interfaces, once all that was captured on them before was taken from here."""
         now = time.monotonic()

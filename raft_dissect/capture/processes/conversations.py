@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import errno
 import struct
-from collections import Counter
+from collections import Counter, deque
 from typing import TYPE_CHECKING, Literal, Protocol
 
 from raft_dissect import wire
@@ -36,6 +36,14 @@ _PATIENCE_NS = 30_000_000_000
 """How long a stream that had begun before may be in the middle of a large message, and so not look like Raft."""
 _MOST_HELD = 4 << 20
 """Bytes of a UNIX socket that wait until it is known to which connection they belong."""
+_MAX_HELD_TOTAL = 16 << 20
+_EVENT_BYTES = 400
+"""Memory of a held event, without its data."""
+_MAX_SEGMENT = 65_000
+"""Payload that fits into one IP packet."""
+_MAX_SOCKETS = 65536
+"""Of one process, and as many as the kernel tracks. Only lost close events can lead to more."""
+_MAX_CANDIDATES = 256
 _MOST_PIECES = 1000
 """Pieces of TCP after which it is clear that it does not carry Raft."""
 _MOST_CONVERSATIONS = _MOST_FORGOTTEN = 4096
@@ -101,9 +109,37 @@ class _Inner:
         """When its first piece came."""
         self.inward = 0
         """Its last pieces, as far as they were moved by threads that have not used TCP."""
-        self.held: list[SocketEvent] = []
+        self.held: deque[SocketEvent] = deque()
         self.held_bytes = 0
         self.outer: _Outer | None = None
+
+
+class _Backlog:
+    """Holds the events of UNIX sockets whose TCP connection is not known yet; discards the oldest beyond a limit."""
+
+    def __init__(self) -> None:
+        self._sockets: dict[_Inner, None] = {}
+        self._bytes = 0
+
+    def add(self, inner: _Inner, event: SocketEvent) -> None:
+        self._sockets[inner] = None
+        inner.held.append(event)
+        self._count(inner, event.size + _EVENT_BYTES)
+        while inner.held_bytes > _MOST_HELD:
+            self._count(inner, -inner.held.popleft().size - _EVENT_BYTES)
+        while self._bytes > _MAX_HELD_TOTAL:
+            self.take(next(iter(self._sockets)))
+
+    def take(self, inner: _Inner) -> list[SocketEvent]:
+        held = list(inner.held)
+        inner.held.clear()
+        self._count(inner, -inner.held_bytes)
+        self._sockets.pop(inner, None)
+        return held
+
+    def _count(self, inner: _Inner, size: int) -> None:
+        inner.held_bytes += size
+        self._bytes += size
 
 
 class _Step:
@@ -156,6 +192,9 @@ class Conversations:
         self._clock_ns = clock_ns
         self._serves = serves
         self._clients = clients
+        self.is_lossy = False
+        """Whether events are being dropped. No socket is given up then for failing to show what it carries."""
+        self._backlog = _Backlog()
         self._processes: dict[int, _Process] = {}
         self._conversations: dict[frozenset[Address], _Conversation] = {}
         self._forgotten: dict[int, None] = {}
@@ -180,8 +219,10 @@ class Conversations:
             return
         if found is None:
             found = process.sockets[event.socket] = _new_socket(event)
+            if len(process.sockets) > _MAX_SOCKETS:
+                del process.sockets[next(number for number, old in process.sockets.items() if not _is_in_use(old))]
         if event.kind == Kind.CLOSED:
-            del process.sockets[event.socket]
+            process.sockets.pop(event.socket, None)
         if isinstance(found, _Outer):
             self._outer(process, found, event)
         else:
@@ -216,7 +257,7 @@ class Conversations:
             self._end(outer, event.time_ns, _THERE)
         elif kind in (Kind.READ, Kind.WRITTEN):
             process.outward.add(event.thread)
-            outer.pieces += 1
+            outer.pieces += not self.is_lossy
             self._pair(process, outer, event)
             outer.moved[event.kind] = event.offset + event.whole
             if outer.pieces > _MOST_PIECES and outer.conversation is None:
@@ -234,13 +275,13 @@ class Conversations:
             process.threads.pop(event.thread, None)  # what the thread had read before is passed on
             self._tell(conversation, event)
             return
-        inner.since_ns = inner.since_ns or event.time_ns
+        inner.since_ns = event.time_ns if self.is_lossy else inner.since_ns or event.time_ns
         if inner.kind is None:
             inner.kind = _kind_of(inner, event)
             if inner.kind == "other" or (inner.kind == "client" and not self._clients):
                 self._forget(process, inner)
                 return
-        _hold(inner, event)
+        self._backlog.add(inner, event)
         self._pair(process, inner, event)
         self._pass_on(process, inner)
         inner.inward = 0 if event.thread in process.outward else inner.inward + 1
@@ -274,6 +315,8 @@ class Conversations:
         if not self._clients or inner.kind == "raft":
             return True
         matches = inner.matches
+        if len(matches) > _MAX_CANDIDATES:
+            matches.clear()
         matches[_accepted(process, outer)] += 1
         (most, times), *others = matches.most_common(2)
         return times >= _MATCHES and times >= _MATCHES * sum(count for _, count in others) and most is outer
@@ -281,7 +324,7 @@ class Conversations:
     def _pass_on(self, process: _Process, inner: _Inner) -> None:
         """Tell what a socket has carried, as soon as it is known that it is Raft, and between whom."""
         outer = inner.outer
-        if outer is None or inner.kind is None:
+        if outer is None or inner.kind is None or not inner.held:
             return
         if outer.conversation is None:
             if outer.here is None or outer.there is None:
@@ -289,7 +332,7 @@ class Conversations:
                 return
             self._serves(inner.held[0].process, inner.held[0].time_ns)
             self._begin(process, inner, outer, Ends(outer.here, outer.there))
-        held, inner.held, inner.held_bytes = inner.held, [], 0
+        held = self._backlog.take(inner)
         if outer.conversation is not None and outer.conversation.teller is inner:
             for event in held:  # how much the connection had carried is known as it is now
                 self._tell(outer.conversation, event, is_now=event is held[-1])
@@ -323,13 +366,24 @@ class Conversations:
         source, destination = conversation.ends[side], conversation.ends[1 - side]
         time_ns, sequence = self._clock_ns(event.time_ns), 1 + event.offset
         put, interface = self._packets.put, conversation.interface
+        missing = event.whole - event.size if event.data and event.whole <= _MAX_SEGMENT else 0
         if event.data:
             on_wire = _on_wire(conversation.outer, event) if is_now and self._packets.asks_where else None
-            put(interface, time_ns, source, destination, PUSH, sequence, data=event.data, on_wire=on_wire)
+            put(
+                interface,
+                time_ns,
+                source,
+                destination,
+                PUSH,
+                sequence,
+                data=event.data,
+                missing=missing,
+                on_wire=on_wire,
+            )
         if event.offset != conversation.next[side]:  # what is between was lost, and nobody must wait for it
             answer = 1 + conversation.next[1 - side]
             put(interface, time_ns, destination, source, ACK, answer, acknowledgement=sequence)
-        conversation.next[side] = event.offset + len(event.data)
+        conversation.next[side] = event.offset + len(event.data) + missing
 
     def _end(self, outer: _Outer, at_ns: int, side: int, flags: int = FIN) -> None:
         """One side has closed the connection, or broken it off; what the other one does then says nothing."""
@@ -349,6 +403,8 @@ class Conversations:
     def _forget(self, process: _Process, of: _Outer | _Inner) -> None:
         self._leave_out(of.number)
         process.sockets.pop(of.number, None)
+        if isinstance(of, _Inner):
+            self._backlog.take(of)
         self._forgotten[of.number] = None
         if len(self._forgotten) > _MOST_FORGOTTEN:
             del self._forgotten[next(iter(self._forgotten))]
@@ -384,6 +440,8 @@ def _new_socket(event: SocketEvent) -> _Outer | _Inner:
 
 def _kind_of(inner: _Inner, event: SocketEvent) -> _Kind | None:
     """Whether a stream is one between servers, or of a client; None when that is not known yet."""
+    if event.offset > len(inner.begin):
+        inner.is_new = False  # its first bytes were dropped
     if inner.is_new:
         inner.begin = (inner.begin + event.data)[:_OPENING_SIZE]
         return _KINDS.get(wire.recognise(inner.begin).kind, "other")
@@ -404,8 +462,6 @@ def _is_request(event: SocketEvent) -> bool:
     return not nothing and event.whole == _REQUEST.size + 8 * words
 
 
-def _hold(inner: _Inner, event: SocketEvent) -> None:
-    inner.held.append(event)
-    inner.held_bytes += event.size
-    while inner.held_bytes > _MOST_HELD:
-        inner.held_bytes -= inner.held.pop(0).size
+def _is_in_use(socket: _Outer | _Inner) -> bool:
+    """Whether a socket belongs to a connection that is being read."""
+    return (socket.conversation if isinstance(socket, _Outer) else socket.outer) is not None

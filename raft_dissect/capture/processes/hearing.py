@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import math
 import time
 from typing import TYPE_CHECKING
 
+from raft_dissect.capture.drops import PendingDrops, discarded, dropped
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.processes.conversations import Conversations
@@ -12,6 +14,7 @@ from raft_dissect.capture.processes.finding import KNOWN, is_there, name_of, pro
 from raft_dissect.capture.processes.lifecycle import Lifecycle
 from raft_dissect.capture.processes.permission import check_system, refused
 from raft_dissect.capture.processes.program import Kind, Program
+from raft_dissect.util.units import NEVER_NS, counted
 from raft_dissect.values import CaptureProblem
 
 if TYPE_CHECKING:
@@ -19,10 +22,13 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.interfaces.names import InterfaceNames
     from raft_dissect.capture.processes.packets import Packets
+    from raft_dissect.capture.shutdown import Shutdown
 
 ANY = "auto"
 _CLOCK_ERROR_NS = 1_000_000
 _LOSING_NS = 1_000_000_000
+_COUNT_SECONDS = 1.0
+_SKIP_REPORT_SECONDS = 60.0
 _MUCH = 1 / 8
 """Of the ring."""
 
@@ -36,6 +42,7 @@ class Hearing:
         names: InterfaceNames,
         file: int,
         packets: Packets,
+        shutdown: Shutdown,
         ring_size: int = RING_SIZE,
         *,
         clients: bool = False,
@@ -58,8 +65,14 @@ class Hearing:
         self._interfaces: dict[int, int] = {}
         """The number under which each process tells what it says."""
         self._has_seen_process = self._has_seen_tcp = False
-        self._told_lost = 0
-        self._losing_until_ns = 0
+        self._shutdown = shutdown
+        self._drops = PendingDrops()
+        self._reported = self._reaped = self._discarded = self._skipped = 0
+        self._loss_ns = 0
+        """Monotonic time of the last loss that was counted."""
+        self._counted_at = self._skip_reported_at = -math.inf
+        self._event_ns = time.monotonic_ns()
+        """Monotonic time of the last event that was read."""
         self._set_clock()
         since_ns = time.monotonic_ns()
         self._lifecycle = Lifecycle(packets.put_event, self._clock_ns, file)
@@ -96,12 +109,17 @@ class Hearing:
     @property
     def lost(self) -> int:
         """Pieces of what was said for which there was no room."""
-        return self._program.lost
+        return self._program.lost + self._discarded
+
+    @property
+    def read_ns(self) -> int:
+        """The time of the last event that was read, in nanoseconds since the epoch."""
+        return self._clock_ns(self._event_ns)
 
     @property
     def is_losing(self) -> bool:
         """Whether some were lost just now."""
-        return self._program.lost > self._told_lost or time.time_ns() < self._losing_until_ns
+        return self._program.lost > self._reported or self._event_ns < self._loss_ns + _LOSING_NS
 
     @property
     def is_pressing(self) -> bool:
@@ -125,7 +143,12 @@ class Hearing:
         """Take some of what was said; False when there was nothing."""
         self._set_clock()
         events = self._program.events()
-        if self._program.lost > self._told_lost:
+        if events:
+            self._event_ns = events[-1].time_ns
+        elif self._program.lost > self._reaped:
+            self._reap()
+        self._conversations.is_lossy = self.is_losing
+        if self._conversations.is_lossy:
             self._lifecycle.forget_attempts()
         for event in events:
             if event.kind == Kind.EXITED:
@@ -137,18 +160,53 @@ class Hearing:
             self._conversations.feed(event)
         return bool(events)
 
-    def problems(self, frame: int, lost: int | None = None) -> Iterator[CaptureProblem]:
-        """Say what was lost, or so much of it, since this was asked last."""
-        lost = self._program.lost if lost is None else lost
-        if lost > self._told_lost:
-            new, self._told_lost = lost - self._told_lost, lost
-            now_ns = time.time_ns()
-            self._losing_until_ns = now_ns + _LOSING_NS
-            detail = f"the kernel dropped {new} pieces of what {self.name} said, for which its ring had no room"
-            for process in {*self._followed, *self._lifecycle.processes, *self._interfaces}:
-                if not is_there(process):  # what says so may be lost as well
-                    self._exited(process, time.monotonic_ns())
-            yield CaptureProblem("dropped", self._file, frame, 0, detail, new, now_ns)
+    def problems(self, time_ns: int, frame: int) -> Iterator[CaptureProblem]:
+        """Yield the reports of skipped payloads, and of the drops that start at or before a time."""
+        now = time.monotonic()
+        skipped, self._skipped = self._skipped, self._program.skipped
+        if self._skipped > skipped and now - self._skip_reported_at >= _SKIP_REPORT_SECONDS:
+            self._skip_reported_at = now
+            detail = f"the analysis is behind, so large payloads of process {self.name} are skipped"
+            yield CaptureProblem("limit", self._file, frame, 0, detail)
+        if now - self._counted_at >= _COUNT_SECONDS:
+            self._count_drops()
+        yield from self._drops.due(time_ns, frame)
+
+    def last_problems(
+        self, end_ns: int, frame: int, unused: int = 0, unused_ns: int = NEVER_NS
+    ) -> Iterator[CaptureProblem]:
+        """After `stop`, discard the unread events and yield all remaining reports.
+
+        `unused` packets from `unused_ns` on were read but never yielded, and are discarded as well.
+        """
+        self._count_drops()
+        self._discarded = self._program.discard() + unused
+        if self._discarded:
+            self._drops.add(
+                discarded(f"process {self.name}", self._file, self._discarded, min(self.read_ns, unused_ns), end_ns)
+            )
+        yield from self.problems(NEVER_NS, frame)
+
+    def _count_drops(self) -> None:
+        count = self._program.lost - self._reported
+        if not count:
+            return
+        self._reported += count
+        self._counted_at = time.monotonic()
+        self._shutdown.note_drop()
+        first_ns, last_ns = self._program.take_loss_times()
+        first_ns, self._loss_ns = first_ns or self._loss_ns, last_ns  # 0 if it raced with the previous call
+        detail = f"the kernel dropped {counted(count, 'system call')} of process {self.name}: its ring buffer was full"
+        self._drops.add(dropped(self._file, count, self._clock_ns(first_ns), self._clock_ns(last_ns), detail))
+
+    def _reap(self) -> None:
+        """End the processes whose exit event was lost. Only an empty ring proves that."""
+        lost = self._program.lost
+        gone = [pid for pid in {*self._followed, *self._lifecycle.processes, *self._interfaces} if not is_there(pid)]
+        if not self._program.ring.filled:
+            self._reaped = lost
+            for process in gone:
+                self._exited(process, time.monotonic_ns())
 
     def stop(self) -> None:
         """Let nothing more be said; what was can be heard still."""

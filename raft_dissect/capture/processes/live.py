@@ -11,6 +11,7 @@ from raft_dissect.capture.interfaces.names import InterfaceNames
 from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET
 from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.capture.processes.packets import Packets
+from raft_dissect.capture.shutdown import Shutdown
 from raft_dissect.values import TimePassed
 from raft_dissect.values.batches import PacketBlock
 
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
     from collections.abc import Generator, Iterator, Sequence
 
     from raft_dissect.capture.capturing import LiveItem
-    from raft_dissect.values import ProcessEvent
 
 _PAUSE_SECONDS = 0.25
 """Between two looks into the ring: what waits there together takes less time to read and to analyse."""
@@ -46,9 +46,9 @@ class ProcessCapture(Capturing):
         names = InterfaceNames()
         # Not raw IP: libpcap 1.10 cannot read a file with two interfaces of that link type.
         self._packets = Packets(names.received, LINK_ETHERNET)
-        self._hearing = Hearing(given, names, 0, self._packets, ring_size, clients=clients)
-        self._stopping = False
-        super().__init__([self._hearing.name], names)
+        shutdown = Shutdown()
+        self._hearing = Hearing(given, names, 0, self._packets, shutdown, ring_size, clients=clients)
+        super().__init__([self._hearing.name], names, shutdown)
 
     @property
     def followed(self) -> int:
@@ -66,9 +66,6 @@ class ProcessCapture(Capturing):
     def explain_silence(self) -> str | None:
         return self._hearing.explain_silence()
 
-    def stop(self) -> None:
-        self._stopping = True
-
     def _counted(self) -> list[SourceStatistics]:
         return [SourceStatistics(self.files[0], self.frame, self._hearing.lost)]
 
@@ -76,29 +73,30 @@ class ProcessCapture(Capturing):
         self._hearing.close()
 
     def _all_items(self) -> Generator[LiveItem, None, None]:
-        while not self._stopping and not self._hearing.is_over:
-            now_ns, lost = time.time_ns(), self._hearing.lost
-            if self._hear():
+        while not self.shutdown.is_requested and not self._hearing.is_over:
+            now_ns = time.time_ns() - _LATE_NS
+            is_idle = True
+            while not self.shutdown.is_requested and self._hearing.hear():
+                is_idle &= self._packets.is_empty
                 yield from self._take()
-            else:
-                yield TimePassed(now_ns - _LATE_NS)
-            yield from self._hearing.problems(self.frame, lost)  # what was lost came later than what the ring had
+                if self._hearing.read_ns >= now_ns:
+                    break  # caught up: larger batches are cheaper
+            if is_idle and not self.shutdown.is_requested:
+                yield from self._take()
+                yield from self._hearing.problems(now_ns, self.frame)
+                yield TimePassed(now_ns)
             if not self._hearing.is_pressing:
                 time.sleep(_PAUSE_SECONDS)
-        end_ns = time.time_ns()
         self._hearing.stop()
-        while self._hear():
+        end_ns = time.time_ns()
+        while not self.shutdown.is_overdue and self._hearing.hear():
             yield from self._take()
-        yield from self._hearing.problems(self.frame)
+        yield from self._take()
+        yield from self._hearing.last_problems(end_ns, self.frame)
         yield TimePassed(end_ns)
 
-    def _hear(self) -> bool:
-        """Read the ring until it yields a packet or an event; False if it does not."""
-        while self._packets.is_empty and self._hearing.hear():
-            pass
-        return not self._packets.is_empty
-
-    def _take(self) -> Iterator[PacketBlock | ProcessEvent]:
+    def _take(self) -> Iterator[LiveItem]:
+        yield from self._hearing.problems(self._hearing.read_ns, self.frame)
         for item in self._packets.take(self.frame, LINK_ETHERNET):
             if isinstance(item, PacketBlock):
                 item.losing = self._hearing.is_losing

@@ -81,14 +81,15 @@ class Packets:
         *,
         acknowledgement: int = 0,
         data: bytes = b"",
+        missing: int = 0,
         on_wire: OnWire | None = None,  # noqa: ARG002 - of use to who knows the packets of the wire
     ) -> None:
-        """Add a packet; numbers of sequence are those of the connection's first byte and on, and are cut to 32 bits."""
+        """Add a TCP segment whose `data` is followed by `missing` skipped bytes; sequence numbers wrap at 32 bits."""
         ports = source[1], destination[1]
         numbers = sequence & 0xFFFFFFFF, acknowledgement & 0xFFFFFFFF
         tcp = _TCP.pack(*ports, *numbers, _TCP.size // 4 << 4, flags, _WINDOW, 0, 0)
-        packet = _ip_header(source[0], destination[0], len(tcp) + len(data)) + tcp + data
-        self.add_ip(interface, time_ns, packet)
+        packet = _ip_header(source[0], destination[0], len(tcp) + len(data) + missing) + tcp + data
+        self.add_ip(interface, time_ns, packet, missing)
 
     def put_event(self, event: ProcessEvent) -> None:
         """Add a process event after the packets so far."""

@@ -24,6 +24,7 @@ static long (*const read_user)(void *to, u32 size, const void *from) = (void *)1
 static long (*const read_kernel)(void *to, u32 size, const void *from) = (void *)113;
 static void *(*const reserve)(void *ring, u64 size, u64 flags) = (void *)131;
 static void (*const submit)(void *event, u64 flags) = (void *)132;
+static u64 (*const query)(void *ring, u64 what) = (void *)134;
 
 /* Maps; attached.py makes them and knows their sizes. */
 struct map {
@@ -34,7 +35,7 @@ struct map names SECTION("maps");     /* name -> anything: later processes of th
 struct map processes SECTION("maps"); /* process -> since when it is followed */
 struct map sockets SECTION("maps");   /* struct descriptor -> struct socket */
 struct map wishes SECTION("maps");    /* what the reader wants to know of a socket, by the end of its number */
-struct map lost SECTION("maps");      /* how many events the ring had no room for */
+struct map lost SECTION("maps");      /* one struct losses */
 
 enum { WISHES = 65536, ENDS_ONLY = 1 };
 enum { UNIX = 1, INET = 2, INET6 = 10 };
@@ -42,6 +43,14 @@ enum { READ, WRITTEN, OPENED, HERE, THERE, CLOSED, BROKEN, EXITED, FINISHED, LIS
 enum { STREAM = 1, TYPE_MASK = 15, SOL_SOCKET = 1, SO_ERROR = 4 };
 enum { ECONNRESET = 104, ETIMEDOUT = 110, EINPROGRESS = 115 };
 enum { NO_WAKEUP = 1 };
+enum { RING_USED, RING_SIZE };
+
+struct losses {
+  u64 events;  /* dropped */
+  u64 first;   /* time of the first one since the reader set this to 0 */
+  u64 last;
+  u64 skipped; /* bytes cut off the end of events */
+};
 
 struct event {
   u64 time;
@@ -156,9 +165,20 @@ INLINE void fill(struct event *event, u64 id, u32 kind, struct socket *socket, u
 }
 
 INLINE void count_lost(void) {
-  u64 *number = lookup(&lost, &(u32){0});
-  if (number)
-    __sync_fetch_and_add(number, 1);
+  struct losses *losses = lookup(&lost, &(u32){0});
+  if (!losses)
+    return;
+  u64 time = now();
+  if (!losses->first)
+    losses->first = time;
+  losses->last = time;
+  __sync_fetch_and_add(&losses->events, 1);
+}
+
+INLINE void count_skipped(u64 bytes) {
+  struct losses *losses = lookup(&lost, &(u32){0});
+  if (losses)
+    __sync_fetch_and_add(&losses->skipped, bytes);
 }
 
 INLINE int tell(u64 id, u32 kind, struct socket *socket, u64 offset, u32 whole) {
@@ -311,13 +331,23 @@ SECTION("call") int call_returned(u64 *context) {
     socket->last_read = result;
   if (has_wish && result)
     return 0;
+  /* A reader that falls behind first loses the end of large payloads, then whole reads and writes. The last eighth of
+     the ring is reserved for the other events: a connection whose opening is lost could never be read. */
+  u64 used = query(&ring, RING_USED), eighth = query(&ring, RING_SIZE) / 8;
+  if (result && used > 7 * eighth) {
+    count_lost();
+    return 0;
+  }
   /* Of TCP sizes are enough; and data in several parts is told as missing. */
   if (socket->family != UNIX || !result || (call != SYS_READ && call != SYS_WRITE))
     return tell(id, way, socket, offset, result);
   if (result <= 200)
     return tell_data(id, way, socket, offset, result, arguments.second, 200);
-  if (result <= 4500) /* a page of a database, and what is around it */
+  if (result <= 4500 || used > 4 * eighth) { /* a database page with its headers */
+    if (result > 4500)
+      count_skipped(result - 4500);
     return tell_data(id, way, socket, offset, result, arguments.second, 4500);
+  }
   return tell_data(id, way, socket, offset, result, arguments.second, 32768); /* what io.Copy of Go moves at most */
 }
 

@@ -7,6 +7,7 @@ import json
 import os
 import platform
 import struct
+import sys
 import time
 from contextlib import suppress
 from enum import IntEnum
@@ -26,7 +27,10 @@ _UNIX, _INET = 1, 2
 _SOCKET = struct.Struct("=QQ16xI4x")
 _DESCRIPTOR = struct.Struct("=II")
 _EVENT = struct.Struct("=QQQIIIIII")
-_MOST_AT_ONCE = 4 << 20
+_MOST_AT_ONCE = 512 << 10
+"""Bytes of events that are read in one step. A stop takes effect between steps."""
+_LOST, _FIRST_LOST, _LAST_LOST, _SKIPPED = _LOSSES = range(4)
+"""The fields of `struct losses` in program.c."""
 
 
 class Kind(IntEnum):
@@ -90,7 +94,7 @@ class Program:
             maps = self._make_maps()
             self._processes, self._sockets = maps["processes"], maps["sockets"]
             self._wishes = bpf.mapped_numbers(maps["wishes"], _MOST_SOCKETS)
-            self._lost = bpf.mapped_numbers(maps["lost"], 1)
+            self._lost = bpf.mapped_numbers(maps["lost"], len(_LOSSES))
             for name in names:
                 bpf.put(maps["names"], os.fsencode(name)[:NAME_SIZE].ljust(16, b"\0"), bytes(4))
             parts = json.loads(package_file(_BUILT))[platform.machine()]
@@ -133,7 +137,21 @@ class Program:
     @property
     def lost(self) -> int:
         """Events for which the ring had no room."""
-        return self._lost[0]
+        return self._lost[_LOST]
+
+    @property
+    def skipped(self) -> int:
+        """Bytes of payload that were left out because the ring was half full."""
+        return self._lost[_SKIPPED]
+
+    def take_loss_times(self) -> tuple[int, int]:
+        """Return the monotonic times of the first and last loss since the previous call; the first may be 0."""
+        first_ns, self._lost[_FIRST_LOST] = self._lost[_FIRST_LOST], 0
+        return first_ns, self._lost[_LAST_LOST]
+
+    def discard(self) -> int:
+        """Empty the ring, and return the number of events that it had."""
+        return sum(1 for _ in self.ring.events(sys.maxsize))
 
     def stop(self) -> None:
         """Let nothing more come; what is in the ring can be read still."""
@@ -154,7 +172,7 @@ class Program:
             "processes": self._keep(bpf.create_map(hashed, 4, 8, _MOST_PROCESSES)),
             "sockets": self._keep(bpf.create_map(bpf.LATEST_USED_HASH, _DESCRIPTOR.size, _SOCKET.size, _MOST_SOCKETS)),
             "wishes": self._keep(bpf.create_map(array, 4, 8, _MOST_SOCKETS, may_be_mapped=True)),
-            "lost": self._keep(bpf.create_map(array, 4, 8, 1, may_be_mapped=True)),
+            "lost": self._keep(bpf.create_map(array, 4, 8 * len(_LOSSES), 1, may_be_mapped=True)),
         }
 
     def _keep(self, descriptor: int) -> int:

@@ -38,7 +38,7 @@ LeaderEnd = Literal["new_leader", "step_down", "connection_lost", "capture_end",
 LeaderlessCause = Literal["start", "heartbeats_absent", "connection_lost", "transfer", "step_down", "unknown"]
 LeaderlessEnd = Literal["elected", "returned", "capture_end"]
 LeaderUnknownCause = Literal[
-    "one_sender", "unseen_leader", "begun_midway", "one_place", "voter_has_leader", "unreadable"
+    "one_sender", "unseen_leader", "begun_midway", "one_place", "voter_has_leader", "unreadable", "dropped"
 ]
 RejectionKind = Literal["append_entries", "request_vote", "pre_vote", "install_snapshot"]
 

@@ -162,6 +162,9 @@ class Evidence:
         self.sees_hellos = observations.sees_hellos
         self.sees_aborts = observations.sees_aborts
         self.since_ns = observations.since_ns
+        self.has_drops = bool(observations.drops.edges)
+        self.drops = Signs([observations.drops], end.time_ns)
+        """When the capture itself dropped packets."""
         self._at_port: dict[tuple[ServerName, Sign, ServerName | None], Signs] = {}
         self._raft_from: dict[tuple[ServerName, ServerName | None], Signs] = {}
 

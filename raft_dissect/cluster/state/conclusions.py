@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.state import drops
 from raft_dissect.cluster.state.absences import absences
 from raft_dissect.cluster.state.addressing import corrected
 from raft_dissect.cluster.state.backlogs import backlogs, is_congested
@@ -31,6 +32,8 @@ def concluded(
     """
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, rosters=rosters(facts, evidence))
+    if evidence.has_drops:
+        facts = drops.without_dropped_responses(facts, evidence)
     # Failed attempts at a server's former address do not show that it is missing.
     signs = (sign for sign in facts.unreached if not sign.elsewhere and not _is_congestion(sign, facts))
     current = facts._replace(unreached=tuple(signs))
@@ -39,11 +42,18 @@ def concluded(
     silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed))
     faults = (*losses, *blocked_links(current, failed, losses, evidence), *silent_links(current, evidence))
     faults = with_forgotten(faults, current.unreached, evidence)
+    if evidence.has_drops:
+        faults = drops.observed_faults(faults, evidence)
     current = current._replace(silences=silences, link_faults=tuple(sorted(faults, key=lambda fault: fault.place)))
     missing = absences(current, failed, evidence, recent_ns)
+    if evidence.has_drops:
+        missing = tuple(drops.observed_absences(missing, evidence))
     facts = corrected(facts._replace(silences=silences, link_faults=current.link_faults, absences=missing), evidence)
     facts = facts._replace(backlogs=backlogs(facts))
-    return settled(facts, last_gap, evidence)
+    if not evidence.has_drops:
+        return settled(facts, last_gap, evidence)
+    facts = facts._replace(backlogs=tuple(drops.observed_backlogs(facts, evidence)))
+    return drops.with_observed_leaderless(settled(facts, last_gap, evidence), evidence)
 
 
 def _is_congestion(sign: Unreached, facts: ClusterFacts) -> bool:

@@ -184,7 +184,7 @@ def _missing(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
         yield f"passed over, as they hold no TCP: {reasons}{about_wrappers(facts.wrappers)}"
     for diagnostic in facts.diagnostics[:_MAX_DIAGNOSTICS]:
         where = f" on {diagnostic.stream.source} > {diagnostic.stream.destination}" if diagnostic.stream else ""
-        amount = f" {size(diagnostic.size)}:" if diagnostic.size is not None else ""
+        amount = f" {size(diagnostic.size)}:" if diagnostic.size is not None and diagnostic.kind != "dropped" else ""
         yield f"{diagnostic.kind} at {clock.time(diagnostic.place.time_ns, 3)}{where}:{amount} {diagnostic.detail}"
     more = sum(facts.diagnosed.values()) - min(len(facts.diagnostics), _MAX_DIAGNOSTICS)
     if more > 0:

@@ -78,7 +78,7 @@ class Ladder:
                 return
             self.steps.append(self._message(event))
         else:
-            amount = "" if event.size is None else f"{event.size} bytes, "
+            amount = "" if event.size is None or event.kind == "dropped" else f"{event.size} bytes, "
             text = f"{event.kind}: {amount}{event.detail}"
             self.steps.append(LadderStep(event.place, None, text, "", "red", self.folded))
         self.folded = 0

@@ -88,7 +88,7 @@ class MessageLines:
             where = f", {diagnostic.stream.source} > {diagnostic.stream.destination}"
             if diagnostic.offset is not None:
                 where += f" at byte {diagnostic.offset}"
-        amount = "" if diagnostic.size is None else f"{diagnostic.size} bytes, "
+        amount = "" if diagnostic.size is None or diagnostic.kind == "dropped" else f"{diagnostic.size} bytes, "
         start = self._start(diagnostic.place)
         text = f"{diagnostic.kind}: {amount}{diagnostic.detail}{where}"
         return start + self._style.paint(cut(text, self._left(start)), "red")

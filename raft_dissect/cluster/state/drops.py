@@ -1,0 +1,102 @@
+"""Removes the conclusions that may rest on packets which the capture itself dropped.
+
+Invariant: silence counts only where the capture was complete. A fault that touches a drop stands only if the capture
+was also complete for a long stretch of it. Refusals, exits and ICMP errors were seen directly, and always stand.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import thresholds
+from raft_dissect.cluster.facts import LeaderUnknown
+from raft_dissect.values import Place
+
+if TYPE_CHECKING:
+    from collections.abc import Iterable, Iterator
+
+    from raft_dissect.cluster.facts import Absence, Backlog, ClusterFacts, LinkFault
+    from raft_dissect.cluster.network.evidence import Evidence
+
+_FROM_SILENCE = ("unanswered", "unacknowledged", "untaken", "unresolved")
+"""Kinds of `Unreached` that a single dropped response can cause or prolong."""
+
+
+def without_dropped_responses(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Return the facts without the unanswered requests whose responses may have been dropped."""
+    unreached = (
+        sign
+        for sign in facts.unreached
+        if sign.kind not in _FROM_SILENCE or _observed(sign.place, sign.ended or sign.last, evidence)
+    )
+    silences = []
+    for silence in facts.silences:
+        last = silence.ended or evidence.end
+        first = min(Place(last.time_ns - round(silence.seconds * 1e9), 0), silence.place)
+        if observed := _observed(first, last, evidence):
+            seconds = min(silence.seconds, (observed[1].time_ns - observed[0].time_ns) / 1e9)
+            silences.append(silence._replace(seconds=seconds))
+    return facts._replace(unreached=tuple(unreached), silences=tuple(silences))
+
+
+def observed_faults(faults: Iterable[LinkFault], evidence: Evidence) -> tuple[LinkFault, ...]:
+    """Return the link faults that drops cannot explain."""
+    return tuple(fault for fault in faults if fault.kind == "rejected" or _observed(fault.place, fault.last, evidence))
+
+
+def observed_absences(absences: Iterable[Absence], evidence: Evidence) -> Iterator[Absence]:
+    """Yield the absences that drops cannot explain, each limited to the time in which it was observed."""
+    for absence in absences:
+        period = absence.begun, absence.ended or evidence.end
+        if absence.evidence in ("refused", "exited"):
+            yield absence
+        elif observed := _observed(*period, evidence):
+            first, last = observed
+            # A server counts as active throughout a hole in its stream, so one that hung would seem to be cut off.
+            is_unclear = (absence.kind, absence.evidence) == ("cut_off", "silence") and observed != period
+            kind = "unresponsive" if is_unclear else absence.kind
+            yield absence._replace(
+                kind=kind, place=max(absence.place, first), begun=first, ended=absence.ended and last
+            )
+
+
+def is_blind(evidence: Evidence) -> bool:
+    """Whether the capture dropped packets in its last seconds, so that it cannot show the present state."""
+    end_ns = evidence.end.time_ns
+    return evidence.has_drops and evidence.drops.within(end_ns - thresholds.HUNG_NS, end_ns) is not None
+
+
+def observed_backlogs(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
+    """Yield the lagging followers; after a recent drop, only those that were seen to reject entries."""
+    is_complete = not is_blind(evidence)
+    rejecting = {catch_up.follower for catch_up in facts.catch_ups if catch_up.finished is None}
+    return (backlog for backlog in facts.backlogs if is_complete or backlog.follower in rejecting)
+
+
+def with_observed_leaderless(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
+    """Return the facts with the times in which the leader's messages may have been dropped in `leader_unknown`."""
+    leaderless = []
+    unknown = [
+        gap if _observed(gap.first, gap.last, evidence) else gap._replace(cause="dropped")
+        for gap in facts.leader_unknown
+    ]
+    for gap in facts.leaderless:
+        observed = _observed(gap.first, gap.last, evidence)
+        if observed is None:
+            unknown.append(LeaderUnknown(gap.first, gap.last, "dropped"))
+        else:
+            last = gap.last if gap.ended_by == "capture_end" else observed[1]
+            leaderless.append(gap._replace(first=observed[0], last=last))
+    return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(sorted(unknown)))
+
+
+def _observed(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Place] | None:
+    """Trim a period to its first and last long stretch without drops; None if it has drops and no such stretch."""
+    if not evidence.drops.within(first.time_ns, last.time_ns):
+        return first, last
+    complete = (
+        (max(gap.since or first, first), min(gap.until or last, last))
+        for gap in evidence.drops.gaps(first.time_ns, last.time_ns)
+    )
+    long = [(since, until) for since, until in complete if until.time_ns - since.time_ns >= thresholds.HUNG_NS]
+    return (long[0][0], long[-1][1]) if long else None

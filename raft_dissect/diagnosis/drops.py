@@ -1,0 +1,31 @@
+"""Withholds the findings that a capture's own drops can cause. `cluster/state/drops.py` does the same for the facts."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster.thresholds import FOLLOWING_NS
+
+if TYPE_CHECKING:
+    from raft_dissect.cluster.network.evidence import Evidence
+    from raft_dissect.diagnosis.findings import Finding
+
+_FROM_MISSING_PACKETS = frozenset(
+    {
+        *("blocking_statement", "long_wait", "stale_clients", "handshakes_stalled", "connection_pileup"),
+        *("server_stalls", "slow_leader_disk", "slow_disks", "slow_follower", "distant_servers", "slow_network"),
+        *("slow_catch_up", "failed_snapshots", "failed_transfer", "election_storm", "vain_candidate", "slow_votes"),
+        *("former_member", "unseen_voters", "one_sided"),
+    }
+)
+"""Kinds that rest on a response that is late or missing."""
+
+
+def may_be_artifact(finding: Finding, evidence: Evidence) -> bool:
+    """Whether the capture dropped packets at the time of a finding that rests on missing packets."""
+    if finding.kind not in _FROM_MISSING_PACKETS:
+        return False
+    places = (*finding.evidence, *filter(None, [finding.ended]))
+    first_ns = min(places).time_ns if places else 0
+    last_ns = max(places, default=evidence.end).time_ns
+    return evidence.drops.within(first_ns - FOLLOWING_NS, last_ns + FOLLOWING_NS) is not None
