@@ -145,7 +145,7 @@ class CaptureWriter:
             try:
                 self._put(record)
             except OSError as error:
-                return self._give_up(error)
+                return self._suspend(error)
         return None
 
     def pass_time(self, time_ns: int) -> str | None:
