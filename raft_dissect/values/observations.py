@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect.util.addresses import split
 from raft_dissect.util.percentiles import Histogram
+from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.activity import PAUSE_NS, Activity, Timeline
 from raft_dissect.values.client_activity import ClientActivity
 from raft_dissect.values.hardware import HardwareAddresses
@@ -297,11 +298,15 @@ class Connections:
         found = [self._round_trips, *(connection.round_trips for connection in self.open)]
         return [histogram for histogram in found if histogram is not None]
 
-    def ended(self, since_ns: int) -> list[End]:
-        """Return the connection ends since `since_ns`, and the last one before it. Brief connections are excluded."""
+    def ended(self, since_ns: int, until_ns: int = NEVER_NS) -> list[End]:
+        """Return the connection ends since `since_ns`, and the last one before it. Brief connections are excluded.
+
+        Ends after `until_ns` may be left out, which keeps the cost independent of the length of the capture.
+        """
         self._reduce()
         ending = [connection.end for connection in self.open if connection.end and not connection.is_brief]
-        return sorted(self.ends[max(bisect_left(self.ends, ((since_ns,),)) - 1, 0) :] + ending)
+        first, last = bisect_left(self.ends, ((since_ns,),)), bisect_left(self.ends, ((until_ns + 1,),))
+        return sorted(self.ends[max(first - 1, 0) : last] + ending)
 
     def forget(self, before_ns: int) -> None:
         """Drop everything that ended before `before_ns`."""

@@ -231,7 +231,8 @@ class _Server:
         if evidence.at_port(name, "refused").within(*around):
             return True
         links = (link for link in evidence.links(name) if self._name not in (link.sender, link.receiver))
-        ends = (end for link in links for end in link.connections.ended(place.time_ns - _SAME_MOMENT_NS))
+        moment = place.time_ns - _SAME_MOMENT_NS, place.time_ns + _SAME_MOMENT_NS
+        ends = (end for link in links for end in link.connections.ended(*moment))
         return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
 
     def _is_behind_proxy(self, since: Place, gap: Gap) -> bool:
@@ -251,7 +252,9 @@ class _Server:
 
     def _is_watched(self, begun: Place, gap: Gap) -> bool:
         """Whether the capture shows or would show a restart. A restarted server may contact no captured host."""
-        evidence, until = self._evidence, gap.until or self._evidence.end
+        if gap.until is not None:
+            return True
+        evidence, until = self._evidence, self._evidence.end
         leaderless_ns = sum(
             min(interval.last, until).time_ns - max(interval.first, begun).time_ns
             for interval in self._facts.leaderless[
@@ -260,8 +263,7 @@ class _Server:
             if interval.first < until
         )
         return (
-            gap.until is not None
-            or until.time_ns - begun.time_ns <= thresholds.BLOCKED_NS + leaderless_ns
+            until.time_ns - begun.time_ns <= thresholds.BLOCKED_NS + leaderless_ns
             or (not evidence.sees_tcp and self._is_at_its_leader)
             or any(map(is_loopback, evidence.hosts(self._name)))
             or evidence.at_port(self._name, "brief").within(begun.time_ns, until.time_ns) is not None

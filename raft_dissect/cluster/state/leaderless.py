@@ -11,13 +11,14 @@ from raft_dissect.cluster.state.links import is_lossy
 from raft_dissect.cluster.state.quorum import quorum
 
 if TYPE_CHECKING:
-    from raft_dissect.cluster.facts import ClusterFacts, Leaderless, ServerName
+    from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
 
 
 def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | None = None) -> ClusterFacts:
     """Assign each period without a visible leader to `leaderless` or `leader_unknown`; `last` is the latest one."""
-    hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap) or _is_stall(facts, gap)]
+    own = _absences_of_observers(facts)
+    hidden = [gap for gap in facts.leaderless if _observer_was_missing(facts, gap, own) or _is_stall(facts, gap)]
     verdict = None
     if last is not None and last.ended_by == "capture_end":
         verdict = _no_connected_quorum(facts, last, evidence) or _verdict(facts, last)
@@ -33,16 +34,20 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
     return facts._replace(leaderless=tuple(leaderless), leader_unknown=tuple(sorted(unknown)))
 
 
-def _observer_was_missing(facts: ClusterFacts, gap: Leaderless) -> bool:
+def _absences_of_observers(facts: ClusterFacts) -> list[Absence]:
+    """The absences that may have blinded the capture."""
+    observers = _observers(facts)
+    return [absence for absence in facts.absences if absence.server in observers or absence.evidence == "isolated"]
+
+
+def _observer_was_missing(facts: ClusterFacts, gap: Leaderless, absences: list[Absence]) -> bool:
     """Whether the capturing server itself had failed, so that the other servers may have had a leader."""
     before = facts.leader_at(gap.first)
     is_brief = gap.last.time_ns - gap.first.time_ns <= facts.election_timeout_seconds * 2e9
-    observers = _observers(facts)
-    if before is not None and (is_brief or facts.vantage is None):
-        observers -= {before.leader}
+    exempt = before.leader if before is not None and (is_brief or facts.vantage is None) else None
     was_missing = any(
-        absence.overlaps(gap.first, gap.last) and (absence.server in observers or absence.evidence == "isolated")
-        for absence in facts.absences
+        absence.overlaps(gap.first, gap.last) and (absence.server != exempt or absence.evidence == "isolated")
+        for absence in absences
     )
     return was_missing and not _others_kept_campaigning(facts, gap)
 
@@ -145,7 +150,8 @@ def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
 def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
     """Return True if no leader is possible at the end, False if that cannot be seen, None if absences do not decide."""
     members = quorum(facts, gap.last)
-    if _observer_was_missing(facts, gap) or not facts.confirmed or _is_flooded(facts, gap):
+    is_blind = _observer_was_missing(facts, gap, _absences_of_observers(facts))
+    if is_blind or not facts.confirmed or _is_flooded(facts, gap):
         return False
     if not members.all_vote and not _is_witnessed(facts, gap):
         return False

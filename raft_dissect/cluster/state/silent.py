@@ -130,7 +130,7 @@ class _Server:
         return any(
             end.by_client == (link.sender == self._name) and 0 <= end.place.time_ns - last.time_ns <= thresholds.HUNG_NS
             for link in self._evidence.links(self._name)
-            for end in link.connections.ended(last.time_ns)
+            for end in link.connections.ended(last.time_ns, last.time_ns + thresholds.HUNG_NS)
         )
 
     def _was_replaced(self, last: Place, idle: Gap | None) -> bool:
