@@ -26,16 +26,17 @@ _TOLD = 20
 """Events of one kind about the same servers that are told before others are counted."""
 _PAUSE_NS = 600_000_000_000
 """Nanoseconds without any after which they are told again."""
-_LASTING_NS = 10_000_000_000
+LASTING_NS = 10_000_000_000
 """Nanoseconds after which a loss is told, however many there were before."""
 _MINUTE_NS = 60_000_000_000
 _MINUTES = 10
 """Minutes of which each has a count of its own; after them ten have one together."""
-_RETURNS = {
+RECOVERIES = {
     **dict.fromkeys(("leader", "leader_returned"), "leader_ended"),
     **{name: BEGINNINGS[name] for name in ("quorum_back", "server_back", "follower_returned")},
 }
 """By the events that make up for a loss, the loss."""
+LOSSES = frozenset(RECOVERIES.values())
 _ALIKE = ("kind", *SUBJECTS)
 """Attributes of facts that tell which events are alike."""
 
@@ -109,15 +110,15 @@ class Folding:
         is_new = self._is_new(alike, event.place)
         if event.kind == "leader" and isinstance(event.fact, Leadership):
             self._terms[event.cluster] = max(event.fact.term, self._terms.get(event.cluster, 0))
-        if event.kind in _RETURNS:
-            loss = self._losses.pop(_topic(event), None)
-            if loss is not None and event.place.time_ns - loss.event.place.time_ns >= _LASTING_NS:
+        if event.kind in RECOVERIES:
+            loss = self._losses.pop(topic_of(event), None)
+            if loss is not None and event.place.time_ns - loss.event.place.time_ns >= LASTING_NS:
                 yield from () if loss.is_told else (loss.event,)
                 is_new = True
             elif loss is not None and not loss.is_told:
                 self._count(loss.event.kind, loss.event.place)
-        elif event.kind in _RETURNS.values() and not self._is_followed(event):
-            loss = self._losses.setdefault(_topic(event), _Loss(event, is_new))
+        elif event.kind in LOSSES and not self._is_followed(event):
+            loss = self._losses.setdefault(topic_of(event), _Loss(event, is_new))
             if loss.event is event and not is_new:
                 return  # it is told if it lasts
         if is_new:
@@ -127,7 +128,7 @@ class Folding:
 
     def due_ns(self) -> int:
         """When `pass_to` will have something to tell, if nothing happens before."""
-        due = [loss.event.place.time_ns + _LASTING_NS for loss in self._losses.values() if not loss.is_told]
+        due = [loss.event.place.time_ns + LASTING_NS for loss in self._losses.values() if not loss.is_told]
         if self._counted is not None:
             due.append(self._counted.time_ns)
         return min(due, default=NEVER_NS)
@@ -135,7 +136,7 @@ class Folding:
     def pass_to(self, now_ns: int, *, is_over: bool = False) -> Iterator[ClusterEvent | Repetitions]:
         """What there is to tell when time has passed; when it `is_over`, also what would have waited."""
         for topic, loss in list(self._losses.items()):
-            if not loss.is_told and (is_over or now_ns - loss.event.place.time_ns >= _LASTING_NS):
+            if not loss.is_told and (is_over or now_ns - loss.event.place.time_ns >= LASTING_NS):
                 self._losses[topic] = loss._replace(is_told=True)
                 yield loss.event
         counted = self._counted
@@ -177,8 +178,8 @@ def _subject_of(fact: type) -> Callable[[object], object]:
     return attrgetter(*names) if names else type
 
 
-def _topic(event: ClusterEvent) -> tuple[object, ...]:
+def topic_of(event: ClusterEvent) -> tuple[object, ...]:
     """What is lost with an event, or there again."""
     fact = event.fact
     about = None if isinstance(fact, Leadership) else getattr(fact, "follower", getattr(fact, "server", None))
-    return _RETURNS.get(event.kind, event.kind), event.cluster, about
+    return RECOVERIES.get(event.kind, event.kind), event.cluster, about

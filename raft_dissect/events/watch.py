@@ -12,6 +12,7 @@ from raft_dissect.events.finished import Finished
 from raft_dissect.events.kinds import ClusterEvent
 from raft_dissect.events.missing import Missing
 from raft_dissect.events.pace import Pace
+from raft_dissect.events.throttle import Throttle
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import Diagnostic
 from raft_dissect.wire import table
@@ -62,7 +63,8 @@ class Analyses(Protocol):
 class _Cluster:
     """What was known of one cluster at the last look."""
 
-    def __init__(self, since_ns: int) -> None:
+    def __init__(self, analysis: Analysis, since_ns: int) -> None:
+        self.throttle = Throttle(analysis.leaders)
         self.since_ns = since_ns
         self.asked = 0
         self.changed_ns = 0
@@ -125,17 +127,21 @@ class Watch:
         """Before this time a look finds nothing, if nothing comes but what the same servers go on to say."""
         if self._waiting or not self._clusters:
             return 0
-        for analysis in self._analyses.present():
-            known = self._clusters.get(analysis)
-            if known is None or known.asked != analysis.asked:
-                return 0
         return min(self._pace.silent_from_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
 
     def _pending_ns(self) -> int:
         """When to look at what is open, though nothing came but steady traffic."""
-        diagnosis_ns = min(map(self._diagnosis_ns, self._clusters.values()), default=NEVER_NS)
-        looks = () if self._pace.was_calm else map(self._next_look_ns, self._clusters.values())
-        return min([diagnosis_ns, *looks])
+        due_ns = NEVER_NS
+        for analysis in self._analyses.present():
+            known = self._clusters.get(analysis)
+            if known is None:
+                return 0
+            if known.asked != analysis.asked:
+                due_ns = min(due_ns, known.throttle.until_ns())
+            elif not self._pace.was_calm:
+                due_ns = min(due_ns, max(self._next_look_ns(known), known.throttle.until_ns()))
+            due_ns = min(due_ns, self._diagnosis_ns(known))
+        return due_ns
 
     def _next_look_ns(self, known: _Cluster) -> int:
         """What time decides it decides soon: the longer nothing has changed, the less is left to find."""
@@ -150,14 +156,18 @@ class Watch:
         analyses = self._analyses.present()
         is_calm, is_told = self._pace.is_calm(now_ns), bool(self._waiting)
         for number, analysis in enumerate(analyses):
-            known = self._clusters.get(analysis) or self._clusters.setdefault(analysis, _Cluster(now_ns))
+            known = self._clusters.get(analysis) or self._clusters.setdefault(analysis, _Cluster(analysis, now_ns))
             if len(analyses) > 1 and now_ns - known.since_ns < _JOINING_NS:
+                continue
+            if now_ns < known.throttle.until_ns() and not is_last:
                 continue
             if analysis.asked != known.asked:
                 known.asked, known.changed_ns = analysis.asked, now_ns
             elif not is_told and (is_calm or now_ns < self._next_look_ns(known)):
                 continue
-            self._waiting += self._look(analysis, known, now_ns, number)
+            events = sorted(self._look(analysis, known, now_ns, number), key=attrgetter("place"))
+            known.throttle.record(now_ns, events)
+            self._waiting += events
             known.looked_ns, known.is_diagnosed = now_ns, False
         self._waiting += self._diagnose(analyses, now_ns, is_last=is_last)
         for arrival in arriving:

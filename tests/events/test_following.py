@@ -36,7 +36,7 @@ def followed(path: Path) -> tuple[list[tuple[ClusterEvent, int]], int]:
             found += [(event, now_ns) for event in events]
             looks += 1
     end_ns = dissection.statistics.last_ns or 0
-    return found + [(event, end_ns) for event in watch.look(end_ns)], looks
+    return found + [(event, end_ns) for event in watch.look(end_ns, is_last=True)], looks
 
 
 def troubled(seed: int) -> Script:

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
-from raft_dissect.events import Watch
+from raft_dissect.events import Watch, throttle
 from raft_dissect.events.watch import BEAT_NS
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.storms import storm
@@ -15,6 +15,8 @@ from tests.support.drive.events import SECOND, told
 
 if TYPE_CHECKING:
     from types import FrameType
+
+    import pytest
 
     from tests.support.build.scripts import Script
 
@@ -39,7 +41,8 @@ def work(script: Script) -> list[int]:
     return calls
 
 
-def test_a_look_costs_the_same_after_a_hundred_elections_as_after_forty() -> None:
+def test_a_look_costs_the_same_after_a_hundred_elections_as_after_forty(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(throttle, "_BURST", 10_000)  # a delayed poll covers several elections
     calls = work(storm(120))
     assert max(calls[-10:]) < 1.1 * max(calls[40:50])
 

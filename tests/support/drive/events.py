@@ -29,7 +29,7 @@ def told(source: Source) -> list[tuple[ClusterEvent, int]]:
         if beat_ns is not None:
             found += [(event, beat_ns) for event in watch.look(beat_ns, dissection.arriving())]
     end_ns = dissection.statistics.last_ns or 0
-    return found + [(event, end_ns) for event in watch.look(end_ns)]
+    return found + [(event, end_ns) for event in watch.look(end_ns, is_last=True)]
 
 
 def events(source: Source) -> list[ClusterEvent]:

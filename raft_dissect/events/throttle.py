@@ -1,0 +1,61 @@
+"""Spaces out the polls of a cluster that produces events for minutes on end.
+
+A poll re-evaluates the state of every server, and that costs more than reading a second of Raft traffic. Under
+sustained churn nearly every tick would need one. The delay depends only on capture time and on the emitted events, so a
+file gives the same events as the interface that it was recorded from.
+"""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.events.folding import LASTING_NS, LOSSES, RECOVERIES, topic_of
+from raft_dissect.events.pace import PAUSE_NS
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.cluster.leadership.leaders import Leaders
+    from raft_dissect.events.kinds import ClusterEvent
+
+_BURST = 500
+"""Events that cause no delay, even if they occur at once. The allowance refills by one event per second."""
+_DELAY_PER_EVENT_NS = SECOND_NS // 10
+"""Each event beyond the allowance adds this much time between polls."""
+_MAX_DELAY_NS = 10 * SECOND_NS
+
+
+class Throttle:
+    """A leaky bucket of one cluster's events, which delays polls while it overflows."""
+
+    def __init__(self, leaders: Leaders) -> None:
+        self._leaders = leaders
+        self._level = 0.0
+        self._polled_ns = 0
+        self._until_ns = 0
+        self._losses: dict[tuple[object, ...], int] = {}
+        """For each loss without a recovery, the time at which `Folding` will show it as lasting."""
+
+    def record(self, now_ns: int, events: Sequence[ClusterEvent]) -> None:
+        """Record a poll and its events, in capture order."""
+        drained = max(now_ns - self._polled_ns, 0) / SECOND_NS
+        self._level = min(max(self._level - drained, 0) + len(events), _BURST + _MAX_DELAY_NS / _DELAY_PER_EVENT_NS)
+        self._polled_ns, self._until_ns = now_ns, 0
+        for event in events:
+            if event.kind in LOSSES:
+                self._losses.setdefault(topic_of(event), event.place.time_ns + LASTING_NS)
+            elif event.kind in RECOVERIES:
+                self._losses.pop(topic_of(event), None)
+        self._losses = {topic: due_ns for topic, due_ns in self._losses.items() if due_ns > now_ns}
+        if self._level > _BURST:
+            # A recovery must be known before its loss is shown as lasting.
+            self._until_ns = min([now_ns + round((self._level - _BURST) * _DELAY_PER_EVENT_NS), *self._losses.values()])
+
+    def until_ns(self) -> int:
+        """Return the time before which no poll is made; 0 if polls are not delayed.
+
+        The delay ends as soon as the leader is silent, because only a poll during that silence reports it.
+        """
+        leader = self._leaders.latest() if self._until_ns else None
+        return 0 if leader is None else min(self._until_ns, leader.last_ns + PAUSE_NS)

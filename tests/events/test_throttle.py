@@ -1,0 +1,92 @@
+"""Under sustained churn, polls are spaced out. Events are then up to ten seconds late, but none is lost."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.dissection import Dissection
+from raft_dissect.events import Watch
+from raft_dissect.events.following import Following
+from raft_dissect.events.watch import BEAT_NS
+from tests.support.build.capture_files import pcap
+from tests.support.build.scripts import SPARE, VOTER, Script, change
+from tests.support.drive.events import SECOND, told
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+    from pathlib import Path
+
+    from raft_dissect.events import ClusterEvent
+
+
+def churn(changes: int, interval_ms: int = 10) -> Script:
+    """Server 3 changes its role repeatedly. Each change is two events: its proposal and its commit."""
+    script = Script()
+    for number in range(changes):
+        fields = {"term": 2, "prev_log_term": 2, "prev_log_index": number + 1, "leader_commit": number + 1}
+        entry = change(2, {1: VOTER, 2: VOTER, 3: VOTER if number % 2 else SPARE})
+        script.wait(interval_ms).say(1, 2, "AppendEntries", fields, entries=[entry]).result(2, 1, 2, number + 2)
+    return script
+
+
+def heartbeats(script: Script, seconds: float, *, answered: bool = True) -> Script:
+    for _ in range(round(2 * seconds)):
+        script.wait(500).append(1, 2, 2, (2, 1))
+        if answered:
+            script.result(2, 1, 2, 1)
+    return script
+
+
+def polls(path: Path) -> Iterator[tuple[int, list[ClusterEvent]]]:
+    """Poll as the `events` command does."""
+    dissection, clusters = Dissection(path), Clusters(Analysis)
+    watch = Watch(clusters)
+    following = Following(clusters, watch, dissection)
+    for batch, beat_ns in dissection.beats(BEAT_NS, together=True):
+        yield from following.take(batch, beat_ns)
+    end_ns = dissection.statistics.last_ns or 0
+    yield end_ns, watch.look(end_ns, is_last=True)
+
+
+def delays(script: Script, kind: str) -> list[int]:
+    return [now_ns - event.place.time_ns for event, now_ns in told(script.packets()) if event.kind == kind]
+
+
+def test_the_first_five_hundred_events_are_not_delayed() -> None:
+    assert max(delays(churn(245), "configuration")) <= BEAT_NS
+
+
+def test_sustained_churn_is_polled_every_ten_seconds_and_loses_no_event(tmp_path: Path) -> None:
+    path = tmp_path / "churn.pcap"
+    path.write_bytes(pcap(*churn(500, 200).packets()))
+    found = [(event, now_ns) for now_ns, events in polls(path) for event in events if event.kind == "configuration"]
+    assert len(found) == 500
+    assert max(now_ns - event.place.time_ns for event, now_ns in found) <= 10 * SECOND + BEAT_NS
+    assert len({now_ns for _, now_ns in found[-150:]}) <= 5  # in 30 seconds
+
+
+def test_a_brief_silence_of_the_leader_is_reported_during_churn() -> None:
+    script = heartbeats(heartbeats(churn(330), 1).wait(2500), 15)
+    (delay,) = delays(script, "leader_ended")
+    assert delay <= 2 * SECOND
+
+
+def test_events_are_prompt_again_after_the_churn() -> None:
+    script = heartbeats(heartbeats(churn(330), 110), 4, answered=False)
+    (delay,) = delays(script, "follower_silent")
+    assert delay <= SECOND
+
+
+def test_a_recovery_is_emitted_before_its_loss_counts_as_lasting() -> None:
+    """Otherwise the text output would show a brief outage, and fold its end away."""
+    script = heartbeats(heartbeats(churn(330), 11, answered=False), 15)
+    found = {event.kind: (event.place.time_ns, now_ns) for event, now_ns in told(script.packets())}
+    assert found["follower_returned"][1] <= found["follower_silent"][0] + 10 * SECOND + BEAT_NS
+
+
+def test_skipping_ticks_does_not_change_when_events_are_emitted(tmp_path: Path) -> None:
+    script = heartbeats(heartbeats(churn(330), 30).kill(2).wait(3000), 30)
+    path = tmp_path / "churn.pcap"
+    path.write_bytes(pcap(*script.packets()))
+    assert [(event, now_ns) for now_ns, events in polls(path) for event in events] == told(path)
