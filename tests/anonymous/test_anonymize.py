@@ -1,4 +1,4 @@
-"""An anonymized capture says the same as the original but for the names, and holds none of its words."""
+"""An anonymized capture gives the same results as the original, except for names, and contains none of its text."""
 
 from __future__ import annotations
 
@@ -40,13 +40,13 @@ FILES = [
     SITUATIONS / "tls-unplugged.pcap",
     SITUATIONS / "unplugged-same-network.pcap",
 ]
-"""Host names, IPv6, cut packets, two lineages, HTTP; a configuration that changes, ICMP errors, TLS, ARP requests."""
+"""Covers host names, IPv6, truncation, two lineages, HTTP, membership changes, ICMP errors, TLS and ARP."""
 FILES = [*sorted({*PCAPS.glob("*.pcap"), *SITUATIONS.glob("*.pcap")})] if EVERY else FILES
 
 
 @pytest.fixture(scope="module")
 def anonymized(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Path], Path]:
-    """Makes a file of another, once for all tests, in its format whatever it is called."""
+    """Anonymizes a capture once for all tests, in the format of the original regardless of its suffix."""
     folder = tmp_path_factory.mktemp("anonymized")
 
     @cache
@@ -60,7 +60,7 @@ def anonymized(tmp_path_factory: pytest.TempPathFactory) -> Callable[[Path], Pat
 
 
 def one_worker(files: Iterable[Path]) -> list[ParameterSet]:
-    """All tests of a file on one worker, as they need the same file made of it."""
+    """Keep all tests of a capture on one worker, because they share its anonymized copy."""
     return [pytest.param(file, id=file.name, marks=pytest.mark.xdist_group(file.name)) for file in files]
 
 
@@ -75,7 +75,7 @@ def packets(file: Path) -> list[Packet]:
 
 
 def addresses(file: Path) -> set[str]:
-    """What servers of a capture advertise, and the hosts that its packets come from."""
+    """The addresses that the servers of a capture advertise, and the source hosts of its packets."""
     servers = [server for cluster in json.loads(report(file))["clusters"] for server in cluster["servers"]]
     advertised = {re.sub(r":\d+$", "", address) for server in servers for address in server["addresses"]}
     hosts = {host for server in servers for host in (server["host"], server["name"]) if isinstance(host, str)}
@@ -83,7 +83,7 @@ def addresses(file: Path) -> set[str]:
 
 
 def without(text: str, names: set[str]) -> str:
-    """A text with a sign for each name, so that only the names may differ."""
+    """Replace each name with a placeholder, so that texts can be compared regardless of names."""
     for name in sorted(names, key=len, reverse=True):
         text = re.sub(rf"(?<![\w.:]){re.escape(name)}(?![\w.])", "NAME", text)
     return text
@@ -103,13 +103,13 @@ def test_reports_differ_only_in_names(file: Path, anonymized: Callable[[Path], P
 
 
 def _hosts_hidden(text: str) -> str:
-    """Hosts beside servers, such as clients and routers, that only some outputs name."""
+    """Hosts other than servers, such as clients and routers, which only some outputs name."""
     return re.sub(r"\d+\.\d+\.\d+\.\d+|\[[0-9a-f:]+\]", "HOST", text)
 
 
 @pytest.mark.parametrize("file", one_worker([*FILES, REPLACED, WHO_WRITES, CLIENTS]))
-def test_no_text_that_was_sent_is_left(file: Path, anonymized: Callable[[Path], Path]) -> None:
-    """Only what packets carry counts: numbers in headers may look like a few letters."""
+def test_no_text_from_the_original_remains(file: Path, anonymized: Callable[[Path], Path]) -> None:
+    """Only payloads count, because numbers in headers can look like a few letters."""
     words = {word for data in carried(file) for word in re.findall(rb"[A-Za-z0-9_./:-]{6,}", data)}
     left = b"\n".join(carried(anonymized(file)))
     standard = (b"HTTP/1", b"1.1", b"x" * 6, b"SQLite", b"format", b"sqlite_", b"coalesce")
@@ -125,7 +125,7 @@ def carried(file: Path) -> Iterator[bytes]:
 
 
 @pytest.mark.parametrize("file", one_worker([PCAPS / "dq1-dqlite-1.18.6.pcap", WHO_WRITES, *ODD_SCHEMAS]))
-def test_writes_are_told_of_tables_with_other_names(file: Path, anonymized: Callable[[Path], Path]) -> None:
+def test_writes_are_reported_under_pseudonymous_table_names(file: Path, anonymized: Callable[[Path], Path]) -> None:
     before, after = (json.loads(report(one))["clusters"][0].pop("writes") for one in (file, anonymized(file)))
     assert len(before) > 1
     for old, new in zip(before, after, strict=True):
@@ -138,7 +138,7 @@ def test_writes_are_told_of_tables_with_other_names(file: Path, anonymized: Call
 
 
 @pytest.mark.parametrize("file", one_worker([CLIENTS]))
-def test_statements_read_alike_and_take_as_long(file: Path, anonymized: Callable[[Path], Path]) -> None:
+def test_statements_keep_their_structure_and_latency(file: Path, anonymized: Callable[[Path], Path]) -> None:
     files = (file, anonymized(file))
     before, after = (run("sql", "--top", "--limit", "0", "--values", str(one)).out for one in files)
     assert "SELECT node_id, role FROM nodes_roles" in before
@@ -163,14 +163,14 @@ def _of_one_file(fact: dict[str, object]) -> dict[str, object]:
 
 @pytest.fixture(scope="module", name="wrapped")
 def wrapped_file(tmp_path_factory: pytest.TempPathFactory) -> str:
-    """A capture of which only tshark knows the link type."""
+    """A capture with a link type that only tshark supports."""
     path: Path = tmp_path_factory.mktemp("wrapped") / "nflog.pcap"
     path.write_bytes(pcap_header(link=239) + b"".join(pcap_record(nflog(packet)) for packet in HEALTHY))
     return str(path)
 
 
 @needs_tshark
-def test_what_only_tshark_can_unwrap_is_written_without_its_wrapping(wrapped: str, tmp_path: Path) -> None:
+def test_encapsulation_that_needs_tshark_is_removed(wrapped: str, tmp_path: Path) -> None:
     out = str(tmp_path / "out.pcapng")
     assert run("anonymize", wrapped, out).code == 0
     before, after = (run("messages", "--json", file).records for file in (wrapped, out))
@@ -178,7 +178,7 @@ def test_what_only_tshark_can_unwrap_is_written_without_its_wrapping(wrapped: st
     assert [[one[key] for key in keys] for one in before] == [[one[key] for key in keys] for one in after] != []
 
 
-def test_without_tshark_no_capture_is_written_of_which_nothing_is_left(wrapped: str, tmp_path: Path) -> None:
+def test_without_tshark_an_unreadable_capture_is_not_written(wrapped: str, tmp_path: Path) -> None:
     out = tmp_path / "out.pcapng"
     done = run("anonymize", wrapped, str(out), env=NOWHERE)
     assert (done.code, done.out, out.exists()) == (4, "", False)
@@ -194,7 +194,7 @@ def test_packets_keep_their_lengths_and_times(file: Path, anonymized: Callable[[
 
 
 @needs_tshark
-def test_checksums_are_right_where_they_were(anonymized: Callable[[Path], Path]) -> None:
+def test_valid_checksums_stay_valid(anonymized: Callable[[Path], Path]) -> None:
     out = anonymized(PCAPS / "s1-canon-0.18.1.pcap")
     options = ("-o", "tcp.check_checksum:TRUE", "-o", "ip.check_checksum:TRUE", "-T", "fields")
     fields = ("-e", "tcp.checksum.status", "-e", "ip.checksum.status")
@@ -203,7 +203,7 @@ def test_checksums_are_right_where_they_were(anonymized: Callable[[Path], Path])
     assert [new for old, new in pairs if "0" in new.split("\t") and "0" not in old.split("\t")] == []
 
 
-def test_comments_and_secrets_are_left_out(tmp_path: Path) -> None:
+def test_comments_and_secrets_are_removed(tmp_path: Path) -> None:
     file = PCAPS / "tls13-cowsql-0.22.1.dsb.pcapng"
     assert b"CLIENT_" in file.read_bytes()
     out = tmp_path / "out.pcapng"
@@ -214,12 +214,12 @@ def test_comments_and_secrets_are_left_out(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("source", "target"), [("-", "out.pcap"), ("s1-canon-0.18.1.pcap", "out.txt")])
-def test_wrong_usage_is_refused_before_anything_is_read(source: str, target: str, tmp_path: Path) -> None:
+def test_bad_usage_is_refused_before_reading(source: str, target: str, tmp_path: Path) -> None:
     done = run("anonymize", source, str(tmp_path / target))
     assert (done.code, done.out, len(done.err.splitlines())) == (2, "", 1)
 
 
-def test_nothing_is_written_over(tmp_path: Path) -> None:
+def test_no_file_is_overwritten(tmp_path: Path) -> None:
     out = tmp_path / "out.pcap"
     out.write_text("mine")
     assert run("anonymize", "s1-canon-0.18.1.pcap", str(out)).code == 2

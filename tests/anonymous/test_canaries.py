@@ -1,4 +1,4 @@
-"""Seeded random secrets go into every place that can hold one, and come out of no anonymized capture and no output."""
+"""Seeded random secrets are put wherever one can go, and appear in no anonymized capture and no output."""
 
 from __future__ import annotations
 
@@ -138,7 +138,7 @@ def test_no_secret_or_address_is_in_the_anonymized_file(planted: Planted, tmp_pa
 
 @pytest.mark.parametrize("damage", ["late start", "loss", "reordering", "snaplen"])
 def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, tmp_path: Path) -> None:
-    """Bytes from the middle of a message must not be taken for fields that are kept."""
+    """Bytes from the middle of a message must not be mistaken for fields that are kept."""
     chance = random.Random(planted.seed)
     packets = [packet for packet in read(planted.file) if getattr(packet, "link_type", None) == 1]
     if damage == "late start":
@@ -169,13 +169,13 @@ def values_in(outputs: dict[str, bytes], secret: Canaries) -> dict[str, list[str
     return {name: places for name, data in outputs.items() if (places := secret.found(data, "value"))}
 
 
-def test_no_value_is_in_any_output_without_asking(planted: Planted, tmp_path: Path) -> None:
+def test_no_output_has_a_value_by_default(planted: Planted, tmp_path: Path) -> None:
     assert values_in(outputs_of(planted.file, tmp_path), planted.secret) == {}
     assert planted.secret.found(run("sql", "--values", str(planted.file)).out.encode(), "value")
 
 
 @pytest.mark.parametrize("kind", canary_clients.FINDINGS)
-def test_no_output_of_a_finding_about_clients_has_a_value(kind: str, tmp_path: Path) -> None:
+def test_client_findings_have_no_value_in_any_format(kind: str, tmp_path: Path) -> None:
     secret, file = Canaries(0), tmp_path / "capture"
     sql = f"DELETE FROM t WHERE v IN (SELECT v FROM t WHERE w = '{secret.text('literal')}')"
     file.write_bytes(pcap(*canary_clients.troubled(kind, sql, secret)))
@@ -186,7 +186,7 @@ def test_no_output_of_a_finding_about_clients_has_a_value(kind: str, tmp_path: P
 
 
 @pytest.mark.parametrize("seed", SEEDS)
-def test_findings_quote_every_statement_without_its_values(seed: int) -> None:
+def test_findings_quote_statements_without_their_values(seed: int) -> None:
     """A finding quotes only one statement, of which only the start is kept."""
     secret = Canaries(seed)
     statements = [sql for sql, _ in (*canary_sql.writes(secret), *canary_sql.failures(secret))]

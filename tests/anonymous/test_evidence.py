@@ -1,4 +1,4 @@
-"""The evidence that the diagnosis rests on survives anonymization, with pseudonyms for its addresses."""
+"""The evidence for the diagnosis survives anonymization, with pseudonyms for its addresses."""
 
 from __future__ import annotations
 
@@ -59,7 +59,7 @@ def segments(file: Path) -> list[Segment]:
     return [segment for segment in found if isinstance(segment, Segment)]
 
 
-def test_tcp_keeps_window_timestamps_and_sack_behind_an_unknown_option(tmp_path: Path) -> None:
+def test_tcp_keeps_window_timestamps_and_sack_after_an_unknown_option(tmp_path: Path) -> None:
     known = b"\x08\x0a" + struct.pack(">II", 111, 222) + b"\x05\x0a" + struct.pack(">II", 333, 444)
     segment = tcp(CLIENT, SERVER, 5, 6, ACK, b"", b"\xfd\x04ab" + known)
     file = written([ethernet(ipv4(CLIENT.host, SERVER.host, segment))], tmp_path)
@@ -69,7 +69,7 @@ def test_tcp_keeps_window_timestamps_and_sack_behind_an_unknown_option(tmp_path:
 
 @pytest.mark.parametrize("order", [(0, 1, 2, 3, 4), (0, 2, 1, 4, 3), (3, 2, 1, 0, 4, 2)], ids=str)
 @pytest.mark.parametrize("has_syn", [True, False])
-def test_tls_keeps_its_record_headers_however_segments_cut_and_reorder_them(
+def test_tls_record_headers_survive_any_segmentation_and_reordering(
     order: tuple[int, ...], has_syn: bool, tmp_path: Path
 ) -> None:
     def stream(content: bytes) -> bytes:
@@ -144,7 +144,7 @@ def test_process_events_name_the_same_pseudonyms_as_the_packets(tmp_path: Path) 
     assert [secret for secret in (b"10.0.0.", b"fd00::1", b"lxd", b"4711") if secret in out.read_bytes()] == []
 
 
-def test_recording_of_a_process_lasts_as_long(tmp_path: Path) -> None:
+def test_process_recording_keeps_its_duration(tmp_path: Path) -> None:
     file = process_file(tmp_path)
     before, after = (
         json.loads(run("report", "--json", str(one)).out)["capture"] for one in (file, anonymized(file, tmp_path))
@@ -158,7 +158,7 @@ def test_pcap_output_warns_that_process_events_are_lost(tmp_path: Path) -> None:
     assert "process events were left out" in done.err
 
 
-def test_events_that_are_inferred_for_a_file_of_the_first_release_are_kept(tmp_path: Path) -> None:
+def test_inferred_events_of_a_first_release_file_are_kept(tmp_path: Path) -> None:
     file = tmp_path / "old.pcapng"
     packets = (ipv4(CLIENT.host, peer, tcp(CLIENT, SERVER, 1, 0, 8, b"data")) for peer in ("10.0.0.2", "10.0.0.3"))
     file.write_bytes(section() + interface(b"lxd[4711]") + b"".join(enhanced(packet, 1) for packet in packets))
@@ -178,14 +178,14 @@ def test_messages_after_a_malformed_handshake_survive(protocol: int, address: st
     assert b"hunter2" not in out.read_bytes()
 
 
-def test_common_errors_keep_their_fixed_words(tmp_path: Path) -> None:
+def test_common_errors_keep_their_fixed_text(tmp_path: Path) -> None:
     talk = Talk().fail("BEGIN", 5, "database is locked").fail("SELECT 1", 1, 'near "hunter2": syntax error')
     data = anonymized(written(talk.fail("SELECT 1", 1, "error hunter2").frames, tmp_path), tmp_path).read_bytes()
     for message in (b"database is locked\0", b'near "xxxxxxx": syntax error\0', b"\0xxxxxxxxxxxxx\0"):
         assert message in data
 
 
-def test_statement_that_the_snaplen_cut_keeps_its_beginning(tmp_path: Path) -> None:
+def test_truncated_statement_keeps_its_beginning(tmp_path: Path) -> None:
     talk = Talk().execute("DELETE FROM users WHERE token = 'hunter2hunter2hunter2'")
     out = anonymized(written(talk.frames, tmp_path, snaplen=112), tmp_path)
     assert "DELETE FROM" in run("sql", str(out)).out
@@ -193,7 +193,7 @@ def test_statement_that_the_snaplen_cut_keeps_its_beginning(tmp_path: Path) -> N
 
 
 @pytest.mark.parametrize("differs", [False, True])
-def test_copies_of_an_entry_differ_only_if_they_did(differs: bool, tmp_path: Path) -> None:
+def test_copies_of_an_entry_differ_only_if_the_originals_did(differs: bool, tmp_path: Path) -> None:
     """The second copy is in a message that has lost bytes of another entry."""
     frames = []
     for number, data in enumerate((b"a" * 64, (b"b" if differs else b"a") * 64)):

@@ -1,4 +1,4 @@
-"""An anonymized capture has its IP fragments where they were, and in them the same messages without their contents."""
+"""Anonymization keeps IP fragments in place, with the same messages but without their content."""
 
 from __future__ import annotations
 
@@ -35,14 +35,14 @@ def in_gre(frames: Iterable[bytes]) -> list[bytes]:
 
 
 def contradicting(frames: Sequence[bytes]) -> list[bytes]:
-    """One packet has a fragment twice, with another last byte."""
+    """One packet has a duplicate fragment with a different last byte."""
     first, *rest = cut(frames[4], 5, 400)
     other = first[:-1] + bytes([first[-1] ^ 1])
     return [*frames[:4], first, other, *rest, *frames[5:]]
 
 
 def damaged(frames: Sequence[bytes]) -> list[bytes]:
-    """One packet was damaged on its way and sent again; all have the checksums that they should."""
+    """One packet was corrupted in transit and retransmitted; all others have valid checksums."""
     right = [bytes(_summed(frame)) for frame in frames]
     wrong = right[4][:200] + bytes([right[4][200] ^ 1]) + right[4][201:]
     return fragments([*right[:4], wrong, *right[4:]], 400)
@@ -76,14 +76,14 @@ def anonymized(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def told(packets: Sequence[Packet]) -> tuple[object, ...]:
-    """What there is to know of packets: their messages and trouble with their places, and what was passed over."""
+    """The messages and diagnostics of some packets with their places, and the skipped packets."""
     result = captures.run(packets)
     messages = [(one.name, one.offset, one.place, one.header[:40], one.payload_length) for one in result.messages]
     return messages, [(one.kind, one.offset, one.size) for one in result.diagnostics], result.statistics.skipped
 
 
 @pytest.mark.parametrize("frames", CASES.values(), ids=list(CASES))
-def test_messages_in_fragments_stay(frames: list[bytes]) -> None:
+def test_messages_in_fragments_survive(frames: list[bytes]) -> None:
     packets = capture(frames)
     out = anonymized(packets)
     assert captures.run(packets).messages

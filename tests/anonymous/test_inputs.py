@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 INPUTS = TEST_DATA / "anonymize"
 CARD = 4111111111111111
 CARD_AS_ROW_ID = bytes.fromhex("87a6e18aaba3e347")
-"""As a varint of SQLite."""
+"""Encode a SQLite varint."""
 
 
 def limited(file: Path, out: Path) -> Outcome:
@@ -58,7 +58,7 @@ def test_secrets_are_removed(name: str, secrets: list[bytes], tmp_path: Path) ->
     assert [(secret in before, secret in after) for secret in secrets] == [(True, False)] * len(secrets)
 
 
-def test_solicited_node_addresses_are_those_of_the_new_target(tmp_path: Path) -> None:
+def test_solicited_node_addresses_match_the_pseudonymous_target(tmp_path: Path) -> None:
     frame = only_packet(anonymized(INPUTS / "solicited-node.pcap", tmp_path))
     suffix = frame[62:78][-3:]
     assert suffix != bytes.fromhex("5a6b7c")
@@ -66,7 +66,7 @@ def test_solicited_node_addresses_are_those_of_the_new_target(tmp_path: Path) ->
     assert frame[38:54] == ip_address("ff02::1:ff00:0").packed[:-3] + suffix
 
 
-def test_datagram_to_a_tunnel_port_that_is_no_tunnel_becomes_zeros(tmp_path: Path) -> None:
+def test_non_tunnel_datagram_to_a_tunnel_port_becomes_zeros(tmp_path: Path) -> None:
     file = INPUTS / "udp-6081.pcap"
     before, after = only_packet(file)[42:], only_packet(anonymized(file, tmp_path))[42:]
     assert after == bytes(len(before)) != before

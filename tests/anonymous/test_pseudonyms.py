@@ -1,4 +1,4 @@
-"""Pseudonyms keep what the diagnosis compares, and are never the original."""
+"""Pseudonyms preserve what the diagnosis compares, and never equal the original."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ def test_addresses_keep_length_order_and_network() -> None:
         (b"[::192.0.2.1]:9000", rb"(x{13}|\[::(?!192.0.2.1)[\d.]{9}\]):9000"),
     ],
 )
-def test_unusual_address_is_replaced_by_one_of_its_length(address: bytes, pattern: bytes) -> None:
+def test_unusual_address_is_replaced_by_one_of_the_same_length(address: bytes, pattern: bytes) -> None:
     assert re.fullmatch(pattern, pseudonyms(address)[0])
 
 
@@ -48,6 +48,6 @@ def test_names_are_not_swapped_when_there_are_too_few_pseudonyms() -> None:
     assert b"".join(new).islower()
 
 
-def test_addresses_that_every_network_has_are_kept() -> None:
+def test_well_known_addresses_are_kept() -> None:
     common = [b"127.0.0.1:9000", b"0.0.0.0:1", b"[::1]:9000", b"[::]:80", b"localhost:9000", b"1"]
     assert pseudonyms(*common) == common

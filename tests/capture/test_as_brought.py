@@ -1,6 +1,6 @@
-"""Captures as people bring them: through terminals and archives, from other programs, in parts or in a wrong order.
+"""Captures as users supply them: piped through terminals, archived, converted, split or merged out of order.
 
-Where something has to be done first, the message names the command; here it is run.
+Where a conversion is needed, the error names the command, and these tests run it.
 """
 
 from __future__ import annotations
@@ -31,10 +31,10 @@ if TYPE_CHECKING:
 
 FILE = "s9-canon0.18.1+cowsql0.22.1.pcap"
 MESSAGES = 739
-"""On the wire, by the servers' logs."""
+"""The number of messages on the wire, according to the servers' logs."""
 SOME = captures.packets(FILE)[:60]
 IN_THEM = 12
-"""Messages in these packets, by tshark."""
+"""The number of messages in these packets, according to tshark."""
 CAPTURE = pcap(*SOME)
 IN_PCAPNG = section() + interface() + b"".join(enhanced(one.data, one.time_ns // 1000) for one in SOME)
 BEFORE = b"""\
@@ -59,14 +59,14 @@ def by_terminal(data: bytes) -> bytes:
     ],
     ids=["pcap", "pcapng", "tcpdump's first words", "and its last ones", "before its last packets"],
 )
-def test_what_a_terminal_has_changed_is_undone(content: bytes, tmp_path: Path) -> None:
+def test_terminal_changes_are_undone(content: bytes, tmp_path: Path) -> None:
     path = tmp_path / "raft.pcap"
     path.write_bytes(by_terminal(content))
     assert read(path) == SOME
 
 
 class Pieces:
-    """A source that gives its bytes in pieces of these sizes, over and over."""
+    """A source that returns its bytes in pieces of these sizes, cyclically."""
 
     def __init__(self, data: bytes, sizes: list[int]) -> None:
         self.rest, self.sizes = data, cycle(sizes)
@@ -82,14 +82,14 @@ class Pieces:
     sizes=st.lists(st.integers(1, 20), min_size=1, max_size=5),
 )
 @few(100)
-def test_what_a_terminal_does_is_undone_whatever_the_bytes_are(parts: list[bytes], sizes: list[int]) -> None:
+def test_terminal_changes_are_undone_for_any_bytes(parts: list[bytes], sizes: list[int]) -> None:
     data = b"".join(parts)
     undone = FromTerminal(Pieces(by_terminal(data), sizes))
     assert b"".join(iter(lambda: undone.read(100), b"")) == data
 
 
-def test_packets_come_through_a_terminal_when_they_are_written() -> None:
-    """As from `docker exec -t SERVER tcpdump -U -w - | raft-dissect events -`: first tcpdump's words, then packets."""
+def test_packets_through_a_terminal_are_not_delayed() -> None:
+    """As with `docker exec -t SERVER tcpdump -U -w - | raft-dissect events -`: tcpdump's banner, then packets."""
     pieces = [BEFORE, CAPTURE[:24], *(CAPTURE[at : at + 90] for at in range(24, len(CAPTURE), 90))]
     with subprocess.Popen(
         [*COMMAND, "messages", "--json", "-"],
@@ -112,7 +112,7 @@ def test_packets_come_through_a_terminal_when_they_are_written() -> None:
 
 
 def test_a_capture_with_lines_of_text_in_it_is_not_changed(tmp_path: Path) -> None:
-    """All its line feeds are behind carriage returns, as in HTTP."""
+    """Every line feed in it follows a carriage return, as in HTTP."""
     texts = [packet(number)._replace(data=b"GET /" + b"\r\n" * 8, original_length=21) for number in range(1, 9)]
     texts = [one._replace(time_ns=1_000_000_000_000) for one in texts]
     assert pcap(*texts).count(b"\n") == pcap(*texts).count(b"\r\n") == 64
@@ -143,7 +143,7 @@ needs_programs = pytest.mark.skipif(not all(map(shutil.which, PROGRAMS)), reason
 
 @needs_programs
 @pytest.mark.parametrize("make", MADE.values(), ids=list(MADE))
-def test_the_command_that_is_named_makes_a_capture(make: str, tmp_path: Path) -> None:
+def test_the_suggested_command_produces_a_capture(make: str, tmp_path: Path) -> None:
     (tmp_path / "good.pcap").write_bytes(CAPTURE)
     subprocess.run(make, shell=True, cwd=tmp_path, check=True, capture_output=True)
     before = {*tmp_path.iterdir()}
@@ -156,14 +156,14 @@ def test_the_command_that_is_named_makes_a_capture(make: str, tmp_path: Path) ->
 
 
 @pytest.mark.parametrize("content", [CAPTURE, IN_PCAPNG], ids=["pcap", "pcapng"])
-def test_a_later_part_of_a_split_file_is_said_to_be_one(content: bytes, tmp_path: Path) -> None:
+def test_a_later_part_of_a_split_file_is_identified(content: bytes, tmp_path: Path) -> None:
     path = tmp_path / "xab"
     path.write_bytes(content[3000:])
     with pytest.raises(CaptureError, match="later part of a capture that was split; join all parts"):
         read(path)
 
 
-def test_what_powershell_has_written_says_so(tmp_path: Path) -> None:
+def test_powershell_output_is_identified(tmp_path: Path) -> None:
     path = tmp_path / "raft.pcap"
     path.write_bytes(b"\xff\xfe" + CAPTURE.decode("cp437").encode("utf-16-le"))
     with pytest.raises(CaptureError, match=r"PowerShell.*tcpdump -w FILE"):
@@ -175,14 +175,14 @@ def test_what_powershell_has_written_says_so(tmp_path: Path) -> None:
 
 @pytest.fixture(scope="module")
 def disordered(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A capture of which the second half comes first, as `mergecap -a` joins files in the order of their names."""
+    """A capture whose second half comes first, as when `mergecap -a` joins files in name order."""
     path: Path = tmp_path_factory.mktemp("disordered") / "raft.pcap"
     packets: list[Packet] = captures.packets(FILE)
     path.write_bytes(pcap(*packets[700:], *packets[:700]))
     return path
 
 
-def test_packets_in_a_wrong_order_accuse_nobody(disordered: Path) -> None:
+def test_packets_in_the_wrong_order_cause_no_false_findings(disordered: Path) -> None:
     report = analyze(disordered)
     assert report.capture.packets == len(captures.packets(FILE)) - 700
     assert [one.kind for one in report.capture.diagnostics] == ["file_damaged"]
@@ -190,7 +190,7 @@ def test_packets_in_a_wrong_order_accuse_nobody(disordered: Path) -> None:
 
 
 @pytest.mark.skipif(shutil.which("reordercap") is None, reason="needs reordercap")
-def test_packets_in_a_wrong_order_are_put_in_order_by_the_command_that_is_named(disordered: Path) -> None:
+def test_the_suggested_command_restores_the_packet_order(disordered: Path) -> None:
     done = run("messages", "--json", str(disordered))
     assert done.code == 3
     command = done.err.rpartition(": ")[2]

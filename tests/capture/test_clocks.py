@@ -1,4 +1,4 @@
-"""Several files of which one was captured by another clock."""
+"""Captures of several files, one of which has a skewed clock."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def test_the_report_names_the_server_whose_clock_is_ahead() -> None:
     assert report.capture.diagnosed["clocks_differ"] == 1
 
 
-def test_the_audit_tells_of_the_clock_and_of_no_pause_that_never_was() -> None:
+def test_the_audit_reports_the_skew_and_no_false_pause() -> None:
     findings = audit([FOLLOWER, AHEAD, LEADER]).findings
     assert "differ by 3 s" in next(one.message for one in findings if one.rule.id == "LIVE-11")
     pauses = [one.message for one in findings if one.rule.id == "LIVE-01"]
@@ -58,13 +58,13 @@ def test_a_capture_that_began_later_gets_the_times_of_the_others(tmp_path: Path,
     assert times[0] == pytest.approx(whole[100].time_ns, abs=SECOND // 1000)
 
 
-def test_a_clock_that_was_set_between_two_parts_of_a_rotation_stays_as_it_was(tmp_path: Path) -> None:
+def test_a_clock_change_between_two_parts_of_a_rotation_is_not_corrected(tmp_path: Path) -> None:
     whole = packets_of(FOLLOWER)
     parts = [write(tmp_path / "1.pcap", whole[:500]), write(tmp_path / "2.pcap", whole[500:], 3 * SECOND)]
     with open_capture(parts) as capture:
         assert capture.clocks == ()
 
 
-def test_servers_with_the_same_time_have_one_clock() -> None:
+def test_synchronized_servers_have_no_skew() -> None:
     with open_capture([str(PCAPS / f"s1-5n-cowsql-0.22.1.node{number}.pcap") for number in range(1, 6)]) as capture:
         assert capture.clocks == ()

@@ -1,4 +1,4 @@
-"""Reading compressed captures, whole, cut and damaged."""
+"""Reading compressed captures: intact, truncated and damaged."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def test_a_compressed_capture_reads_like_the_plain_one(tmp_path: Path, compress:
 
 
 @compressions
-def test_members_after_each_other_are_one_capture(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
+def test_concatenated_members_are_one_capture(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
     packets = random_packets(5)
     pieces = pcap_pieces(packets)
     path = tmp_path / "capture"
@@ -63,7 +63,7 @@ def test_zero_bytes_after_compressed_data_are_padding(tmp_path: Path, compress: 
 
 
 @compressions
-def test_a_cut_compressed_capture_gives_what_was_there_and_one_problem(
+def test_a_truncated_compressed_capture_gives_its_packets_and_one_problem(
     tmp_path: Path, compress: Callable[[bytes], bytes]
 ) -> None:
     packets = random_packets(600)
@@ -80,7 +80,7 @@ def test_a_cut_compressed_capture_gives_what_was_there_and_one_problem(
 
 
 @compressions
-def test_damage_in_compressed_data_ends_the_file_where_it_is_noticed(
+def test_damage_in_compressed_data_ends_the_file_where_it_is_detected(
     tmp_path: Path, compress: Callable[[bytes], bytes]
 ) -> None:
     packets = random_packets(600)
@@ -100,7 +100,7 @@ def test_damage_in_compressed_data_ends_the_file_where_it_is_noticed(
 
 
 @compressions
-def test_a_damaged_capture_that_was_compressed_is_read_on_behind_the_damage(
+def test_reading_resumes_after_damage_inside_a_compressed_capture(
     tmp_path: Path, compress: Callable[[bytes], bytes]
 ) -> None:
     packets = random_packets(9)
@@ -117,9 +117,7 @@ def test_a_damaged_capture_that_was_compressed_is_read_on_behind_the_damage(
 
 
 @compressions
-def test_damage_behind_which_the_compressed_data_ends_is_said_too(
-    tmp_path: Path, compress: Callable[[bytes], bytes]
-) -> None:
+def test_damage_followed_by_truncation_reports_both(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
     path = tmp_path / "capture"
     packets = random_packets(100)
     path.write_bytes(compress(pcap(*packets) + os.urandom(100_000))[:-1])
@@ -133,9 +131,7 @@ def test_damage_behind_which_the_compressed_data_ends_is_said_too(
 
 
 @compressions
-def test_a_small_file_that_grows_a_millionfold_does_not_fill_the_memory(
-    tmp_path: Path, compress: Callable[[bytes], bytes]
-) -> None:
+def test_a_decompression_bomb_does_not_fill_the_memory(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
     path = tmp_path / "bomb"
     path.write_bytes(compress(pcap(*[Packet(bytes(250_000), FIRST, ETHERNET, 250_000, 1)] * 40)))
     with open_capture([str(path)]) as capture:

@@ -1,4 +1,4 @@
-"""Reading damaged captures: what is behind the damage is read, and nothing is made up of the damaged bytes."""
+"""Reading damaged captures: reading resumes after the damage, and no packet is invented from damaged bytes."""
 
 from __future__ import annotations
 
@@ -50,10 +50,10 @@ if TYPE_CHECKING:
 class Format(NamedTuple):
     reader: type[RecordReader]
     start: bytes
-    """What a file begins with."""
+    """The file header."""
     record: Callable[[Packet], bytes]
     header_size: int
-    """Bytes of a record before its packet."""
+    """Size of a record's header."""
 
 
 def pcapng_format(order: str) -> Format:
@@ -78,7 +78,7 @@ two_formats = pytest.mark.parametrize(
 
 
 def some_packets(count: int, size: int = 60) -> list[Packet]:
-    """Packets a second apart, of bytes that are not the same in any two of them."""
+    """Packets a second apart, each with unique content."""
     return [Packet(os.urandom(size), FIRST + number * SECOND, ETHERNET, size, number) for number in range(1, count + 1)]
 
 
@@ -91,7 +91,7 @@ def problems(items: Sequence[Item]) -> list[CaptureProblem]:
 
 
 def check_frames(items: Sequence[Item]) -> None:
-    """The packets that are read are counted, and a problem names the last one before it."""
+    """Frame numbers count the packets that are read, and a problem names the last frame before it."""
     frame = 0
     for item in items:
         frame += isinstance(item, Packet)
@@ -104,9 +104,7 @@ def check_frames(items: Sequence[Item]) -> None:
 @formats
 @given(data=st.data(), sizes=CHUNK_SIZES)
 @few(25)
-def test_damaged_records_are_passed_over_and_all_others_read(
-    form: Format, data: st.DataObject, sizes: list[int]
-) -> None:
+def test_damaged_records_are_skipped_and_all_others_read(form: Format, data: st.DataObject, sizes: list[int]) -> None:
     packets = some_packets(data.draw(st.integers(5, 30)), data.draw(st.integers(14, 80)))
     damaged = sorted(data.draw(st.sets(st.integers(0, len(packets) - 1), max_size=3)))
     # Between two damaged places there are enough packets to tell that they are packets.
@@ -133,7 +131,7 @@ def test_damaged_records_are_passed_over_and_all_others_read(
 
 
 @formats
-def test_the_packets_behind_damage_have_their_own_times_and_lengths(form: Format) -> None:
+def test_packets_after_damage_keep_their_times_and_lengths(form: Format) -> None:
     packets = [each._replace(original_length=1500) for each in some_packets(9)]
     records = [form.record(each) for each in packets]
     records[4] = b"\xff" * len(records[4])
@@ -144,7 +142,7 @@ def test_the_packets_behind_damage_have_their_own_times_and_lengths(form: Format
 
 @formats
 @pytest.mark.parametrize("size", [1, 3, 1000, 70_000])
-def test_noise_between_two_packets_is_passed_over(form: Format, size: int) -> None:
+def test_noise_between_two_packets_is_skipped(form: Format, size: int) -> None:
     packets = some_packets(8)
     records = [form.record(each) for each in packets]
     noise = b"\xff" * size
@@ -166,14 +164,14 @@ def test_a_damaged_first_record_does_not_hide_the_others(form: Format) -> None:
 
 
 @formats
-def test_the_last_packet_alone_is_found_when_it_ends_with_the_file(form: Format) -> None:
+def test_a_single_last_packet_is_found_if_it_ends_with_the_file(form: Format) -> None:
     packets = some_packets(5)
     items = fed(form.reader(), [form.start, *map(form.record, packets[:4]), b"\xff" * 99, form.record(packets[4])])
     assert contents(items) == [each.data for each in packets]
 
 
 @formats
-def test_a_file_can_be_damaged_and_cut(form: Format) -> None:
+def test_a_file_can_be_damaged_and_truncated(form: Format) -> None:
     packets = some_packets(9)
     records = [form.record(each) for each in packets]
     file = form.start + b"".join([*records[:3], b"\xff" * 99, *records[3:]])
@@ -184,7 +182,7 @@ def test_a_file_can_be_damaged_and_cut(form: Format) -> None:
 
 
 @two_formats
-def test_packets_behind_damage_come_before_the_file_ends(form: Format) -> None:
+def test_packets_after_damage_are_yielded_before_the_file_ends(form: Format) -> None:
     packets = some_packets(20)
     reader = form.reader()
     items = [item for piece in (form.start, b"\xff" * 99) for item in one_by_one(reader.feed(piece))]
@@ -228,7 +226,7 @@ def test_a_sector_of_a_real_capture_may_be_lost_or_overwritten(path: Path, tmp_p
 
 
 def edits() -> st.SearchStrategy[list[tuple[str, int, int, bytes]]]:
-    """Ways to damage a file: what, where (in thousandths of it), how many bytes, with what."""
+    """Ways to damage a file: the kind, the position in thousandths, the size and the filler."""
     return st.lists(
         st.tuples(
             st.sampled_from(["overwrite", "insert", "delete"]),
@@ -252,7 +250,7 @@ def edited(file: bytes, changes: Sequence[tuple[str, int, int, bytes]]) -> bytes
 @formats
 @given(changes=edits(), sizes=CHUNK_SIZES, data=st.data())
 @few(25)
-def test_any_damage_gives_the_same_however_the_file_is_divided(
+def test_recovery_does_not_depend_on_how_the_input_is_split(
     form: Format, changes: list[tuple[str, int, int, bytes]], sizes: list[int], data: st.DataObject
 ) -> None:
     sizes_of_packets = data.draw(st.lists(st.integers(0, 200), max_size=20))
@@ -268,7 +266,7 @@ def test_any_damage_gives_the_same_however_the_file_is_divided(
     assert all("\n" not in problem.detail for problem in problems(at_once))
 
 
-def test_two_pcap_files_put_one_after_the_other_are_read_as_one() -> None:
+def test_two_concatenated_pcap_files_are_read_as_one() -> None:
     packets = some_packets(8)
     items = fed(PcapReader(), [pcap(*packets[:4]), pcap(*packets[4:])])
     assert contents(items) == [each.data for each in packets]
@@ -291,14 +289,14 @@ def test_a_damaged_file_is_merged_with_others_by_time(form: Format, tmp_path: Pa
 # --- What is no damage ---
 
 
-def test_clocks_that_jump_are_no_damage() -> None:
+def test_clock_jumps_are_not_damage() -> None:
     years = [0, 1_700_000_000, 1_700_000_001, 5, 6, 7, 1_600_000_000, 1_700_000_002]
     packets = [packet(number, seconds * SECOND) for number, seconds in enumerate(years, 1)]
     assert fed(PcapReader(), [pcap(*packets)]) == packets
 
 
 @pytest.mark.parametrize("fraction", [999_999, 1_000_000, 999_999_999], ids=["usual", "a second", "nanoseconds"])
-def test_fractions_of_more_than_a_second_are_no_damage_in_a_file_that_is_full_of_them(fraction: int) -> None:
+def test_consistently_oversized_fractions_are_not_damage(fraction: int) -> None:
     records = [
         struct.pack("<IIII", 1_700_000_000, fraction * (number % 3 > 0), 60, 60) + packet(number).data
         for number in range(1, 10)
@@ -308,12 +306,12 @@ def test_fractions_of_more_than_a_second_are_no_damage_in_a_file_that_is_full_of
     assert not problems(items)
 
 
-def test_original_lengths_that_are_too_small_are_no_damage_in_a_file_that_is_full_of_them() -> None:
+def test_consistently_short_original_lengths_are_not_damage() -> None:
     packets = [packet(number)._replace(original_length=50) for number in range(1, 10)]
     assert fed(PcapReader(), [pcap(*packets)]) == packets
 
 
-def test_an_odd_record_is_no_packet_when_none_follows_it() -> None:
+def test_an_unusual_record_without_a_valid_successor_is_damage() -> None:
     # Read as a packet it would be one of the year 1970; what follows it begins inside a real packet.
     odd = struct.pack("<IIII", 1, 2, 8, 7) + bytes(9)
     packets = some_packets(8)
@@ -323,7 +321,7 @@ def test_an_odd_record_is_no_packet_when_none_follows_it() -> None:
     assert f"{len(odd)} bytes were skipped" in problem.detail
 
 
-def test_odd_records_are_no_packets_when_each_is_odd_in_another_way() -> None:
+def test_records_with_different_anomalies_are_damage() -> None:
     longer_than_its_packet = struct.pack("<IIII", 1_700_000_000, 0, 24, 20) + bytes(24)
     of_1970 = struct.pack("<IIII", 5, 0, 8, 9) + bytes(8)
     packets = some_packets(8)
@@ -335,7 +333,7 @@ def test_odd_records_are_no_packets_when_each_is_odd_in_another_way() -> None:
 
 
 @pytest.mark.parametrize("offset", range(16))
-def test_zeros_over_packets_are_no_packets(offset: int) -> None:
+def test_zeroed_packets_are_not_packets(offset: int) -> None:
     # The last three bytes of this header are zeros anyway, so beyond them only the packet's bytes are lost.
     packets = some_packets(12)
     file = bytearray(pcap(*packets))
@@ -351,7 +349,7 @@ def test_zeros_over_packets_are_no_packets(offset: int) -> None:
 
 
 def nested(form: Format, count: int, *, size: int = 50) -> tuple[bytes, list[Packet]]:
-    """A whole capture of the same day, and the packets in it."""
+    """A complete capture from the same day, and its packets."""
     inner = [each._replace(data=bytes([0xEE]) * size) for each in some_packets(count, size)]
     return form.start + b"".join(map(form.record, inner)), inner
 
@@ -364,7 +362,7 @@ def carrying(payload: bytes, number: int) -> Packet:
 @formats
 @given(tail=st.integers(0, 40), count=st.integers(1, 30), sizes=CHUNK_SIZES)
 @few(25)
-def test_a_capture_inside_a_damaged_packet_is_never_taken_for_packets(
+def test_a_capture_nested_in_a_damaged_packet_is_not_read(
     form: Format, tail: int, count: int, sizes: list[int]
 ) -> None:
     file, inner = nested(form, count)
@@ -385,7 +383,7 @@ def test_a_capture_inside_a_damaged_packet_is_never_taken_for_packets(
 
 
 @formats
-def test_a_capture_inside_an_intact_packet_behind_damage_is_left_in_it(form: Format) -> None:
+def test_a_capture_nested_in_an_intact_packet_after_damage_is_not_read(form: Format) -> None:
     payload, _inner = nested(form, 9)
     packets = [carrying(payload, number) for number in range(1, 9)]
     records = [form.record(each) for each in packets]
@@ -396,7 +394,7 @@ def test_a_capture_inside_an_intact_packet_behind_damage_is_left_in_it(form: For
 @formats
 @pytest.mark.parametrize("start", [0, 1, 40, 100])
 @pytest.mark.parametrize("size", [50, 400])
-def test_a_part_of_a_capture_inside_a_damaged_packet_is_no_packets(form: Format, start: int, size: int) -> None:
+def test_a_partial_capture_nested_in_a_damaged_packet_is_not_read(form: Format, start: int, size: int) -> None:
     payload, inner = nested(form, 30, size=size)
     # A segment of a file transfer: it begins and ends inside a record.
     outer = [carrying(payload[start + cut : start + cut + 1011], cut) for cut in (0, 300, 600, 900)]
@@ -409,7 +407,7 @@ def test_a_part_of_a_capture_inside_a_damaged_packet_is_no_packets(form: Format,
 
 
 @formats
-def test_a_capture_inside_the_packet_that_the_file_ends_in_is_no_packets(form: Format) -> None:
+def test_a_capture_nested_in_a_truncated_last_packet_is_not_read(form: Format) -> None:
     payload, _inner = nested(form, 9)
     packets = some_packets(4)
     last = form.record(carrying(payload + bytes(500), 5))
@@ -419,7 +417,7 @@ def test_a_capture_inside_the_packet_that_the_file_ends_in_is_no_packets(form: F
     assert [problem.kind for problem in problems(items)] == ["file_truncated"]
 
 
-def test_a_capture_inside_a_block_that_is_damaged_and_ends_well_is_no_packets() -> None:
+def test_a_capture_nested_in_a_damaged_block_with_a_valid_end_is_not_read() -> None:
     form = FORMATS["pcapng little"]
     payload, _inner = nested(form, 40)
     packets = some_packets(8)
@@ -432,7 +430,7 @@ def test_a_capture_inside_a_block_that_is_damaged_and_ends_well_is_no_packets() 
 # --- What cannot be read ---
 
 
-def test_behind_damage_without_packets_the_search_ends_with_the_file() -> None:
+def test_the_search_ends_with_the_file_if_no_packet_follows_the_damage() -> None:
     items = fed(PcapReader(), [pcap(packet(1)), b"\xff" * 100_000])
     assert "nothing after it could be read" in only_problem(items).detail
 
@@ -463,8 +461,8 @@ def test_the_search_through_a_large_file_does_not_fill_the_memory(name: str) -> 
     assert len(problems(items)) == 1
 
 
-def test_a_file_of_nothing_but_damage_is_given_up(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Each damaged place counts for 50 steps at least."""
+def test_recovery_is_abandoned_for_a_file_full_of_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Each damaged place costs at least 50 steps."""
     monkeypatch.setattr(records, "MOST_STEPS", 5000)
     record = pcap_record(packet(1, size=2))
     items = fed(PcapReader(), [pcap_header(), *[record * 3 + b"\xff" * 17] * 120])
@@ -473,7 +471,7 @@ def test_a_file_of_nothing_but_damage_is_given_up(monkeypatch: pytest.MonkeyPatc
     assert len(problems(items)) < 110
 
 
-def test_only_frames_of_the_same_day_are_packets_behind_damage() -> None:
+def test_only_records_from_the_same_day_are_accepted_after_damage() -> None:
     older = [packet(1), *(packet(number, FIRST - 400 * 86_400 * SECOND) for number in range(9))]
     newer = some_packets(6)
     items = fed(PcapReader(), [pcap(*newer[:3]), b"\xff" * 20, *map(pcap_record, older + newer[3:])])

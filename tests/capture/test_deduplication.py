@@ -1,4 +1,4 @@
-"""Files in which both servers of an encrypted connection tell what was said: read together they tell it once."""
+"""When both ends of an encrypted connection were recorded, reading the files together yields each message once."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def beat(both: Speakers, times: int) -> None:
 
 
 @pytest.mark.parametrize("first_over", ["connecting", "accepting"])
-def test_a_connection_that_both_servers_tell_is_told_once(tmp_path: Path, first_over: str) -> None:
+def test_a_connection_recorded_at_both_ends_is_read_once(tmp_path: Path, first_over: str) -> None:
     files = {name: tmp_path / f"{name}.pcapng" for name in ("connecting", "accepting")}
     with speakers() as both:
         both.say(HELLO, HEARTBEAT)

@@ -1,4 +1,4 @@
-"""Opening captures: files, several of them, pipes and standard input; and what is no capture."""
+"""Opening files, several files, pipes and standard input, and rejecting files that are not captures."""
 
 from __future__ import annotations
 
@@ -61,9 +61,7 @@ NO_CAPTURES = {
 
 
 @pytest.mark.parametrize(("content", "word"), NO_CAPTURES.values(), ids=list(NO_CAPTURES))
-def test_what_is_no_capture_is_said_in_one_line_before_anything_is_read(
-    tmp_path: Path, content: bytes, word: str
-) -> None:
+def test_a_non_capture_is_refused_in_one_line_before_reading(tmp_path: Path, content: bytes, word: str) -> None:
     good, bad = tmp_path / "good", tmp_path / "bad"
     good.write_bytes(pcap(packet(1)))
     bad.write_bytes(content)
@@ -76,7 +74,7 @@ def test_what_is_no_capture_is_said_in_one_line_before_anything_is_read(
         assert "\n" not in str(caught.value)
 
 
-def test_the_words_of_a_text_file_are_not_shown(tmp_path: Path) -> None:
+def test_the_content_of_a_text_file_is_not_shown(tmp_path: Path) -> None:
     path = tmp_path / "keys"
     path.write_text("password: 1234 and more of it")
     with pytest.raises(CaptureError) as caught:
@@ -84,7 +82,7 @@ def test_the_words_of_a_text_file_are_not_shown(tmp_path: Path) -> None:
     assert "1234" not in str(caught.value)
 
 
-def test_missing_files_and_directories_are_said(tmp_path: Path) -> None:
+def test_missing_files_and_directories_are_reported(tmp_path: Path) -> None:
     with pytest.raises(CaptureError, match="no such file"):
         open_capture([str(tmp_path / "missing.pcap")])
     with pytest.raises(CaptureError, match="directory"):
@@ -93,7 +91,7 @@ def test_missing_files_and_directories_are_said(tmp_path: Path) -> None:
         open_capture(["nul\0byte"])
 
 
-def test_a_file_without_permission_is_said(tmp_path: Path) -> None:
+def test_a_file_without_permission_is_reported(tmp_path: Path) -> None:
     path = tmp_path / "secret.pcap"
     path.write_bytes(pcap(packet(1)))
     path.chmod(0)
@@ -114,7 +112,7 @@ def test_a_file_without_permission_is_said(tmp_path: Path) -> None:
 ]))  # fmt: skip
 @example(content=b"", start=b"")
 @few(40)
-def test_any_bytes_give_packets_and_problems_or_the_one_error(content: bytes, start: bytes) -> None:
+def test_any_bytes_give_packets_and_problems_or_a_capture_error(content: bytes, start: bytes) -> None:
     with tempfile.TemporaryDirectory() as directory:
         path = Path(directory, "any")
         path.write_bytes(start + content)
@@ -174,7 +172,7 @@ def test_more_files_than_may_be_open_at_once(tmp_path: Path) -> None:
 )
 @example(times=[[5, 1, 9], [2, 3]])
 @few(25)
-def test_merging_keeps_the_order_of_each_file_whatever_its_times_are(times: list[list[int]]) -> None:
+def test_merging_keeps_the_order_within_each_file(times: list[list[int]]) -> None:
     with tempfile.TemporaryDirectory() as directory:
         paths = [
             write(Path(directory, str(index)), *(packet(n, time * SECOND) for n, time in enumerate(each, 1)))
@@ -190,7 +188,7 @@ def test_merging_keeps_the_order_of_each_file_whatever_its_times_are(times: list
         assert seen == sorted(seen)
 
 
-def test_a_cut_file_among_several_has_its_problem_after_its_last_packet(tmp_path: Path) -> None:
+def test_a_truncated_file_among_several_has_its_problem_after_its_last_packet(tmp_path: Path) -> None:
     cut = tmp_path / "cut"
     cut.write_bytes(pcap(packet(1, FIRST), packet(2, FIRST + SECOND))[:-1])
     whole = write(tmp_path / "whole", packet(1, FIRST - SECOND), packet(2, FIRST + 9 * SECOND))
@@ -273,7 +271,7 @@ def test_errors_name_standard_input(monkeypatch: pytest.MonkeyPatch) -> None:
         open_capture(["-"])
 
 
-def test_packets_from_a_pipe_come_when_they_are_written_not_when_it_ends(tmp_path: Path) -> None:
+def test_packets_from_a_pipe_are_yielded_as_they_are_written(tmp_path: Path) -> None:
     fifo = tmp_path / "fifo"
     os.mkfifo(fifo)
     seen = threading.Event()
@@ -297,7 +295,7 @@ def test_packets_from_a_pipe_come_when_they_are_written_not_when_it_ends(tmp_pat
 
 
 @pytest.mark.parametrize("blocking", [True, False], ids=["blocking", "non-blocking"])
-def test_packets_from_standard_input_come_when_they_are_written(blocking: bool) -> None:
+def test_packets_from_standard_input_are_yielded_as_they_are_written(blocking: bool) -> None:
     script = (
         "import os\n"
         "from raft_dissect.capture import open_capture\n"

@@ -34,7 +34,7 @@ from tests.support.effort import few
 @pytest.mark.parametrize("kind", PCAP_KINDS.values(), ids=list(PCAP_KINDS))
 @given(data=st.data(), sizes=CHUNK_SIZES)
 @few(20)
-def test_pcap_gives_back_the_packets_that_were_written(kind: PcapKind, data: st.DataObject, sizes: list[int]) -> None:
+def test_pcap_round_trip(kind: PcapKind, data: st.DataObject, sizes: list[int]) -> None:
     packets = data.draw(packet_lists(kind.unit_ns))
     file = b"".join(pcap_pieces(packets, kind))
     assert fed(PcapReader(), list(chunks(file, sizes))) == packets
@@ -43,7 +43,7 @@ def test_pcap_gives_back_the_packets_that_were_written(kind: PcapKind, data: st.
 @pytest.mark.parametrize("kind", PCAP_KINDS.values(), ids=list(PCAP_KINDS))
 @given(data=st.data())
 @few(5)
-def test_cut_pcap_gives_the_packets_before_the_cut_and_one_problem(kind: PcapKind, data: st.DataObject) -> None:
+def test_truncated_pcap_gives_the_complete_packets_and_one_problem(kind: PcapKind, data: st.DataObject) -> None:
     packets = data.draw(packet_lists(kind.unit_ns))
     check_every_cut(PcapReader, pcap_pieces(packets, kind), [0, *[1] * len(packets)], packets)
 
@@ -57,7 +57,7 @@ def test_a_pcap_written_by_hand() -> None:
     assert fed(PcapReader(), [file]) == [Packet(b"\xaa\xbb\xcc", FIRST + SECOND // 2, ETHERNET, 1500, 1)]
 
 
-def test_link_type_is_read_without_the_frame_check_bits_beside_it() -> None:
+def test_link_type_ignores_the_frame_check_bits() -> None:
     # The upper bits say that each packet ends with a frame check sequence of 4 bytes.
     four_bytes_of_fcs = 0x4400_0000
     file = pcap_header(link=four_bytes_of_fcs | LINUX_SLL) + pcap_record(packet(1))
@@ -65,7 +65,7 @@ def test_link_type_is_read_without_the_frame_check_bits_beside_it() -> None:
 
 
 @pytest.mark.parametrize("minor", [2, 3])
-def test_old_pcap_versions_have_the_two_lengths_the_other_way_round(minor: int) -> None:
+def test_old_pcap_versions_have_swapped_lengths(minor: int) -> None:
     record = struct.pack("<IIII", 1_700_000_000, 0, 1500, 60) + packet(1).data
     items = fed(PcapReader(), [pcap_header(version=(2, minor)) + record])
     assert items == [packet(1)._replace(original_length=1500)]

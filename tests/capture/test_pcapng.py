@@ -34,9 +34,7 @@ from tests.support.effort import few
 @pytest.mark.parametrize("digits", [0, 3, 6, 9, 12])
 @given(data=st.data(), sizes=CHUNK_SIZES)
 @few(8)
-def test_pcapng_gives_back_the_packets_that_were_written(
-    order: str, digits: int, data: st.DataObject, sizes: list[int]
-) -> None:
+def test_pcapng_round_trip(order: str, digits: int, data: st.DataObject, sizes: list[int]) -> None:
     packets = data.draw(packet_lists(10 ** max(0, 9 - digits)))
     blocks = [section(order), interface(order, resolution=digits)]
     for each in packets:
@@ -51,7 +49,7 @@ def test_pcapng_gives_back_the_packets_that_were_written(
 @pytest.mark.parametrize("order", ["<", ">"], ids=["little", "big"])
 @given(data=st.data())
 @few(5)
-def test_cut_pcapng_gives_the_packets_before_the_cut_and_one_problem(order: str, data: st.DataObject) -> None:
+def test_truncated_pcapng_gives_the_complete_packets_and_one_problem(order: str, data: st.DataObject) -> None:
     packets = data.draw(packet_lists(1000))
     blocks = [section(order), interface(order), block(5, bytes(16), order)]
     blocks += [enhanced(each.data, each.time_ns // 1000, order, original=each.original_length) for each in packets]
@@ -159,7 +157,7 @@ DAMAGED_SECTIONS = {
 
 
 @pytest.mark.parametrize("damaged", DAMAGED_BLOCKS.values(), ids=list(DAMAGED_BLOCKS))
-def test_an_implausible_block_is_damage_and_the_blocks_behind_it_are_read(damaged: bytes) -> None:
+def test_an_implausible_block_is_damage_and_later_blocks_are_read(damaged: bytes) -> None:
     before = [section(), interface(), enhanced(b"good", 5)]
     good, problem, more = fed(PcapngReader(), [*before, damaged, enhanced(b"more", 6)])
     assert good == Packet(b"good", 5000, ETHERNET, 4, 1)
@@ -173,7 +171,7 @@ def test_an_implausible_block_is_damage_and_the_blocks_behind_it_are_read(damage
 
 
 @pytest.mark.parametrize("damaged", DAMAGED_SECTIONS.values(), ids=list(DAMAGED_SECTIONS))
-def test_packets_of_a_section_that_cannot_be_read_are_not_taken_for_those_of_the_section_before(
+def test_packets_of_an_unreadable_section_are_not_assigned_to_the_previous_one(
     damaged: bytes,
 ) -> None:
     before = [section(), interface(), enhanced(b"good", 5)]
@@ -183,7 +181,7 @@ def test_packets_of_a_section_that_cannot_be_read_are_not_taken_for_those_of_the
     assert (problem.kind, problem.frame, problem.offset) == ("file_damaged", 1, len(b"".join(before)))
 
 
-def test_the_section_behind_a_damaged_one_is_read() -> None:
+def test_the_section_after_a_damaged_one_is_read() -> None:
     damaged = DAMAGED_SECTIONS["without byte order"] + interface(">") + enhanced(b"lost", 6, ">")
     after = section(">") + interface(">", link=LINUX_SLL) + enhanced(b"more", 6, ">")
     good, problem, more = fed(PcapngReader(), [section(), interface(), enhanced(b"good", 5), damaged, after])
@@ -197,14 +195,14 @@ def test_a_section_of_an_unknown_version_ends_the_file() -> None:
     assert "version 2.0 is unknown" in only_problem(items).detail
 
 
-def test_blocks_of_unknown_types_do_not_show_that_packets_go_on() -> None:
+def test_unknown_block_types_are_not_used_for_recovery() -> None:
     fake = enhanced(b"fake", 6) + block(0x7777, b"what is it?") * 9
     before = [section(), interface(), enhanced(b"good", 5)]
     items = fed(PcapngReader(), [*before, b"\xff" * 20, fake, b"\xff" * 20, enhanced(b"more", 7)])
     assert [item.data for item in items if isinstance(item, Packet)] == [b"good", b"more"]
 
 
-def test_interfaces_behind_a_damaged_one_keep_their_numbers() -> None:
+def test_interfaces_after_a_damaged_one_keep_their_numbers() -> None:
     blocks = [
         section(),
         interface(link=ETHERNET),
@@ -220,7 +218,7 @@ def test_interfaces_behind_a_damaged_one_keep_their_numbers() -> None:
     assert packet == Packet(b"data", 2000, LINUX_SLL, 4, 1)
 
 
-def test_interfaces_without_end_are_damage(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_too_many_interfaces_are_damage(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (pcapng, pcapng_blocks):
         monkeypatch.setattr(module, "MOST_INTERFACES", 50)
     file = section() + interface() * 60

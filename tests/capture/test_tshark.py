@@ -1,4 +1,4 @@
-"""Reading captures: frames, times and lengths are those that tshark says."""
+"""Frame numbers, times and lengths agree with tshark."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ TsharkRow = tuple[int, int, int, int]
 
 
 def tshark_rows(path: Path) -> list[TsharkRow]:
-    """What tshark says: frame number, time in nanoseconds, length on the wire, captured length."""
+    """Frame number, time in nanoseconds, wire length and captured length of each packet, from tshark."""
     fields = ["frame.number", "frame.time_epoch", "frame.len", "frame.cap_len"]
     command = ["tshark", "-r", str(path), "-T", "fields", *(word for name in fields for word in ("-e", name))]
     output = subprocess.run(command, capture_output=True, text=True, check=False).stdout
@@ -69,7 +69,7 @@ def our_rows(items: Sequence[Item]) -> list[TsharkRow]:
 
 @needs_tshark
 @pytest.mark.parametrize("path", KINDS if EVERY else [SMALLEST], ids=lambda path: path.name)
-def test_frames_times_and_lengths_are_those_of_tshark(path: Path) -> None:
+def test_frames_times_and_lengths_match_tshark(path: Path) -> None:
     items = read(path)
     assert items
     assert our_rows(items) == tshark_rows(path)
@@ -77,7 +77,7 @@ def test_frames_times_and_lengths_are_those_of_tshark(path: Path) -> None:
 
 
 @needs_tshark
-def test_blocks_that_wireshark_numbers_move_the_frame_numbers(tmp_path: Path) -> None:
+def test_blocks_that_wireshark_numbers_shift_the_frame_numbers(tmp_path: Path) -> None:
     journal = block(9, b"__REALTIME_TIMESTAMP=1700000000000000\nMESSAGE=hi\n\n")
     custom = [block(number, struct.pack("<I", 32473) + b"anything") for number in (0xBAD, 0x40000BAD)]
     first, *others = (enhanced(bytes(60), ticks) for ticks in range(1, 5))
@@ -105,7 +105,7 @@ def test_blocks_that_wireshark_numbers_move_the_frame_numbers(tmp_path: Path) ->
         pytest.param(section() + interface() + obsolete(bytes(60), 1_700_000_000_000_000), id="old packet"),
     ],
 )  # fmt: skip
-def test_rare_forms_read_as_tshark_reads_them(tmp_path: Path, file: bytes) -> None:
+def test_rare_formats_match_tshark(tmp_path: Path, file: bytes) -> None:
     path = tmp_path / "rare"
     path.write_bytes(file)
     rows = our_rows(read(path))

@@ -1,4 +1,4 @@
-"""Writing what is captured: what is in the files is what was captured, and they are files as others write them."""
+"""Writing live captures: the files contain what was captured, and other tools can read them."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def _namespace() -> Iterator[None]:
 def write_until(
     capture: LiveCapture, writer: CaptureWriter, number: int, after: Callable[[int], object] = lambda _: None
 ) -> list[Packet]:
-    """Write so many packets that are captured; `after` is called with their number behind each block."""
+    """Capture and write this many packets. `after` is called with the count after each block."""
     packets: list[Packet] = []
     for item in capture.blocks():
         if isinstance(item, PacketBlock):
@@ -74,7 +74,7 @@ def capinfos(path: Path) -> str:
 @pytest.mark.parametrize(
     ("device", "suffix"), itertools.product(["lo", "any"], SUFFIXES) if EVERY else [("lo", "pcapng"), ("any", "pcap")]
 )
-def test_what_is_written_is_what_was_captured(device: str, suffix: str, tmp_path: Path) -> None:
+def test_written_packets_equal_captured_packets(device: str, suffix: str, tmp_path: Path) -> None:
     path = tmp_path / f"live.{suffix}"
     with open_interfaces([device]) as capture:
         writer = CaptureWriter(str(path), capture)
@@ -91,7 +91,7 @@ def test_what_is_written_is_what_was_captured(device: str, suffix: str, tmp_path
     ]
 
 
-def test_a_pcapng_file_names_the_interfaces_and_says_what_was_dropped(tmp_path: Path) -> None:
+def test_pcapng_names_the_interfaces_and_counts_drops(tmp_path: Path) -> None:
     veth()
     path = tmp_path / "live.pcapng"
     with open_interfaces(["v1", "lo"], ring_size=1) as capture:
@@ -109,8 +109,8 @@ def test_a_pcapng_file_names_the_interfaces_and_says_what_was_dropped(tmp_path: 
     assert statistics(path.read_bytes()) == {number["v1"]: (7, 0), number["lo"]: (20_000, dropped)}
 
 
-def test_name_of_an_interface_may_be_no_utf_8(tmp_path: Path) -> None:
-    """The kernel takes any bytes but blanks, slashes and colons."""
+def test_interface_name_need_not_be_utf_8(tmp_path: Path) -> None:
+    """The kernel accepts any bytes except whitespace, slashes and colons."""
     subprocess.run(["ip", "link", "add", "v0", "type", "veth", "peer", "name", b"v\xff"], check=True)
     subprocess.run(["ip", "link", "set", b"v\xff", "up"], check=True)
     ip("link set v0 up")
@@ -143,7 +143,7 @@ def test_a_pcap_file_takes_only_one_link_type(tmp_path: Path) -> None:
     assert str(raised.value).endswith("a .pcap file has one link type, and the interfaces have several; write .pcapng")
 
 
-def test_packets_of_a_link_type_that_comes_later_are_left_out_of_a_pcap_file(tmp_path: Path) -> None:
+def test_packets_of_a_later_link_type_are_omitted_from_a_pcap_file(tmp_path: Path) -> None:
     veth("t0", "t1")
     path = tmp_path / "live.pcap"
     said: list[str | None] = []
@@ -166,7 +166,7 @@ def test_packets_of_a_link_type_that_comes_later_are_left_out_of_a_pcap_file(tmp
 
 
 @pytest.mark.parametrize("suffix", SUFFIXES)
-def test_a_file_is_a_whole_capture_at_any_time(suffix: str, tmp_path: Path) -> None:
+def test_the_file_is_a_valid_capture_at_all_times(suffix: str, tmp_path: Path) -> None:
     path = tmp_path / f"live.{suffix}"
     with open_interfaces(["lo"]) as capture:
         writer = CaptureWriter(str(path), capture)
@@ -178,7 +178,7 @@ def test_a_file_is_a_whole_capture_at_any_time(suffix: str, tmp_path: Path) -> N
     assert len(seen) > 1
 
 
-def test_others_may_not_read_what_was_captured(tmp_path: Path) -> None:
+def test_other_users_cannot_read_the_file(tmp_path: Path) -> None:
     path = tmp_path / "live.pcapng"
     with open_interfaces(["lo"]) as capture:
         CaptureWriter(str(path), capture).close()
@@ -219,7 +219,7 @@ def test_a_rotation_by_time(tmp_path: Path) -> None:
         assert part[-1].time_ns - part[0].time_ns < 50_000_000 <= following[0].time_ns - part[0].time_ns
 
 
-def test_only_so_many_files_are_kept_and_only_own_ones_removed(tmp_path: Path) -> None:
+def test_rotation_keeps_the_limit_and_removes_only_its_own_files(tmp_path: Path) -> None:
     other = tmp_path / "live-00001.pcapng"
     other.write_bytes(b"of somebody else")
     with open_interfaces(["lo"]) as capture:
@@ -234,7 +234,7 @@ def test_only_so_many_files_are_kept_and_only_own_ones_removed(tmp_path: Path) -
     assert len(kept) > 200
 
 
-def test_one_packet_that_is_larger_than_a_file_is_a_file(tmp_path: Path) -> None:
+def test_an_oversized_packet_gets_a_file_of_its_own(tmp_path: Path) -> None:
     with open_interfaces(["lo"]) as capture:
         writer = CaptureWriter(str(tmp_path / "live.pcap"), capture, Rotation(size=1))
         send("lo", numbered(10))
@@ -246,7 +246,7 @@ def test_one_packet_that_is_larger_than_a_file_is_a_file(tmp_path: Path) -> None
 
 
 @pytest.mark.parametrize("suffix", SUFFIXES)
-def test_a_disk_that_is_full_ends_the_writing_and_not_the_capture(suffix: str, tmp_path: Path) -> None:
+def test_a_full_disk_stops_the_writing_but_not_the_capture(suffix: str, tmp_path: Path) -> None:
     mounted = tmp_path / "small"
     mounted.mkdir()
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200k", "none", str(mounted)], check=True)
@@ -294,15 +294,15 @@ def test_a_rotation_makes_room_on_a_full_disk_by_removing_its_oldest_file(tmp_pa
         subprocess.run(["umount", str(tmp_path)], check=True)
 
 
-def test_a_disk_that_was_full_before_is_said_and_no_empty_file_left(tmp_path: Path) -> None:
-    """It would be in the way once there is room."""
+def test_a_disk_that_is_already_full_is_reported_and_no_empty_file_remains(tmp_path: Path) -> None:
+    """An empty file would block the name once there is space."""
     path = tmp_path / "live.pcapng"
     with open_interfaces(["lo"]) as capture, largest_file(0), pytest.raises(UnavailableError, match="be written"):
         CaptureWriter(str(path), capture)
     assert not path.exists()
 
 
-def test_a_file_that_may_not_grow_ends_behind_a_whole_packet(tmp_path: Path) -> None:
+def test_a_file_at_its_size_limit_ends_after_a_complete_packet(tmp_path: Path) -> None:
     path = tmp_path / "live.pcap"
     with open_interfaces(["lo"]) as capture, largest_file(100_000):
         writer = CaptureWriter(str(path), capture)
@@ -341,7 +341,7 @@ def largest_file(size: int) -> Iterator[None]:
         ("live.pcap", Rotation(files=3), "a limit on the number of files requires a size or a time", CaptureError),
     ],
 )
-def test_what_cannot_be_written_is_said_at_once(
+def test_an_unwritable_path_is_reported_immediately(
     name: str, rotation: Rotation, message: str, kind: type[CaptureError], tmp_path: Path
 ) -> None:
     (tmp_path / "there.pcap").write_bytes(b"precious")

@@ -1,4 +1,4 @@
-"""`assert_audit_passes` fails a test for the right reasons, and says which."""
+"""`assert_audit_passes` fails a test for the right reasons, and names them."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""`audit --each` and `health --each`: the rows, and that they are the same wherever the captures are checked."""
+"""`audit --each` and `health --each` give the same rows in a loop, in a process pool and on Dask."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ def truncated(tmp_path: Path) -> str:
     return str(tmp_path / "cut.pcap")
 
 
-def test_audit_lists_the_worst_first_and_goes_on_after_errors(truncated: str) -> None:
+def test_audit_lists_the_worst_first_and_continues_after_errors(truncated: str) -> None:
     files = [HEALTHY, "README.md", "dq1-dqlite-1.18.6.node4.pcap", truncated, LEADERLESS, VOTES_TWICE]
     done = run("audit", "--each", "--json", *files)
     assert [(row["capture"], row["exit_code"], row["error"] is not None) for row in done.records] == [
@@ -98,7 +98,7 @@ def test_an_unreadable_capture_in_a_folder_is_reported(tmp_path: Path) -> None:
     assert (row["state"], row["exit_code"], "node2.pcap" in row["error"]) == ("healthy", 3, True)
 
 
-def test_a_bug_is_a_row_that_quotes_nothing() -> None:
+def test_an_internal_error_is_a_row_that_quotes_no_data() -> None:
     def check(_: object) -> Any:
         raise KeyError("captured data")
 
@@ -130,7 +130,7 @@ def test_without_dask_the_command_says_how_to_install_it(monkeypatch: pytest.Mon
 
 
 @thorough
-def test_a_scheduler_that_does_not_listen_is_one_line() -> None:
+def test_an_unreachable_scheduler_gives_a_one_line_error() -> None:
     pytest.importorskip("distributed")
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
@@ -144,7 +144,7 @@ def test_a_scheduler_that_does_not_listen_is_one_line() -> None:
 
 @pytest.fixture(scope="module")
 def captures(tmp_path_factory: pytest.TempPathFactory) -> list[str]:
-    """Beginnings of real captures, of different lengths; every tenth ends inside a packet, and one is no capture."""
+    """Prefixes of real captures, of different lengths. Every tenth ends inside a packet, and one is not a capture."""
     folder = tmp_path_factory.mktemp("captures")
     sources = [packets(file) for file in (HEALTHY, "s5-canon-0.18.1.pcap", "s7-cowsql-0.22.1-nopv.pcap")]
     for number in range(198):

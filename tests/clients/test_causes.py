@@ -1,4 +1,4 @@
-"""Why statements took so long, or failed: which entries they became, and who was writing."""
+"""The causes of slow and failed statements: their Raft entries, and the holder of the write lock."""
 
 from __future__ import annotations
 
@@ -38,9 +38,7 @@ def _heard(packets: list[Packet]) -> list[Statement]:
         (61, (0.005, 0.055, 0.001), "followers"),  # the leader has waited for the second one
     ],
 )
-def test_the_parts_of_a_change_add_up_to_what_the_client_waited(
-    answered: int, waits: tuple[float, ...], longest: str
-) -> None:
+def test_the_phases_of_a_write_add_up_to_its_latency(answered: int, waits: tuple[float, ...], longest: str) -> None:
     talk = Talk(connection=Connection(A, LEADER)).execute("INSERT INTO t VALUES (1)")
     *before, asked, answer = talk.frames
     entries = [(1, table.COMMAND, bytes(4144))]
@@ -60,8 +58,8 @@ def test_the_parts_of_a_change_add_up_to_what_the_client_waited(
     assert sum(statement.waits) == pytest.approx(statement.seconds)
 
 
-def test_a_locked_database_names_who_was_writing(tmp_path: Path) -> None:
-    """A begins to write in the fourth exchange of its connection, at 30 ms; B is refused at 201 ms."""
+def test_a_locked_database_names_the_lock_holder(tmp_path: Path) -> None:
+    """A starts writing in its fourth exchange, at 30 ms. B is refused at 201 ms."""
     holder = Talk(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 'secret'")
     opened, (begin, begun, update, updated) = holder.frames[:-4], holder.frames[-4:]
     refused = Talk(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
@@ -88,7 +86,7 @@ def test_a_locked_database_names_who_was_writing(tmp_path: Path) -> None:
 
 
 def test_a_lock_of_another_database_is_not_blamed() -> None:
-    """Each has a lock of its own; a name is known from OPEN."""
+    """Each database has its own lock. Its name is known from OPEN."""
     frames: list[bytes] = []
     for client, database in ((A, "one"), (B, "other")):
         talk = Talk(connection=Connection(client, LEADER))
@@ -103,14 +101,14 @@ def test_a_lock_of_another_database_is_not_blamed() -> None:
     assert (failed.outcome, failed.database, failed.locked_by) == ("failed", "other", None)
 
 
-def test_who_had_finished_before_is_not_blamed() -> None:
+def test_a_writer_that_had_already_finished_is_not_blamed() -> None:
     done = Talk(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1")
     refused = Talk(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
     *_, failed = _heard(capture([*done.frames, *refused.frames]))
     assert (failed.outcome, failed.locked_by) == ("failed", None)
 
 
-def test_bytes_of_statements_are_those_of_the_entries() -> None:
+def test_statement_bytes_equal_entry_bytes() -> None:
     """All entries with a command that the leader sent for this client's statements, by index."""
     sizes = {}
     for message in run("messages", "--json", "--type", "AppendEntries", KINDS).records:
@@ -125,7 +123,7 @@ def test_bytes_of_statements_are_those_of_the_entries() -> None:
     assert group["seconds"] > 0
 
 
-def test_the_time_of_a_commit_counts_for_its_changes(tmp_path: Path) -> None:
+def test_commit_time_is_attributed_to_the_transactions_writes(tmp_path: Path) -> None:
     talk = Talk().execute("BEGIN").execute("UPDATE t SET v = 1").execute("SELECT 1", 0).execute("COMMIT")
     path = tmp_path / "commit.pcap"
     path.write_bytes(pcap(*talk.packets()))
@@ -137,8 +135,8 @@ def test_the_time_of_a_commit_counts_for_its_changes(tmp_path: Path) -> None:
     assert groups == {"UPDATE t SET v = ?": 0.002, "BEGIN": 0.001, "SELECT ?": 0.001, "COMMIT": 0.0}
 
 
-def test_an_index_that_jumps_is_not_counted_through() -> None:
-    """Counting up to it would never end."""
+def test_an_index_jump_is_not_iterated_over() -> None:
+    """Iterating up to it would never end."""
     raft = []
     for at, index in ((1, 4), (2, 2**60)):
         fields = {"term": 1, "prev_log_index": index, "prev_log_term": 1}

@@ -1,4 +1,4 @@
-"""Error messages are shown without values. The messages are those that SQLite itself gives."""
+"""Error messages are shown without values. The test messages come from SQLite itself."""
 
 from __future__ import annotations
 

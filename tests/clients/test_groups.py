@@ -1,4 +1,4 @@
-"""Statements that are added up: what is kept of them when there are very many."""
+"""Aggregation of statements, including what is kept when there are very many."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from tests.support.build.clients import CLIENTS, Talk, heard
 from tests.support.drive.command import run
 
 
-def test_what_takes_most_time_is_kept_however_many_others_there_are() -> None:
+def test_the_slowest_groups_survive_any_number_of_others() -> None:
     """Each statement takes a millisecond."""
     talk = Talk()
     for number in range(10):

@@ -1,4 +1,4 @@
-"""Texts of SQL without their values."""
+"""The normal form of SQL, which has no values."""
 
 from __future__ import annotations
 

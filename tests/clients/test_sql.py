@@ -62,7 +62,7 @@ def test_tokens_have_their_span_and_kind() -> None:
         "SELECT 1 /* secret",
     ],
 )
-def test_whatever_may_be_a_value_is_private(text: str) -> None:
+def test_anything_that_may_be_a_value_is_private(text: str) -> None:
     assert "secret" not in _public(text)
 
 
@@ -77,7 +77,7 @@ def test_whatever_may_be_a_value_is_private(text: str) -> None:
         "PRAGMA n.n = 1; SELECT n",
     ],
 )
-def test_what_can_only_be_a_name_is_one(text: str) -> None:
+def test_an_unambiguous_name_is_a_name(text: str) -> None:
     names = [text[token.start : token.end] for token in tokenize(text) if token.kind is TokenKind.NAME]
     assert "".join(names).count("n") == text.count("n")
 

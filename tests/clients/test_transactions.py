@@ -63,7 +63,7 @@ def _run(*texts: str) -> tuple[Talk, list[bool]]:
     ],
     ids=" | ".join,
 )
-def test_a_transaction_is_open_when_sqlite_says_so(texts: tuple[str, ...]) -> None:
+def test_transaction_state_matches_sqlite(texts: tuple[str, ...]) -> None:
     talk, is_open = _run(*texts)
     found = list(statements(talk.packets()))
     assert [statement.transaction is not None and not statement.ends_transaction for statement in found] == is_open

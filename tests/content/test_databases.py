@@ -1,4 +1,4 @@
-"""The databases that a cluster replicates are those that its servers have."""
+"""The reconstructed databases equal those that the servers hold."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ if TYPE_CHECKING:
 
 
 def contents(packets: Iterable[Packet], is_over: Callable[[int], bool] | None = None) -> Content:
-    """What the only cluster of a capture has replicated."""
+    """The replicated content of the only cluster in a capture."""
     builder = ContentBuilder(is_over)
     for batch in Dissection(packets, **builder.reading).batches():
         builder.feed(batch)
@@ -62,7 +62,7 @@ def appended(packets: Iterable[Packet], name: str = "AppendEntries") -> list[Mes
 # What real servers have
 
 
-def test_database_is_the_one_that_each_server_dumps() -> None:
+def test_database_equals_each_servers_dump() -> None:
     found = packets(REPLACED)
     dumped = dumps(found, 9000)
     assert len(dumped) == 6
@@ -70,7 +70,7 @@ def test_database_is_the_one_that_each_server_dumps() -> None:
     assert [checkpointed(*dump.values()) for dump in dumped] == [own] * 6
 
 
-def test_database_is_the_one_in_a_snapshot_of_the_same_entry() -> None:
+def test_database_equals_the_snapshot_at_the_same_index() -> None:
     found = captures.packets(SNAPSHOT)
     (snapshot,) = appended(found, "InstallSnapshot")
     index = snapshot.fields["last_index"]
@@ -81,14 +81,14 @@ def test_database_is_the_one_in_a_snapshot_of_the_same_entry() -> None:
     assert (content.last_index, image(content)) == (index, database.main)
 
 
-def test_snapshot_and_the_entries_behind_it_are_enough() -> None:
+def test_snapshot_and_later_entries_are_enough() -> None:
     found = captures.packets(SNAPSHOT)
     (snapshot,) = appended(found, "InstallSnapshot")
     later = contents(found[snapshot.first.frame - 1 :])
     assert (later.missing, image(later)) == (None, image(contents(found)))
 
 
-def test_what_one_follower_is_sent_is_enough() -> None:
+def test_traffic_to_one_follower_is_enough() -> None:
     found = captures.packets("dq1-dqlite-1.18.6.pcap")
     everything = contents(found)
     followers = {message.stream.destination.host for message in appended(found)}
@@ -107,7 +107,7 @@ def test_python_has_the_same_databases() -> None:
 # What all releases write
 
 
-def test_transaction_over_several_entries_counts_when_it_is_committed() -> None:
+def test_multi_entry_transaction_applies_only_once_committed() -> None:
     first, second, third, fourth = steps(*STATEMENTS)
     commands = [first.frames(transaction=1), second.frames(transaction=2, commits=0), third.frames(transaction=2)]
     assert image(contents(replicated(commands[:2]).packets())) == first.image
@@ -136,7 +136,7 @@ def test_wal_of_a_snapshot_belongs_to_the_database(tmp_path: Path) -> None:
 # What is committed
 
 
-def test_entry_that_a_later_leader_replaces_is_not_applied() -> None:
+def test_entry_that_a_later_leader_overwrites_is_not_applied() -> None:
     first, second, third, _ = steps(*STATEMENTS)
     script = replicated([first.frames(), second.frames()], commit=1)
     other = steps(STATEMENTS[0], "INSERT INTO t (v) VALUES ('other')")[1]
@@ -147,7 +147,7 @@ def test_entry_that_a_later_leader_replaces_is_not_applied() -> None:
     assert image(contents(script.packets()[:-1])) == other.image
 
 
-def test_database_at_a_time_has_what_was_committed_by_then() -> None:
+def test_database_at_a_time_has_only_the_commits_until_then() -> None:
     found = steps(*STATEMENTS)
     script = replicated([step.frames() for step in found])
     times = [event.place.time_ns for event in Dissection(script.packets()) if isinstance(event, Message)]
@@ -156,7 +156,7 @@ def test_database_at_a_time_has_what_was_committed_by_then() -> None:
         assert image(contents(script.packets(), lambda time_ns, told_ns=told_ns: time_ns > told_ns)) == step.image
 
 
-def test_cluster_that_was_made_anew_has_databases_of_its_own() -> None:
+def test_recreated_cluster_has_its_own_databases() -> None:
     old, new = steps(*STATEMENTS), steps("CREATE TABLE other (v TEXT)", "INSERT INTO other VALUES ('x')")
     script = replicated([step.frames() for step in old]).kill(1).wait(20_000)
     append(script, 2, 1, new[0].frames(), new[1].frames(), commit=1)
@@ -179,27 +179,27 @@ def test_database_that_a_later_snapshot_lacks_is_deleted() -> None:
     assert [(database.is_deleted, database.is_whole) for database in found] == [(True, False), (False, True)]
 
 
-def test_snapshot_that_comes_late_does_not_undo_later_entries() -> None:
+def test_late_snapshot_does_not_undo_later_entries() -> None:
     found = steps(*STATEMENTS)
     script = _snapshot(replicated([found[3].frames()], first=4), 3, dqlite.Database("db", found[2].image, b""))
     assert image(contents(script.packets())) == found[3].image
 
 
-def test_empty_file_in_a_snapshot_is_no_database() -> None:
+def test_empty_file_in_a_snapshot_is_not_a_database() -> None:
     (step,) = steps(STATEMENTS[0])
     script = _snapshot(Script(), 9, dqlite.Database("empty", b"", b""), dqlite.Database("db", step.image, b""))
     assert image(contents(script.packets())) == step.image
 
 
 @pytest.mark.parametrize("size", [0, 2, 513])
-def test_file_with_an_impossible_page_size_is_no_database(size: int) -> None:
+def test_file_with_an_invalid_page_size_is_not_a_database(size: int) -> None:
     (step,) = steps(STATEMENTS[0])
     main = step.image[:16] + size.to_bytes(2, "big") + step.image[18:]
     database = only(contents(_snapshot(Script(), 9, dqlite.Database("db", main, b"")).packets()))
     assert (database.is_invalid, database.is_whole, len(database.pages)) == (True, False, 1)
 
 
-def test_impossible_page_sizes_in_a_wal_or_a_command_write_no_pages() -> None:
+def test_invalid_page_sizes_in_a_wal_or_a_command_write_no_pages() -> None:
     (step,) = steps(STATEMENTS[0])
     wal = bytes(32) + ((1).to_bytes(4, "big") * 2 + bytes(16)) * 10  # frames of 0 bytes that commit page 1
     script = _snapshot(Script(), 9, dqlite.Database("db", step.image, wal))
@@ -234,7 +234,7 @@ def test_uncommitted_entries_take_linear_time(new_terms: bool) -> None:
     assert work(400) < 4.3 * work(100)
 
 
-def test_pages_are_held_once_however_often_they_are_sent() -> None:
+def test_pages_are_stored_once_however_often_they_are_sent() -> None:
     _, step = steps(STATEMENTS[0], f"INSERT INTO t (v) VALUES (randomblob({4 * MAX_BUFFERED}))", page_size=4096)
     script = append(Script(), 2, 1, step.frames(), commit=1)
     append(script, 3, 1, step.frames(), commit=1)
@@ -270,7 +270,7 @@ def test_database_lacks_pages_that_were_written_before_a_missing_entry() -> None
         image(content)
 
 
-def test_lost_entry_that_another_follower_is_sent_later_is_applied_in_its_place() -> None:
+def test_lost_entry_is_recovered_from_a_later_copy_to_another_follower() -> None:
     found = steps(*STATEMENTS)
     script = Script()
     for index in (1, 2, 4):
@@ -281,7 +281,7 @@ def test_lost_entry_that_another_follower_is_sent_later_is_applied_in_its_place(
     assert (content.missing, image(content)) == (None, found[3].image)
 
 
-def test_commands_that_are_not_dqlites_make_no_database() -> None:
+def test_non_dqlite_commands_create_no_database() -> None:
     content = contents(captures.packets("s1-canon-0.18.1.pcap"))
     assert content.databases == ()
 

@@ -1,4 +1,4 @@
-"""The section "Writes": which tables take the writes, and which row makes most of them."""
+"""The report's "Writes" section: the most written tables, and the most written row."""
 
 from __future__ import annotations
 
@@ -38,27 +38,27 @@ KINE = (
 
 
 def section(*options: str) -> str:
-    """The section of the report of a cluster in which one lease makes most writes."""
+    """That section for a cluster in which one lease causes most writes."""
     done = run("report", str(WHO_WRITES), *options)
     return done.out.partition("\nWrites\n")[2].partition("\n\n")[0]
 
 
-def test_report_names_the_table_that_takes_the_writes() -> None:
+def test_report_names_the_most_written_table() -> None:
     row = section().splitlines()[1].split()
     assert row[:4] == ["test.db", "kine", "38", "100%"]
 
 
-def test_row_that_makes_most_of_the_writes_is_named_where_values_are_asked_for() -> None:
+def test_most_written_row_is_named_if_values_are_requested() -> None:
     assert f"97% of the writes to kine change\n  {LEASE}" in section("--values")
 
 
 @pytest.mark.parametrize("options", [(), ("--json",), ("--html", "-"), ("--csv", "writes"), ("--trace", "-")])
-def test_no_content_is_shown_unless_it_is_asked_for(options: tuple[str, ...]) -> None:
+def test_no_content_is_shown_by_default(options: tuple[str, ...]) -> None:
     assert "registry" not in run("report", str(WHO_WRITES), *options).out
     assert options in [(), ("--trace", "-")] or "kine" in run("report", str(WHO_WRITES), *options).out
 
 
-def test_writes_are_those_of_the_time_that_is_asked_for() -> None:
+def test_writes_are_limited_to_the_requested_period() -> None:
     records = run("messages", "--json", "--type", "AppendEntries", "--from", "02:42:28", SNAPSHOT).records
     commands = {entry["index"] for record in records for entry in record["entries"] if entry["type"] == "command"}
     report = run("report", SNAPSHOT, "--from", "02:42:28").out
@@ -66,12 +66,12 @@ def test_writes_are_those_of_the_time_that_is_asked_for() -> None:
 
 
 def written(*commands: bytes) -> dict[tuple[str, str | None], Written]:
-    """What a report says of each table and index that some entries change."""
+    """The report's facts for each table and index that some entries change."""
     (facts,) = analyze(replicated(commands).packets()).clusters
     return {(fact.table or "?", fact.index_name): fact for fact in facts.writes}
 
 
-def test_index_and_table_are_counted_apart() -> None:
+def test_index_and_table_are_counted_separately() -> None:
     found = written(*(step.frames() for step in steps(*KINE)))
     assert found["kine", None].entries == len(KINE) - 1  # an index on no rows changes nothing of its table
     assert found["kine", "kine_name"].entries == len(KINE) - 1
@@ -84,7 +84,7 @@ def test_pages_may_become_smaller() -> None:
     assert (fact.kind, fact.entries, fact.bytes, fact.changed_bytes) == ("other", 2, 3 * PAGE, None)
 
 
-def test_table_is_named_without_a_schema_by_the_numbers_of_its_rows() -> None:
+def test_table_is_named_without_a_schema_by_its_row_ids() -> None:
     found = steps(*KINE)[30:]
     assert not any(1 in step.pages and step.pages[1][100:] != found[0].image[100:PAGE] for step in found)
     later = [step._replace(pages={n: page for n, page in step.pages.items() if n != 1}) for step in found]
@@ -92,7 +92,7 @@ def test_table_is_named_without_a_schema_by_the_numbers_of_its_rows() -> None:
 
 
 def without_schema(*statements: str, since: int) -> tuple[Written, ...]:
-    """What is said of entries from a statement on, if no page of the schema is among them."""
+    """The facts for the entries from one statement on, which contain no schema page."""
     later = [step._replace(pages={n: page for n, page in step.pages.items() if n != 1}) for step in steps(*statements)]
     (facts,) = analyze(replicated([step.frames() for step in later[since:]]).packets()).clusters
     return facts.writes
@@ -104,7 +104,7 @@ TABLES = (
 )
 
 
-def test_table_that_one_entry_names_is_only_probably_that() -> None:
+def test_table_named_by_a_single_entry_is_only_likely() -> None:
     found = without_schema(*TABLES, "INSERT INTO images (name) VALUES ('x')", since=2)
     assert {(fact.kind, fact.table, fact.likely_table) for fact in found} == {
         ("table", None, "images"),
@@ -113,26 +113,26 @@ def test_table_that_one_entry_names_is_only_probably_that() -> None:
     }
 
 
-def test_tables_that_get_rows_with_the_same_number_are_not_named() -> None:
+def test_tables_that_get_the_same_row_id_are_not_named() -> None:
     both = "CREATE TRIGGER c AFTER INSERT ON images BEGIN INSERT INTO nodes (name) VALUES (new.name); END"
     found = without_schema(*TABLES, both, "INSERT INTO images (name) VALUES ('x')", since=3)
     assert [(fact.table, fact.likely_table) for fact in found] == [(None, None)] * 4
 
 
 def test_tables_of_a_running_lxd_are_named() -> None:
-    """As the schema has them that the same cluster had replicated when it was made."""
+    """The expected names come from the schema that the same cluster replicated when it was created."""
     (cluster,) = analyze(REPLACED.with_name("lxd-midway.pcap.xz")).clusters
     named = {fact.page: fact.table or fact.likely_table for fact in cluster.writes}
     assert named.pop(4) == "sqlite_sequence"
     assert named == {11: "config", 12: "config", 84: "nodes", 131: "warnings", 132: "warnings", 133: "warnings"}
 
 
-def test_entries_of_other_programs_make_no_section() -> None:
+def test_entries_of_other_programs_produce_no_section() -> None:
     assert "Writes" not in run("report", "s1-canon-0.18.1.pcap").out
 
 
 def test_small_entries_do_not_make_a_large_sample() -> None:
-    """Each takes time, whatever its size: a report of a million must not look into 100,000 of them."""
+    """Each entry takes time regardless of its size, so a report must not examine 100,000 of a million."""
     packets = replicated([bytes(8)] * 300).packets()
     events = Dissection(packets, samples=1 << 20)
     assert sum(bool(event.payload) for event in events if isinstance(event, Message)) == 256
@@ -149,7 +149,7 @@ def test_a_table_of_a_text_and_an_integer_does_not_name_others(options: tuple[st
     assert ("CANARY" in out) == ("--values" in options)  # as the row that is written most often
 
 
-def test_any_name_is_guessed_only_with_values(tmp_path: Path) -> None:
+def test_arbitrary_names_are_guessed_only_with_values(tmp_path: Path) -> None:
     found = steps(*(statement.replace("kine", "private") for statement in KINE))[30:]
     later = [Step({n: page for n, page in step.pages.items() if n != 1}, b"").frames() for step in found]
     (tmp_path / "made.pcap").write_bytes(pcap(*replicated(later).packets()))
@@ -261,7 +261,7 @@ def test_work_is_linear_in_the_size_of_entries(statements: tuple[str, ...]) -> N
 
 @pytest.fixture(scope="module")
 def database(tmp_path_factory: pytest.TempPathFactory) -> Path:
-    """A database with small and large rows, indexes, and pages that were used again."""
+    """A database with small and large rows, indexes, and reused pages."""
     file = tmp_path_factory.mktemp("writes") / "db"
     chance = Random(1)
     with closing(sqlite3.connect(file)) as connection:
@@ -279,7 +279,7 @@ def database(tmp_path_factory: pytest.TempPathFactory) -> Path:
     return file
 
 
-def test_every_page_belongs_to_the_tree_that_sqlite_says(database: Path) -> None:
+def test_page_ownership_matches_sqlite(database: Path) -> None:
     with closing(sqlite3.connect(database)) as connection:
         try:
             expected = dict(connection.execute("SELECT pageno, name FROM dbstat"))
@@ -291,7 +291,7 @@ def test_every_page_belongs_to_the_tree_that_sqlite_says(database: Path) -> None
     assert {number: tree and (tree.index_name or tree.table) for number, tree in found.items()} == expected
 
 
-def test_rows_are_those_that_sqlite_reads(database: Path) -> None:
+def test_rows_match_sqlite(database: Path) -> None:
     with closing(sqlite3.connect(database)) as connection:
         rows = connection.execute("SELECT id, name, size FROM one").fetchall()
     pages = pages_of(database.read_bytes())
@@ -304,7 +304,7 @@ def test_rows_are_those_that_sqlite_reads(database: Path) -> None:
     assert sorted(found, key=repr) == sorted(rows, key=repr)
 
 
-def test_rows_that_moved_to_another_page_have_not_changed() -> None:
+def test_rows_that_moved_to_another_page_count_as_unchanged() -> None:
     found = steps(*KINE[:1], *KINE[2:])
     for before, after in pairwise(found[1:]):
         numbers = [number for number in after.pages if number not in (1, 3)]  # the schema and sqlite_sequence

@@ -1,4 +1,4 @@
-"""What a report finds where a client of dqlite has waited long for an answer."""
+"""The findings for dqlite clients that waited long for a response."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ ROWS = encode_response("ROWS", {"columns": ("n",), "rows": ((Value(1, 1),),), "e
 
 
 def replicated(sent: int, *stored: int) -> list[Timed]:
-    """An entry that the leader sends to its followers, and that they have stored, at these milliseconds."""
+    """An entry that the leader sends and its followers acknowledge, at the given milliseconds."""
     frames = []
     fields = {"term": 1, "prev_log_index": 4, "prev_log_term": 1}
     done = {"term": 1, "last_log_index": 5}
@@ -41,13 +41,13 @@ def replicated(sent: int, *stored: int) -> list[Timed]:
 
 
 def spread(talk: Talk, *times: int) -> list[Timed]:
-    """The last packets of a connection at these milliseconds, and all others at the beginning."""
+    """Put the last packets of a connection at the given milliseconds, and all others at the start."""
     first = len(talk.frames) - len(times)
     return [*((0, frame) for frame in talk.frames[:first]), *zip(times, talk.frames[first:], strict=True)]
 
 
 def found(path: Path, *frames: Timed, kind: str = "long_wait") -> str:
-    """What a report says of one kind of finding."""
+    """The report's findings of one kind."""
     path.write_bytes(pcap(*timed(*frames)))
     return " ".join(one.text for one in analyze(path).findings if one.kind == kind)
 
@@ -60,7 +60,7 @@ def found(path: Path, *frames: Timed, kind: str = "long_wait") -> str:
         (5, (20, 60), 130, "the leader took 110 ms of that to persist it"),
     ],
 )
-def test_what_most_of_the_time_went_to(
+def test_finding_names_the_slowest_phase(
     sent: int, stored: tuple[int, int], answered: int, went: str, tmp_path: Path
 ) -> None:
     talk = Talk(connection=Connection(A, LEADER)).execute("INSERT INTO t VALUES ('secret')")
@@ -69,14 +69,14 @@ def test_what_most_of_the_time_went_to(
     assert said == f"{who} `INSERT INTO t VALUES (?)`: {went}."
 
 
-def test_query_waits_for_sqlite_alone(tmp_path: Path) -> None:
+def test_a_query_waits_only_for_sqlite(tmp_path: Path) -> None:
     query = encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT n FROM t"})
     talk = Talk(connection=Connection(A, LEADER)).send(query).answer(ROWS)
     said = found(tmp_path / "a.pcap", *spread(talk, 100, 600), *replicated(5, 6, 7))
     assert said.endswith("`SELECT n FROM t`: SQLite took that long to execute it or earlier statements.")
 
 
-def test_who_was_writing_meanwhile_is_named(tmp_path: Path) -> None:
+def test_concurrent_writer_is_named(tmp_path: Path) -> None:
     """A writes from 30 to 900 ms; B asks at 50 and is answered at 910 ms."""
     holder = Talk(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 1").execute("COMMIT")
     waiting = Talk(connection=Connection(B, LEADER)).execute("INSERT INTO t VALUES (1)")
@@ -87,7 +87,7 @@ def test_who_was_writing_meanwhile_is_named(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(("refused", "says"), [(250, True), (60, False)])
-def test_who_locked_the_database_for_long_is_told(refused: int, says: bool, tmp_path: Path) -> None:
+def test_long_lock_holder_is_reported(refused: int, says: bool, tmp_path: Path) -> None:
     """A writes from 30 ms on; B is refused once."""
     holder = Talk(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 1")
     other = Talk(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
@@ -106,21 +106,21 @@ def test_all_statements_that_found_the_database_locked_are_counted(tmp_path: Pat
     assert said.endswith("The capture does not show who was writing.")
 
 
-def test_client_that_says_nothing_for_long_waits_for_nobody(tmp_path: Path) -> None:
+def test_idle_client_is_not_waiting(tmp_path: Path) -> None:
     talk = Talk(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1").execute("UPDATE t SET v = 2")
     assert found(tmp_path / "a.pcap", *spread(talk, 10, 11, 5000, 5001), *replicated(5, 6, 7)) == ""
 
 
-def test_lost_leadership_is_told() -> None:
-    """The request is in frame 500, the answer 0.565 s later, as tshark has them."""
+def test_lost_leadership_is_reported() -> None:
+    """According to tshark, the request is in frame 500 and the response comes 0.565 s later."""
     (finding,) = (one for one in analyze(LOST).findings if one.kind == "long_wait")
     assert finding.evidence[0].frame == 500
     assert "waited 565 ms for server 1" in finding.text
     assert "then it failed" in finding.text
 
 
-def test_the_longest_wait_is_that_of_the_time_that_is_asked_for(tmp_path: Path) -> None:
-    """One of 9 s before it would hide one of 200 ms."""
+def test_longest_wait_is_taken_from_the_requested_period(tmp_path: Path) -> None:
+    """An earlier wait of 9 s would otherwise hide one of 200 ms."""
     talk = Talk(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1").execute("UPDATE t SET w = 2")
     frames = *spread(talk, 10, 9010, 9500, 9700), *replicated(5, 6, 7), *replicated(9400, 9401, 9402)
     (tmp_path / "a.pcap").write_bytes(pcap(*timed(*frames)))
@@ -128,7 +128,7 @@ def test_the_longest_wait_is_that_of_the_time_that_is_asked_for(tmp_path: Path) 
     assert "waited 200 ms for server 2 to answer `UPDATE t SET w = ?`" in said
 
 
-def test_waits_are_noticed_whatever_way_packets_come() -> None:
+def test_waits_are_detected_in_blocks_and_in_single_packets() -> None:
     with open_capture([LOST]) as opened:
         packets = [item for item in opened if isinstance(item, Packet)]
     one_by_one, in_block = Engine(), Engine()
@@ -143,7 +143,7 @@ def test_waits_are_noticed_whatever_way_packets_come() -> None:
 @pytest.mark.parametrize(
     ("columns", "code", "message", "locked"), [(5, 1, "malformed JSON", 0), (1, 5, "database is locked", 1)]
 )
-def test_a_failed_query_is_locked_by_its_code_not_its_columns(
+def test_a_lock_failure_is_detected_by_its_code_not_its_columns(
     columns: int, code: int, message: str, locked: int
 ) -> None:
     talk = Talk(connection=Connection(A, LEADER)).execute("BEGIN")

@@ -18,7 +18,7 @@ _EVENT_HEADER = struct.Struct("<3I2H")
 _PROCESS_NAME, _EVENTS_NAME = b"lxd[4711]", EVENTS_INTERFACE.encode()
 _RAW = 101
 PROCESS = 0xFFFF
-"""Stands for the link type in a file of `live --process`."""
+"""The pseudo link type of a file from `live --process`."""
 _TCP_OFFSETS = {1: 14, _RAW: 0, PROCESS: 0, 113: 16, 276: 20}
 """Length of the link header, by link type."""
 _LINK_TYPES = (0, 1, 12, 101, 108, 113, 228, 229, 276)
@@ -30,7 +30,7 @@ class Frame(NamedTuple):
     time_ns: int
     data: bytes
     length: int
-    """On the wire."""
+    """The length on the wire."""
     is_event: bool = False
     """Whether `data` is the text of a process event instead of a packet."""
 

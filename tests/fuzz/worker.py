@@ -23,7 +23,7 @@ _INPUT_CPU_SECONDS = 20
 
 
 class TooSlowError(BaseException):
-    """No `Exception`, so that the code under test cannot catch it."""
+    """Not an `Exception`, so that the code under test cannot catch it."""
 
 
 def _too_slow(*_: object) -> NoReturn:

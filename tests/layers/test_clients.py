@@ -34,7 +34,7 @@ def test_every_message_is_built_and_dissected(name: str, body: bytes, fields: di
     assert name in packet.summary()
 
 
-def test_a_statement_takes_pythons_values_and_can_be_changed() -> None:
+def test_a_statement_takes_python_values_and_can_be_changed() -> None:
     request = DqliteRequest(type="EXEC_SQL", sql="INSERT INTO t VALUES (?, ?)", parameters=["a", 1])
     again = DqliteRequest(bytes(request))
     assert again.summary() == "DqliteRequest EXEC_SQL INSERT INTO t VALUES (?, ?)"
@@ -51,19 +51,19 @@ def test_a_statement_takes_pythons_values_and_can_be_changed() -> None:
         ("FILES", {"files": [{"filename": "a", "content": b"12345678"}, {"filename": "b", "content": b""}]}),
     ],
 )
-def test_a_list_is_a_list_and_not_a_set_of_messages(type_: str, fields: dict[str, Any]) -> None:
+def test_a_list_is_not_expanded_into_a_set_of_messages(type_: str, fields: dict[str, Any]) -> None:
     again = DqliteResponse(bytes(DqliteResponse(type=type_, **fields)))
     name, given = next(iter(fields.items()))
     assert list(getattr(again, name)) == given
 
 
-def test_a_fuzzed_statement_is_a_whole_one_with_what_was_given() -> None:
+def test_a_fuzzed_statement_is_valid_and_keeps_given_fields() -> None:
     assert bytes(fuzz(DqliteRequest())) == bytes(DqliteRequest(type="LEADER"))
     request = DqliteRequest(bytes(fuzz(DqliteRequest(type="EXEC_SQL", sql=RandString(9), database=RandInt()))))
     assert (request.type, len(request.sql)) == (8, 9)
 
 
-def test_command_is_how_to_type_a_statement() -> None:
+def test_command_reproduces_a_statement() -> None:
     request = DqliteRequest(type="EXEC_SQL", sql="x", parameters=["a", 1])
     typed = eval(request.command(), {name: getattr(layers, name) for name in layers.__all__})
     assert bytes(typed) == bytes(request)
@@ -83,7 +83,7 @@ def test_segments_on_a_bound_port_are_requests_and_responses() -> None:
     assert all(bytes(packet) == bytes(Ether(bytes(packet))) for packet in packets[:50])
 
 
-def test_tcp_session_gives_what_clients_say() -> None:
+def test_tcp_session_yields_client_messages() -> None:
     bind(9000)
     try:
         packets = sniff(offline=KINDS, session=TCPSession)

@@ -1,4 +1,4 @@
-"""Messages that a person makes with Scapy: what is not said follows from the rest, what is said stays."""
+"""Crafting messages with Scapy: fields that are not set are computed, and fields that are set stay."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ def test_flags_can_be_written_as_they_are_printed() -> None:
     assert RequestVote(flags="pre-vote+disrupt-leader").flags == 3
 
 
-def test_entries_bring_their_data() -> None:
+def test_entries_carry_their_data() -> None:
     packet = AppendEntries(term=3, entries=[Entry(term=3, type="command", data=b"abcdefgh"), Entry(data=b"xy")])
     decoded = wire.decode_message(bytes(packet))
     assert decoded is not None
@@ -52,7 +52,7 @@ def test_entries_bring_their_data() -> None:
     assert decoded.preamble.header_length == 48 + 2 * 16
 
 
-def test_a_change_is_made_of_a_configuration_and_shown_as_one() -> None:
+def test_a_change_is_built_from_a_configuration_and_shown_as_one() -> None:
     new = Configuration(servers=[Server(id=1, address="a:1"), Server(id=2, address="b:1", role="spare")])
     packet = Raft(bytes(AppendEntries(entries=[Entry(type="change", data=new)])))
     assert [(s.id, s.address, s.role) for s in packet.entries[0].data.servers] == [(1, b"a:1", 1), (2, b"b:1", 2)]
@@ -62,13 +62,13 @@ def test_a_change_is_made_of_a_configuration_and_shown_as_one() -> None:
     assert Raft(bytes(packet)).entries[0].data.servers[1].role == 0
 
 
-def test_a_change_that_is_no_configuration_stays_bytes() -> None:
+def test_an_invalid_configuration_change_stays_bytes() -> None:
     assert Raft(bytes(AppendEntries(entries=[Entry(type="change", data=b"\x02nonsense")]))).entries[0].data == (
         b"\x02nonsense"
     )
 
 
-def test_a_snapshot_brings_its_lengths() -> None:
+def test_snapshot_lengths_are_computed() -> None:
     servers = [Server(id=1, address="10.0.0.1:9001")]
     packet = InstallSnapshot(term=6, last_index=10, configuration=Configuration(servers=servers), data=b"12345")
     decoded = wire.decode_message(bytes(packet))
@@ -88,7 +88,7 @@ def test_a_handshake_pads_its_address(handshake: type[Raft], kind: str, length: 
 
 @pytest.mark.parametrize("layout", [layout.label for layout in table.LAYOUTS])
 @pytest.mark.parametrize("message", MESSAGES)
-def test_every_layout_can_be_asked_for(message: type[RaftMessage], layout: str) -> None:
+def test_every_layout_can_be_requested(message: type[RaftMessage], layout: str) -> None:
     if message is TimeoutNow and layout == "c-0.9.0":
         with pytest.raises(ValueError, match=r"TimeoutNow has no layout 'c-0\.9\.0'"):
             message(layout=layout)
@@ -100,7 +100,7 @@ def test_every_layout_can_be_asked_for(message: type[RaftMessage], layout: str) 
     assert layout in message(built, layout=layout).form.layouts
 
 
-def test_an_unknown_layout_or_name_is_refused_with_what_there_is() -> None:
+def test_an_unknown_layout_or_name_is_refused_with_the_valid_choices() -> None:
     with pytest.raises(ValueError, match=r"no layout 'c-1\.0'; it has: c-0\.9\.0, "):
         RequestVote(layout="c-1.0")
     with pytest.raises(ValueError, match="role cannot be 'leader'; it can be: standby, voter, spare"):
@@ -109,7 +109,7 @@ def test_an_unknown_layout_or_name_is_refused_with_what_there_is() -> None:
         RequestVote(term="three")
 
 
-def test_broken_messages_keep_what_they_were_told() -> None:
+def test_malformed_messages_keep_the_given_values() -> None:
     # The attack that a server of cowsql/raft v0.21.0 reads past its buffer for: a short header with version 2.
     short = RequestVote(layout="c-0.9.0", version=2)
     assert bytes(short) == bytes.fromhex("03000200000000002000000000000000") + bytes(RequestVote())[16:48]
@@ -137,7 +137,7 @@ def test_a_value_that_does_not_fit_is_refused_with_the_name_of_its_field() -> No
         bytes(AppendEntriesResult(capacity=1 << 16))
 
 
-def test_a_deleted_length_is_worked_out_again() -> None:
+def test_a_deleted_length_is_recomputed() -> None:
     packet = Raft(bytes(AppendEntries(entries=[Entry(data=b"12345678")])))
     packet.entries[0].data = b"123"
     assert Raft(bytes(packet)).entries[0].size == 8
@@ -145,7 +145,7 @@ def test_a_deleted_length_is_worked_out_again() -> None:
     assert Raft(bytes(packet)).entries[0].size == 3
 
 
-def test_layers_follow_one_another() -> None:
+def test_layers_can_be_chained() -> None:
     stream = DqliteHandshake(id=1, address="10.0.0.1:9001") / RequestVote() / AppendEntries(entries=[Entry(data=b"x")])
     assert Raft(bytes(stream / TimeoutNow())).layers() == [DqliteHandshake, RequestVote, AppendEntries, TimeoutNow]
     assert Raft(bytes(stream / b"junk")).layers() == [DqliteHandshake, RequestVote, AppendEntries, Raw]
@@ -157,7 +157,7 @@ def test_a_set_of_values_makes_a_set_of_messages() -> None:
     assert [packet.term for packet in RequestVote(term=[1, 2, 3])] == [1, 2, 3]
 
 
-def test_texts_can_be_sets_and_random_like_every_value_of_scapy() -> None:
+def test_texts_can_be_sets_or_random_like_any_scapy_value() -> None:
     addresses = ["10.0.0.1:1", "10.0.0.22:1"]
     made = [Raft(bytes(packet)) for packet in RaftHandshake(address=addresses)]
     assert [packet.address.decode() for packet in made] == addresses
@@ -170,7 +170,7 @@ def test_texts_can_be_sets_and_random_like_every_value_of_scapy() -> None:
 
 
 @pytest.mark.parametrize("message", MESSAGES)
-def test_fuzzed_messages_are_whole_messages(message: type[RaftMessage]) -> None:
+def test_fuzzed_messages_are_valid(message: type[RaftMessage]) -> None:
     seen = set()
     for _ in range(20):
         packet = message()
@@ -186,13 +186,13 @@ def test_fuzzed_messages_are_whole_messages(message: type[RaftMessage]) -> None:
 
 
 @pytest.mark.parametrize("layer", [*MESSAGES, RaftHandshake, DqliteHandshake, DqliteClient])
-def test_what_a_class_builds_without_being_told_anything_is_recognised(layer: type[Raft]) -> None:
+def test_default_packets_are_recognised(layer: type[Raft]) -> None:
     assert Raft(bytes(layer())).layers() == [layer]
     assert Raft(bytes(fuzz(layer()))).layers() == [layer]
 
 
-def test_an_odd_message_is_recognised_where_its_lengths_end_with_the_bytes() -> None:
-    """A term of 0 and a snapshot that is newer than the term are nothing that a server sends."""
+def test_an_invalid_message_is_recognised_if_its_lengths_match_the_data() -> None:
+    """No server sends a term of 0, or a snapshot that is newer than the term."""
     snapshot = InstallSnapshot(last_index=9, last_term=2, data=b"12345678")
     assert Raft(bytes(snapshot)).layers() == [InstallSnapshot]
     assert Raft(bytes(RequestVote(term=0, flags=1 << 63) / snapshot)).layers() == [RequestVote, InstallSnapshot]

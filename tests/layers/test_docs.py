@@ -1,4 +1,4 @@
-"""Every example of the documentation of the Scapy layers does what it shows."""
+"""Every example in the Scapy documentation gives the output that it shows."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "scapy.md").read_text(), re.DOTALL)
 
 
-def test_the_examples_give_what_they_show(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_examples_give_the_documented_output(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     # The first is for the Scapy shell with the package installed: it has a test of its own.
     assert "conf.exts" in EXAMPLES[0]

@@ -1,4 +1,4 @@
-"""Scapy's extension mechanism: `conf.exts.load` and `load_contrib`, in a Scapy of its own."""
+"""Scapy's extension mechanism, `conf.exts.load` and `load_contrib`, tested in a fresh interpreter."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ def run(code: str) -> str:
 
 
 def is_this_tree_installed() -> bool:
-    """Whether it is found from everywhere; the metadata that a build leaves in the checkout do not say so."""
+    """Whether the package is installed globally. Build metadata in the checkout does not prove that."""
     code = "import raft_dissect; print(raft_dissect.__file__)"
     done = subprocess.run([sys.executable, "-c", code], capture_output=True, text=True, check=False, cwd="/")
     return done.stdout.strip() == str(raft_dissect.__file__)
@@ -80,7 +80,7 @@ print(results.failed, results.attempted)
 
 
 @needs_installation
-def test_the_metadata_is_what_scapy_asks_for() -> None:
+def test_the_metadata_meets_scapys_requirements() -> None:
     distribution = importlib.metadata.distribution("raft_dissect")
     assert distribution.metadata["License-Expression"] == "GPL-2.0-or-later"
     assert (distribution.read_text("top_level.txt") or "").split() == ["raft_dissect"]

@@ -1,4 +1,4 @@
-"""The Scapy layers against the golden vectors, both ways, and against bytes that nobody would send."""
+"""The Scapy layers dissect and build the golden vectors, and survive invalid bytes."""
 
 from __future__ import annotations
 
@@ -111,8 +111,8 @@ def test_raft_finds_the_layer_of_a_message(vector: Vector) -> None:
 
 
 @pytest.mark.parametrize("vector", EVERYTHING, ids=by_name)
-def test_bytes_stay_the_same_through_a_packet(vector: Vector) -> None:
-    """Those as well that a real sender leaves as they were."""
+def test_bytes_survive_a_round_trip_through_a_packet(vector: Vector) -> None:
+    """Even the bytes that a real sender leaves uninitialized."""
     data = bytearray(vector.data)
     for offset, size in vector.uninitialised:
         data[offset : offset + size] = b"\xff" * size
@@ -129,7 +129,7 @@ def test_copies_have_the_same_bytes(name: str) -> None:
 
 
 @pytest.mark.parametrize("vector", EVERYTHING, ids=by_name)
-def test_command_is_how_to_type_the_packet(vector: Vector) -> None:
+def test_command_reproduces_the_packet(vector: Vector) -> None:
     namespace = {name: getattr(layers, name) for name in layers.__all__} | {"Raw": Raw}
     packet = Raft(vector.data)
     typed = eval(packet.command(), namespace)
@@ -177,7 +177,7 @@ def test_dqlite_handshake(vector: Vector) -> None:
     assert bytes(built) == vector.blank(vector.data)
 
 
-def test_a_dqlite_client_is_told_from_a_server() -> None:
+def test_a_dqlite_client_is_distinguished_from_a_server() -> None:
     (vector,) = vectors.load("dqlite_client")
     packet = Raft(vector.data)
     assert type(packet) is DqliteClient
@@ -186,7 +186,7 @@ def test_a_dqlite_client_is_told_from_a_server() -> None:
 
 
 @pytest.mark.parametrize("vector", vectors.load("stream"), ids=by_name)
-def test_what_follows_one_another_in_a_segment_becomes_layers(vector: Vector) -> None:
+def test_consecutive_messages_in_a_segment_become_layers(vector: Vector) -> None:
     parts = {v.name: v for v in EVERYTHING}
     expected = []
     for name in vector.fields["parts"]:
@@ -243,12 +243,12 @@ def test_names_instead_of_numbers() -> None:
         ("hs_dqlite_v1", "DqliteHandshake server 3 at 127.0.0.1:9001"),
     ],
 )
-def test_one_line_says_what_a_message_is(name: str, summary: str) -> None:
+def test_summary_is_one_line(name: str, summary: str) -> None:
     (vector,) = (v for v in EVERYTHING if v.name == name)
     assert Raft(vector.data).summary() == summary
 
 
-def test_a_layout_says_which_fields_there_are() -> None:
+def test_the_layout_selects_the_fields() -> None:
     vector = next(v for v in MESSAGES if v.name == "aer_ok__c-0.18.0")
     canonical, cowsql = Raft(vector.data), layers.AppendEntriesResult(capacity=5)
     assert canonical.features == 0
@@ -258,7 +258,7 @@ def test_a_layout_says_which_fields_there_are() -> None:
     assert layers.InstallSnapshot(bytes(layers.InstallSnapshot(layout="c-main"))).trailer is None
 
 
-def test_a_header_that_is_too_long_is_read_like_the_longest_of_its_version() -> None:
+def test_an_oversized_header_is_read_as_the_longest_of_its_version() -> None:
     canonical = layers.AppendEntriesResult(
         bytes(layers.AppendEntriesResult(layout="c-0.18.0", features=1, extra=b"12345678" * 9))
     )
@@ -269,7 +269,7 @@ def test_a_header_that_is_too_long_is_read_like_the_longest_of_its_version() -> 
     assert (cowsql.features, cowsql.capacity, cowsql.extra) == (1, 2, b"12345678" * 9)
 
 
-def test_a_cut_message_shows_what_is_there() -> None:
+def test_a_truncated_message_shows_its_captured_fields() -> None:
     vector = next(v for v in MESSAGES if v.name == "ae_3_mixed__c-0.18.0")
     for size in range(1, len(vector.data)):
         part = layers.AppendEntries(vector.data[:size])
@@ -292,7 +292,7 @@ def nothing_raises(packet: Packet, data: bytes) -> None:
 
 
 def damaged(vector: Vector) -> st.SearchStrategy[bytes]:
-    """A vector, with a few of its bytes replaced and perhaps its end cut off."""
+    """A vector with a few bytes replaced, and possibly truncated."""
 
     def damage(places: list[tuple[int, int]], size: int) -> bytes:
         data = bytearray(vector.data)
@@ -306,7 +306,7 @@ def damaged(vector: Vector) -> st.SearchStrategy[bytes]:
 
 @given(st.data())
 @few(12)
-def test_no_bytes_make_a_layer_raise(data: st.DataObject) -> None:
+def test_dissection_never_raises(data: st.DataObject) -> None:
     some = data.draw(st.binary(min_size=1, max_size=200) | st.sampled_from(EVERYTHING).flatmap(damaged))
     for cls in CLASSES:
         nothing_raises(cls(some), some)
@@ -314,7 +314,7 @@ def test_no_bytes_make_a_layer_raise(data: st.DataObject) -> None:
 
 @given(st.sampled_from(MESSAGES).flatmap(lambda v: st.tuples(st.just(v), damaged(v))))
 @few(25)
-def test_the_layers_read_what_the_decoder_of_the_wire_table_reads(drawn: tuple[Vector, bytes]) -> None:
+def test_layers_agree_with_the_wire_decoder(drawn: tuple[Vector, bytes]) -> None:
     vector, data = drawn
     preamble = wire.decode_preamble(data)
     assume(preamble is not None and preamble.type == vector.fields["type"])
@@ -337,7 +337,7 @@ def test_the_layers_read_what_the_decoder_of_the_wire_table_reads(drawn: tuple[V
     assert [(e.term, e.type, e.size) for e in packet.value("entries") or []] == [tuple(e) for e in decoded.entries]
 
 
-def test_a_long_row_of_messages_in_one_segment_does_not_exhaust_the_stack() -> None:
+def test_many_messages_in_one_segment_do_not_overflow_the_stack() -> None:
     data = bytes(layers.AppendEntries()) * 1000
     packet = Raft(data)
     nothing_raises(packet, data)
@@ -345,7 +345,7 @@ def test_a_long_row_of_messages_in_one_segment_does_not_exhaust_the_stack() -> N
     assert isinstance(packet.lastlayer(), Raw)
 
 
-def test_entries_without_end_do_not_become_packets_without_end(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_number_of_entry_packets_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(layers.fields, "MAX_ELEMENTS", 100)
     n_entries = 110
     data = wire.encode_message(table.APPEND_ENTRIES, {"term": 1}, entries=[(1, 1, b"x")] * n_entries)

@@ -1,4 +1,4 @@
-"""Raft on TCP in Scapy: bound ports, what a segment is taken for, and sessions that put messages together."""
+"""Raft over TCP in Scapy: port bindings, segment classification, and sessions that reassemble messages."""
 
 from __future__ import annotations
 
@@ -64,7 +64,7 @@ def bound() -> Iterator[None]:
 
 
 def on_wire(payload: Packet | bytes, **tcp: Any) -> Packet:
-    """What Scapy makes of a segment with this payload."""
+    """Dissect a segment with this payload."""
     fields: dict[str, Any] = {"sport": 40000, "dport": PORT} | tcp
     return Ether(
         bytes(
@@ -111,13 +111,13 @@ def test_a_bound_port_is_raft_even_where_scapy_expects_something_else() -> None:
 
 
 @pytest.mark.parametrize("port", [0, 65536, -1])
-def test_what_is_no_port_is_refused(port: int) -> None:
+def test_an_invalid_port_is_refused(port: int) -> None:
     with pytest.raises(ValueError, match=f"{port} is not a valid TCP port"):
         raft_dissect.bind(PORT, port)
     assert Raft not in on_wire(bytes(RequestVote()))
 
 
-def test_a_port_as_text_is_refused_with_what_is_wrong() -> None:
+def test_a_port_given_as_text_is_refused_with_a_reason() -> None:
     port: Any = "9001"
     with pytest.raises(ValueError, match="a TCP port must be an integer, not '9001'"):
         raft_dissect.bind(port)
@@ -159,7 +159,7 @@ def test_random_bytes_on_a_bound_port_never_raise_and_stay_the_same(data: bytes)
 
 
 @pytest.mark.usefixtures("bound")
-def test_what_a_segment_begins_with_is_told_apart() -> None:
+def test_the_start_of_a_segment_is_classified() -> None:
     (client,) = vectors.load("dqlite_client")
     assert on_wire(RaftHandshake(id=1, address="10.0.0.1:9001"))[TCP].payload.layers() == [RaftHandshake]
     assert on_wire(DqliteHandshake(id=1, address="10.0.0.1:9001"))[TCP].payload.layers() == [DqliteHandshake]
@@ -168,7 +168,7 @@ def test_what_a_segment_begins_with_is_told_apart() -> None:
 
 @pytest.mark.usefixtures("bound")
 @pytest.mark.parametrize("server", [1, 40, 48, 64, 1008, 1 << 40, (1 << 64) - 1])
-def test_a_handshake_is_one_whatever_the_id_of_the_server(server: int) -> None:
+def test_a_handshake_is_recognised_with_any_server_id(server: int) -> None:
     # 1008 is 48 + 16 * 60: the same bytes begin an AppendEntries with 60 entries.
     segment = RaftHandshake(id=server, address="10.0.0.1:9001") / RequestVote() / TimeoutNow()
     assert on_wire(segment)[TCP].payload.layers() == [RaftHandshake, RequestVote, TimeoutNow]
@@ -176,7 +176,7 @@ def test_a_handshake_is_one_whatever_the_id_of_the_server(server: int) -> None:
 
 @pytest.mark.usefixtures("bound")
 @pytest.mark.parametrize("term", [8, 16, 24])
-def test_a_heartbeat_that_could_be_a_handshake_is_a_heartbeat(term: int) -> None:
+def test_a_heartbeat_that_resembles_a_handshake_is_a_heartbeat(term: int) -> None:
     # Term 8 in the place of an address length, and index 100 is the letter d and seven zeros.
     assert on_wire(AppendEntries(term=term, prev_log_index=100, prev_log_term=2))[TCP].payload.layers() == [
         AppendEntries
@@ -184,7 +184,7 @@ def test_a_heartbeat_that_could_be_a_handshake_is_a_heartbeat(term: int) -> None
 
 
 @pytest.mark.usefixtures("bound")
-def test_a_message_that_goes_on_in_the_next_segment_shows_its_beginning() -> None:
+def test_a_message_that_continues_in_the_next_segment_shows_its_start() -> None:
     data = bytes(AppendEntries(entries=[Entry(data=b"x" * 100), Entry(data=b"y" * 100)]))
     packet = on_wire(data[:-50])
     assert [len(entry.data) for entry in packet[AppendEntries].entries] == [100, 50]
@@ -245,7 +245,7 @@ def reassembled(data: bytes, metadata: dict[str, Any] | None = None) -> Any:
     return Raft.tcp_reassemble(data, {} if metadata is None else metadata, {})
 
 
-def test_tcp_session_is_given_a_message_when_it_is_whole() -> None:
+def test_tcp_session_yields_a_message_once_it_is_complete() -> None:
     whole = bytes(AppendEntries(entries=[Entry(data=b"x" * 100)]))
     stream = bytes(RaftHandshake(id=1, address="10.0.0.1:9001")) + whole
     for size in range(40):
@@ -262,7 +262,7 @@ def test_tcp_session_is_given_a_message_when_it_is_whole() -> None:
 
 
 def segmented(stream: bytes, cuts: list[int], link: Packet | None = None) -> list[Packet]:
-    """A connection whose data is cut into segments at these places, a second apart."""
+    """A connection whose data is split into segments at these offsets, a second apart."""
     link = link or Ether(src="02:00:00:00:00:01", dst="02:00:00:00:00:02") / IP(src="10.0.0.1", dst="10.0.0.2")
     places = [0, *sorted({cut % len(stream) for cut in cuts} - {0}), len(stream)]
     packets = [link / TCP(sport=40000, dport=PORT, flags="S", seq=999)]
@@ -295,7 +295,7 @@ def fed(packets: list[Packet], **options: Any) -> list[RaftMessage]:
 
 @given(st.lists(st.integers(0, 10_000), max_size=12))
 @few(15)
-def test_raft_session_does_not_mind_how_messages_are_segmented(cuts: list[int]) -> None:
+def test_raft_session_handles_any_segmentation(cuts: list[int]) -> None:
     found = fed(segmented(bytes(STREAM), cuts))
     assert [type(packet).__name__ for packet in found] == EXPECTED
     assert b"".join(bytes(packet) for packet in found) == bytes(STREAM)[40:]
@@ -312,11 +312,11 @@ def test_raft_session_does_not_mind_how_messages_are_segmented(cuts: list[int]) 
     ],
     ids=["ethernet", "ethernet, ipv6", "cooked", "raw ipv4", "raw ipv6"],
 )
-def test_raft_session_reads_whatever_scapy_captures_from(link: Packet) -> None:
+def test_raft_session_reads_any_scapy_source(link: Packet) -> None:
     assert [type(p).__name__ for p in fed(segmented(bytes(STREAM), [100], link))] == EXPECTED
 
 
-def test_a_message_says_where_and_when_it_was_seen() -> None:
+def test_a_message_has_its_frame_and_time() -> None:
     vote_end = 40 + len(bytes(RequestVote()))
     vote, append, *_ = fed(segmented(bytes(STREAM), [vote_end, vote_end + 70]))
     assert (vote.frame, vote.stream, vote.src, vote.dst) == (2, 0, "10.0.0.1:40000", "10.0.0.2:9001")
@@ -330,13 +330,13 @@ def test_a_message_says_where_and_when_it_was_seen() -> None:
     assert (crafted.frame, crafted.stream, crafted.src, crafted.dst) == (None, None, None, None)
 
 
-def test_the_clock_of_a_capture_is_kept_to_the_nanosecond() -> None:
+def test_timestamps_keep_nanosecond_precision() -> None:
     packets = segmented(bytes(STREAM), [])
     packets[1].time = EDecimal("1700000000.123456789")
     assert fed(packets)[0].time == EDecimal("1700000000.123456789")
 
 
-def test_what_is_not_a_message_is_told_to_who_asks() -> None:
+def test_other_events_go_to_on_event() -> None:
     packets = segmented(bytes(STREAM), [200, 400])
     del packets[2]
     events: list[values.Event] = []
@@ -347,13 +347,13 @@ def test_what_is_not_a_message_is_told_to_who_asks() -> None:
     assert isinstance(events[0], values.StreamOpened)
 
 
-def test_payloads_can_be_left_out() -> None:
+def test_payloads_can_be_omitted() -> None:
     found = fed(segmented(bytes(STREAM), [100]), keep_payload=False)
     assert [entry.size for entry in found[1].entries] == [300, 8]
     assert [entry.data for entry in found[1].entries] == [b"", b""]
 
 
-def test_a_layout_can_be_preferred_where_the_same_bytes_have_two_meanings() -> None:
+def test_a_layout_can_be_preferred_for_ambiguous_bytes() -> None:
     vote = RequestVote(layout="c-0.9.15", disrupt_leader=True)
     packets = segmented(bytes(RaftHandshake(id=1, address="10.0.0.1:9001") / vote), [])
     assert fed(packets)[0].flags.disrupt_leader
@@ -361,7 +361,7 @@ def test_a_layout_can_be_preferred_where_the_same_bytes_have_two_meanings() -> N
     assert (preferred.disrupt_leader, preferred.flags) == (1, None)
 
 
-def test_only_the_ports_that_were_asked_for() -> None:
+def test_only_the_given_ports_are_read() -> None:
     packets = segmented(bytes(STREAM), [])
     assert fed(packets, ports=[9002]) == []
     assert len(fed(packets, ports=[PORT])) == len(EXPECTED)
@@ -371,13 +371,13 @@ def test_only_the_ports_that_were_asked_for() -> None:
 @pytest.mark.parametrize(
     "wrong", [{"ports": ["9001"]}, {"ports": 0}, {"layout": "c-0.8"}], ids=["a text", "no port", "no layout"]
 )
-def test_a_session_refuses_what_is_wrong_before_it_sees_a_packet(wrong: dict[str, Any]) -> None:
+def test_a_session_refuses_bad_arguments_immediately(wrong: dict[str, Any]) -> None:
     # Scapy turns whatever is raised while it sniffs into a warning.
     with pytest.raises(ValueError, match=r"9001|0 is not a valid TCP port|c-0\.8"):
         RaftSession(**wrong)
 
 
-def test_scapy_sniffs_with_a_session_again_and_again() -> None:
+def test_a_session_can_be_reused_for_several_sniffs() -> None:
     source = str(PCAPS / SMALL)
     expected = TRUTH[SMALL]
     session = RaftSession()

@@ -27,7 +27,7 @@ def on_the_wire(file: str) -> int:
 
 
 @pytest.mark.parametrize("form", [str, lambda path: path, lambda path: [path], lambda path: iter([str(path)])])
-def test_a_source_is_a_path_in_any_form(form: Callable[[Any], Any]) -> None:
+def test_a_source_can_be_any_kind_of_path(form: Callable[[Any], Any]) -> None:
     assert sum(1 for _ in raft_dissect.messages(form(PCAPS / FILE))) == on_the_wire(FILE)
 
 
@@ -36,7 +36,7 @@ def test_several_paths_are_one_capture() -> None:
     assert found == on_the_wire("s1-5n-cowsql-0.22.1.pcap")
 
 
-def test_a_source_is_packets_from_anywhere() -> None:
+def test_a_source_can_be_packets() -> None:
     assert sum(1 for _ in raft_dissect.messages(iter(packets(FILE)))) == on_the_wire(FILE)
     assert [leader.term for leader in raft_dissect.analyze(packets(FILE)).clusters[0].leaders] == [2, 3, 4, 5, 6]
 
@@ -46,7 +46,7 @@ def test_a_source_is_packets_from_anywhere() -> None:
     [([], {}), (PCAPS / FILE, {"ports": [99999]}), (PCAPS / FILE, {"layout": "c-0.8"})],
     ids=["nothing", "no port", "no layout"],
 )
-def test_what_cannot_be_meant_is_refused(source: Any, options: dict[str, Any]) -> None:
+def test_invalid_arguments_are_refused(source: Any, options: dict[str, Any]) -> None:
     with pytest.raises(ValueError, match=r"no capture|99999|c-0\.8"):
         raft_dissect.messages(source, **options)
     with pytest.raises(ValueError, match=r"no capture|99999|c-0\.8"):
@@ -65,7 +65,7 @@ def test_a_dissection_runs_once() -> None:
         list(dissection)
 
 
-def test_every_public_name_is_there_and_importing_them_all_but_one_needs_no_scapy() -> None:
+def test_public_names_import_and_only_raft_session_needs_scapy() -> None:
     script = (
         "import sys, raft_dissect\n"
         "for name in raft_dissect.__all__:\n"

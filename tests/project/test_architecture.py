@@ -15,18 +15,18 @@ PACKAGE = ROOT / "raft_dissect"
 ROWS: dict[str, str] = dict(
     re.findall(r"^\| `raft_dissect/(\S+)` \| .* \| (.+) \|$", (ROOT / "docs/architecture.md").read_text(), re.MULTILINE)
 )
-"""What each file and folder of the table may import, as its last column says."""
+"""The allowed imports of each file and folder, from the last column of the table."""
 ABOVE = {name: list(ROWS)[:number] for number, name in enumerate(ROWS)}
 FOR_ALL = ABOVE["capture/"]
 
 
 def row_of(module: str) -> str | None:
-    """The row that a module belongs to: its own, or that of the innermost folder."""
+    """The table row of a module: its own, or that of its innermost folder."""
     return max((name for name in ROWS if module.startswith(name)), key=len, default=None)
 
 
 def imported(tree: ast.AST) -> Iterator[str]:
-    """The modules of ours that run when a module does, or when one of its functions does."""
+    """The package modules that a module imports, at the top level or inside functions."""
     for node in ast.iter_child_nodes(tree):
         if isinstance(node, ast.expr) or (isinstance(node, ast.If) and ast.unparse(node.test) == "TYPE_CHECKING"):
             continue

@@ -1,4 +1,4 @@
-"""The documentation says what the program does: generated parts are fresh, examples run, links lead somewhere."""
+"""The documentation matches the program: generated parts are current, examples run, and links resolve."""
 
 from __future__ import annotations
 
@@ -24,14 +24,14 @@ PAGES = [ROOT / "README.md", *sorted((ROOT / "docs").rglob("*.md")), ROOT / "pca
 GENERATE = runpy.run_path(str(ROOT / "docs" / "generate.py"))
 
 
-def test_generated_parts_are_what_the_generator_writes() -> None:
+def test_generated_parts_are_current() -> None:
     """The parts that audit all captures are checked only in thorough runs."""
     for page in PAGES:
         text = page.read_text()
         assert GENERATE["regenerate"](text, quickly=not EVERY) == text
 
 
-def test_the_manual_page_is_what_the_help_says() -> None:
+def test_the_man_page_matches_the_help() -> None:
     assert GENERATE["PAGE"].read_text() == GENERATE["man_page"]()
 
 

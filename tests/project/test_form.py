@@ -1,4 +1,4 @@
-"""The compiled form does what the uncompiled one does: same values and same errors, whatever the bytes."""
+"""The compiled and the uncompiled build give the same values and the same errors for any bytes."""
 
 from __future__ import annotations
 
@@ -32,14 +32,14 @@ if TYPE_CHECKING:
 
 U16, U32 = (st.integers(0, 2**bits - 1) for bits in (16, 32))
 EDGES = st.sampled_from([2**bits + step for bits in (7, 8, 15, 16, 31, 32, 63) for step in (-1, 0)] + [0, 1, 2**64 - 1])
-"""Where a C integer of some width ends."""
+"""The boundaries of C integers of various widths."""
 
 
 # --- What is said of the form ---
 
 
-def test_the_form_is_the_one_that_was_asked_for() -> None:
-    """What RAFT_DISSECT_FORM asks the installation for is what runs."""
+def test_the_requested_build_is_running() -> None:
+    """The build that RAFT_DISSECT_FORM requested at installation is the one that runs."""
     form = describe(module_names())
     assert form == (os.environ.get("RAFT_DISSECT_FORM") or form)
 
@@ -95,12 +95,12 @@ def test_the_other_side_of_the_comparison_is_uncompiled() -> None:
 
 
 def compares(test: Callable[..., None]) -> Callable[..., None]:
-    """Try both forms where one is compiled; elsewhere they are the same, and it shows only that the test runs."""
+    """Compare both builds if one is compiled. Otherwise they are identical, and this only shows that the test runs."""
     return thorough(test) if describe(module_names()) == "uncompiled" else test
 
 
 def outcome(function: Callable[..., object], *arguments: object) -> tuple[str, object]:
-    """What a call gives or raises, in values that are equal in both forms."""
+    """The result or exception of a call, as values that are comparable between the builds."""
     try:
         return "gives", function(*arguments)
     except Exception as error:
@@ -140,11 +140,11 @@ RING_PACKETS = st.builds(
     st.integers(0, 14),
 )
 _BEFORE = 112
-"""Where behind its header the data of a packet begins."""
+"""Offset of a packet's data after its header."""
 
 
 def ring(packets: Sequence[RingPacket]) -> bytearray:
-    """A block of a ring, as far as its packets."""
+    """A ring block, up to the end of its packets."""
     memory = bytearray(48)
     for packet in packets:
         size = (_BEFORE + len(packet.data) + 15) & ~15
@@ -159,7 +159,7 @@ def ring(packets: Sequence[RingPacket]) -> bytearray:
 
 
 def scanned(module: Any, packets: Sequence[RingPacket], numbers: dict[int, int] | None) -> tuple[object, ...]:
-    """What a scan makes of a block, and of its memory."""
+    """The result of scanning a block, and its memory afterwards."""
     memory, received = ring(packets), {0: 5}
     scan = module.RingScan(memoryview(memory), numbers, received)
     scan.place, scan.left = 48, len(packets)
@@ -237,7 +237,7 @@ def test_any_rows_of_clients(columns: int, words: list[int], rest: bytes) -> Non
 
 
 def said(event: Any) -> tuple[object, ...]:
-    """Everything that an event says, in values that are equal in both forms."""
+    """All fields of an event, as values that are comparable between the builds."""
     kind = type(event).__name__
     if kind == "Message":
         seen = event.first, event.place, captures.content(event), event.digests
@@ -259,7 +259,7 @@ def statistics(dissection: Any) -> dict[str, object]:
 
 
 def assert_same_dissection(path: Path, **options: Any) -> int:
-    """Whether both forms read a capture file alike; gives the number of events."""
+    """Check that both builds read a capture file alike, and return the number of events."""
     ours = Dissection(path, **options)
     theirs = uncompiled("raft_dissect.dissection").Dissection(path, **options)
     events = list(map(said, ours))
@@ -269,7 +269,7 @@ def assert_same_dissection(path: Path, **options: Any) -> int:
 
 
 def clients(dissection: Any) -> list[tuple[object, ...]]:
-    """What the clients of a capture say and hear, and what is missing of it."""
+    """The client exchanges of a capture, and its gaps."""
     events = [event for _ in dissection.batches() for event in dissection.take_clients()] + dissection.take_clients()
     return [tuple(map(_client_value, event)) for event in events]
 
@@ -326,7 +326,7 @@ def test_any_damaged_capture_of_clients(file: str, seed: int, tmp_path: Path) ->
 @pytest.mark.parametrize("seed", range(12))
 @pytest.mark.parametrize("name", ["s6-canon-0.18.1.pcap", "s4-64k-canon-0.18.1.pcap"])
 def test_any_bytes_in_messages(name: str, seed: int, tmp_path: Path) -> None:
-    """All headers up to TCP stay as they are, so that most messages are met on the fast path."""
+    """The headers up to TCP are left intact, so that most messages take the fast path."""
     generator = random.Random(f"{name} {seed}")
     data = bytearray((PCAPS / name).read_bytes())
     place = 24

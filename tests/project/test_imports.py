@@ -1,4 +1,4 @@
-"""Every module can be imported on this Python: mypy does not check the syntax of patterns, or what classes inherit."""
+"""Every module imports on this Python. mypy checks neither regular expressions nor base classes."""
 
 from __future__ import annotations
 

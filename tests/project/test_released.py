@@ -1,4 +1,4 @@
-"""What was released is still there, so that users' programs keep working (docs/compatibility.md)."""
+"""The released interface still exists, so that users' programs keep working (docs/compatibility.md)."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 
 @pytest.mark.skipif(describe(module_names()) != "uncompiled", reason="compiled classes do not tell their arguments")
-def test_what_was_released_is_still_there(tmp_path: Path) -> None:
+def test_released_surface_still_exists(tmp_path: Path) -> None:
     missing = gone(SHOWN_QUICKLY, quick_surface(tmp_path))
     assert not missing, "released, and gone now:\n" + "\n".join(missing)
 
@@ -45,19 +45,19 @@ def test_every_released_name_imports(file: str) -> None:
     assert [f"{module}.{name}" for module, name in names if not hasattr(import_module(module), name)] == []
 
 
-def test_the_first_names_in_wire_do_what_they_did() -> None:
+def test_original_wire_names_still_work() -> None:
     assert wire.Server(id=1, address="a:1", role=1).role_name == "voter"
     assert wire.Entry(term=2, type=2, size=8).type_name == "barrier"
     assert wire.printable(b"caf\xc3\xa9\x1b\xff") == "café\\x1b\\xff"
 
 
 @thorough
-def test_what_outputs_had_for_any_capture_is_still_there() -> None:
+def test_output_keys_of_all_captures_still_exist() -> None:
     missing = gone(SHOWN_BY_ALL_CAPTURES, surface_of_all_captures())
     assert not missing, "released, and gone now:\n" + "\n".join(missing)
 
 
 @pytest.mark.parametrize("name", ["live.pcap", "live.pcapng"])
-def test_a_capture_that_the_first_release_wrote_opens_whole(name: str) -> None:
+def test_a_capture_from_the_first_release_opens_completely(name: str) -> None:
     with open_capture([str(FOLDER / name)]) as capture:
         assert list(capture) == cluster()[:50]

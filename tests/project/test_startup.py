@@ -1,4 +1,4 @@
-"""What a command loads before it does its work: of a small capture most of the time goes into that."""
+"""The modules that a command imports. For a small capture, imports take most of the time."""
 
 from __future__ import annotations
 
@@ -38,11 +38,11 @@ UNNEEDED = {
     },
     "audit": {"raft_dissect.diagnosis.kinds", "raft_dissect.content"},
 }
-"""By command what others need, or what only other options or captures do."""
+"""By command: the modules that only other commands, options or captures need."""
 
 
 def loaded(*arguments: str) -> set[str]:
-    """The modules that there are when a command has ended."""
+    """The modules that are loaded when a command has finished."""
     code = (
         "import atexit, sys; atexit.register(lambda: print(*sys.modules, file=sys.stderr));"
         "from raft_dissect.cli import main; main(sys.argv[1:])"
@@ -53,12 +53,12 @@ def loaded(*arguments: str) -> set[str]:
 
 
 @pytest.mark.parametrize("command", UNNEEDED)
-def test_a_command_loads_nothing_that_only_others_need(command: str) -> None:
+def test_a_command_loads_only_what_it_needs(command: str) -> None:
     others = {f"raft_dissect.commands.{name}" for name in commands_of(cli._parser()) if name != command}
     modules = loaded(command, "s1-canon-0.18.1.pcap")
     assert f"raft_dissect.commands.{command}" in modules
     assert modules & (HEAVY | others | UNNEEDED[command]) == set()
 
 
-def test_the_help_comes_before_any_analysis_is_loaded() -> None:
+def test_help_loads_no_analysis() -> None:
     assert "raft_dissect.cluster" not in loaded("--help")

@@ -1,4 +1,4 @@
-"""raft-dissect.pyz works on a Python without any package, wherever the file is."""
+"""raft-dissect.pyz works from any location, on a Python without any packages."""
 
 from __future__ import annotations
 

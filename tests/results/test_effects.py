@@ -1,4 +1,4 @@
-"""Scripts find every kind of finding in `findings`, also where it is the effect of another finding."""
+"""Scripts find every kind of finding in `findings`, even if it is the effect of another finding."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What a report says of a part of a capture: less than of the whole, and nothing else."""
+"""The report of a part of a capture is a subset of the report of the whole."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 class Told(NamedTuple):
-    """What happened, by what identifies it whatever else is known of it."""
+    """The facts of a report, reduced to the fields that identify them."""
 
     leaders: set[object]
     terms: set[object]
@@ -37,7 +37,7 @@ class Told(NamedTuple):
 
 
 class _Names:
-    """The ids of servers by their addresses, for parts in which they are known by those alone."""
+    """Server ids by address, for parts in which servers are known only by address."""
 
     def __init__(self, whole: ClusterFacts) -> None:
         self._ids = {
@@ -77,6 +77,6 @@ def assert_no_more_is_told(part: Sequence[ClusterFacts], whole: ClusterFacts) ->
 
 @pytest.mark.parametrize("capture", CAPTURES)
 @pytest.mark.parametrize("parts", [from_the_middle_on, until_the_middle, of_one_direction, thinned])
-def test_a_part_of_a_capture_tells_of_nothing_that_the_whole_does_not(capture: str, parts: Parts) -> None:
+def test_a_part_of_a_capture_reports_nothing_that_the_whole_does_not(capture: str, parts: Parts) -> None:
     for part in parts_of(capture, parts):
         assert_no_more_is_told(part, whole_of(capture))

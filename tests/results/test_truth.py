@@ -1,4 +1,4 @@
-"""What the report says of real clusters, against what their servers logged while the packets were captured."""
+"""The report for real clusters, compared with what their servers logged during the capture."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ OTHER_FILES = {
     "nodes merged": tuple(f"s1-5n-cowsql-0.22.1.node{number}.pcap" for number in range(1, 6)),
     "pcapng": ("s5-canon-0.18.1.pcapng",),
 }
-"""Captures that hold all that the main capture of their run holds."""
+"""Captures that contain everything that the main capture of their run contains."""
 PARTIAL_FILES = {
     "midway": ("s1-mid-cowsql-0.22.1.mid.pcap",),
     "any": ("s1-hostnames-cowsql-0.22.1.any1.pcap",),
@@ -34,10 +34,10 @@ PARTIAL_FILES = {
     "behind TLS": ("tls13-cowsql-0.22.1.plain1.pcap",),
     "snaplen": ("s1-snaplen96-canon-0.18.1.pcap",),
 }
-"""Captures that hold only a part of what happened."""
+"""Captures that contain only part of the traffic."""
 FROM_LEADERS = ("AppendEntries", "InstallSnapshot", "TimeoutNow")
 IN_ORDER = 0.001
-"""Seconds by which a packet's time may be before the server's: they come from the same clock, but not of one thread."""
+"""Seconds by which a packet can precede its log line: they share a clock, but not a thread."""
 
 
 @pytest.fixture(params=COMPLETE)
@@ -55,7 +55,7 @@ def in_order(message: Message) -> tuple[Place, int]:
 
 
 def is_within(some: Counter[Any], least: Iterable[Any], most: Iterable[Any]) -> bool:
-    """Whether a bag holds all of one and nothing beyond another: what was received, and what was sent."""
+    """Whether a multiset lies between two others, such as the received and the sent messages."""
     return not Counter(least) - some and not some - Counter(most)
 
 
@@ -86,8 +86,8 @@ def test_leaders_are_those_that_servers_logged(run: Run) -> None:
         assert late < 0.01 + impaired + alone
 
 
-def test_leader_leads_from_its_first_message_until_the_last_that_it_sent_as_leader(run: Run) -> None:
-    """What waited for a lost connection comes after a second of silence or more, and counts no more."""
+def test_leadership_spans_the_leaders_first_to_last_message(run: Run) -> None:
+    """Messages that were queued for a lost connection come after a second or more of silence, and do not count."""
     impaired = 0.1 if run.truth.get("impair") else 0
     for leadership in run.facts.leaders:
         own = [m for m in run.messages if m.stream.handshake is not None and m.stream.handshake.id == leadership.leader]
@@ -129,7 +129,7 @@ def test_a_leaders_connections_closed_if_and_only_if_it_ended(run: Run) -> None:
             assert stepped
 
 
-def test_nobody_is_heard_as_leader_while_there_is_none(run: Run) -> None:
+def test_no_leader_is_seen_during_leaderless_periods(run: Run) -> None:
     from_leaders = [message.place for message in run.messages if message.name in FROM_LEADERS]
     for gap in run.facts.leaderless:
         assert gap.first <= gap.last
@@ -172,7 +172,7 @@ def test_term_changes_have_the_cause_that_the_server_logged(run: Run) -> None:
 
 
 def flagged(run: Run) -> bool:
-    """Whether the answers to votes say in this run's releases whether they answer a pre-vote."""
+    """Whether the vote results in this run's releases have the pre-vote flag."""
     return not any(f"raft v0.{minor}" in text for text in run.truth["software"].values() for minor in ("9.", "10."))
 
 
@@ -231,7 +231,7 @@ def test_elections_are_won_by_the_leaders_that_servers_logged(run: Run) -> None:
     assert transferred == disrupting
 
 
-def test_election_causes_agree_with_what_was_done_to_the_cluster(run: Run) -> None:
+def test_election_causes_match_the_injected_faults(run: Run) -> None:
     events = run.truth["orchestrator_events"]
     disturbed = [e["t"] for e in events if e["what"] in ("link_down", "cut", "sigstop") or "remove" in e.get("cmd", "")]
     for election in run.facts.elections:
@@ -246,7 +246,7 @@ def test_election_causes_agree_with_what_was_done_to_the_cluster(run: Run) -> No
 
 
 class Voter(NamedTuple):
-    """What a voter knew when a request came."""
+    """A voter's state when a request arrived."""
 
     state: str
     term: int
@@ -280,7 +280,7 @@ def refusals(run: Run) -> dict[tuple[int, int], list[tuple[Log, Log, Voter]]]:
 
 
 def holds(reason: str, request: Log, voter: Voter) -> bool:
-    """Whether what a refusal is said to be for was so."""
+    """Whether the reported reason for a refusal was true."""
     if reason == "stale_term":
         return voter.term > int(request["term"])
     if reason == "has_leader":
@@ -291,7 +291,7 @@ def holds(reason: str, request: Log, voter: Voter) -> bool:
     return reason in ("log_behind", "unknown")
 
 
-def test_votes_are_refused_for_reasons_that_held_when_the_voter_was_asked(run: Run) -> None:
+def test_refusal_reasons_held_when_the_vote_was_requested(run: Run) -> None:
     logged = refusals(run)
     found: dict[tuple[ServerName, ServerName], list[Rejection]] = {}
     for rejection in run.facts.rejections:
@@ -398,7 +398,7 @@ def test_configurations_are_those_that_servers_logged(run: Run) -> None:
         assert fact.change in words[change]
 
 
-def test_traffic_is_what_servers_counted(run: Run) -> None:
+def test_traffic_matches_the_servers_counters(run: Run) -> None:
     found = {(traffic.sender, traffic.receiver): traffic.messages for traffic in run.facts.traffic}
     for pair, counts in run.truth["message_counts"].items():
         sender, receiver = (run.ids[int(number)] for number in pair.split("->"))
@@ -409,8 +409,8 @@ def test_traffic_is_what_servers_counted(run: Run) -> None:
     assert not found
 
 
-def test_requests_and_answers_are_those_that_servers_counted(run: Run) -> None:
-    """Every result on the wire answers an AppendEntries or a snapshot, and no request that it may not."""
+def test_requests_and_results_match_the_servers_counters(run: Run) -> None:
+    """Every result on the wire answers an AppendEntries or a snapshot, and never the wrong request."""
     found = {(fact.leader, fact.follower): fact for fact in run.facts.replication}
     installs = Counter((s.leader, s.follower) for s in run.facts.snapshots if s.answered is not None)
     results = {(t.receiver, t.sender): t.messages.get("AppendEntriesResult", 0) for t in run.facts.traffic}
@@ -424,7 +424,7 @@ def test_requests_and_answers_are_those_that_servers_counted(run: Run) -> None:
 
 
 def test_truncations_are_those_that_servers_logged(run: Run) -> None:
-    """But for releases that cut their log also where it does not conflict."""
+    """Except for releases that also truncate their log where it does not conflict."""
     if "canon-0.1" in run.name and "+" not in run.name:
         logged = Counter((record["node"], record["index"]) for record in run.truth.get("truncates", []))
         assert Counter((one.follower, one.first_index) for one in run.facts.truncations) == logged
@@ -439,8 +439,8 @@ def test_catch_ups_have_no_more_rejections_than_servers_logged(run: Run) -> None
     assert found.total() <= run.truth["n_rejections_sent"]
 
 
-def test_cluster_of_one_leader_commits_as_its_messages_say() -> None:
-    """Counted by hand from all messages of a capture with one leader: the first that says so, and has it or sent it."""
+def test_commits_of_a_single_leader_match_its_messages() -> None:
+    """Recomputed from all messages of a capture with one leader: the first message that proves each commit."""
     run = load("s6-canon-0.18.1.pcap")
     seen: dict[int, int] = {}
     said: dict[int, int] = {}
@@ -464,14 +464,14 @@ def test_cluster_of_one_leader_commits_as_its_messages_say() -> None:
 
 
 class Kind(NamedTuple):
-    """One kind of things that happen, as the report tells of them and as servers logged them."""
+    """One kind of event, as the report has it and as the servers logged it."""
 
     found: list[tuple[Any, Place]]
-    """In the order of the report, each with what it is and its evidence."""
+    """Each event with its evidence, in report order."""
     logged: list[tuple[Any, ServerName, float]]
-    """What it is, who logged it, when."""
+    """Each event, the server that logged it, and its time."""
     proves: Callable[[Message, ServerName | None], list[Any]]
-    """What a message proves, which its sender wrote to another server."""
+    """The events that messages between servers prove."""
 
 
 def of_leaders(run: Run) -> Kind:
@@ -603,11 +603,11 @@ KINDS: dict[str, Callable[[Run], Kind]] = {
     "configurations": of_configurations,
 }
 SOON = 0.05
-"""Seconds in which what a server logged stands in a packet, if it writes one of that kind at all."""
+"""Maximum seconds from a log line to its packet, if the server sends one of that kind."""
 
 
 @pytest.mark.parametrize("name", KINDS)
-def test_everything_stands_in_the_report_in_order_and_when_its_server_logged_it(run: Run, name: str) -> None:
+def test_report_has_every_event_in_order_and_at_its_logged_time(run: Run, name: str) -> None:
     kind = KINDS[name](run)
     impaired = 0.1 if run.truth.get("impair") else 0
     places = [place for _, place in kind.found]
@@ -651,8 +651,8 @@ def sender(message: Message) -> ServerName:
 # Servers
 
 
-def test_restarts_are_those_of_the_processes(run: Run) -> None:
-    """A forwarder between the servers ends connections of its own, so that nothing is proven there."""
+def test_restarts_match_the_processes(run: Run) -> None:
+    """A proxy between the servers closes connections itself, so nothing is proven there."""
     started: dict[ServerName, list[float]] = {}
     for event in run.truth["orchestrator_events"]:
         if event["what"] == "start":
@@ -665,8 +665,8 @@ def test_restarts_are_those_of_the_processes(run: Run) -> None:
             assert start < place < start + 2
 
 
-def test_leader_at_a_time_is_the_one_that_was_leader_then(run: Run) -> None:
-    """In the middle of each leadership; and after a leader was killed nobody leads, until there is another."""
+def test_leader_at_a_time_is_correct(run: Run) -> None:
+    """Checked in the middle of each leadership. After a leader is killed there is none until the next election."""
     for leadership in run.facts.leaders:
         middle = (leadership.first.time_ns + leadership.last.time_ns) // 2
         later = [t for (term, _), t in run.leaders.items() if term > leadership.term and t < middle / 1e9]
@@ -679,8 +679,8 @@ def test_leader_at_a_time_is_the_one_that_was_leader_then(run: Run) -> None:
         assert leader is None or leader.leader != server
 
 
-def test_silence_of_a_leader_is_since_its_last_message_to_the_candidate(run: Run) -> None:
-    """Counted again from all messages; and nobody asks for votes before its election timeout, but for a transfer."""
+def test_leader_silence_counts_from_its_last_message_to_the_candidate(run: Run) -> None:
+    """Recomputed from all messages. No server requests votes before its election timeout, except in a transfer."""
     for election in run.facts.elections:
         assert (election.leader is None) == (election.silent_seconds is None)
         if election.leader is None or election.silent_seconds is None:
@@ -727,7 +727,7 @@ def test_servers_are_those_of_the_cluster(run: Run) -> None:
         assert (server.first_seen, server.last_seen) == (min(own), max(own))
 
 
-def test_capture_without_trouble_has_nothing_to_tell_of(run: Run) -> None:
+def test_clean_capture_has_no_diagnostics(run: Run) -> None:
     capture = run.report.capture
     kinds = {diagnostic.kind for diagnostic in capture.diagnostics}
     assert kinds <= ({"unfinished"} if run.name.startswith("s8") else set())
@@ -758,7 +758,7 @@ def test_another_capture_of_the_same_traffic_gives_the_same_report(files: tuple[
 
 
 @pytest.mark.parametrize("files", PARTIAL_FILES.values(), ids=PARTIAL_FILES)
-def test_part_of_the_traffic_gives_a_part_of_the_story_and_no_lies(files: tuple[str, ...]) -> None:
+def test_partial_capture_reports_a_subset_and_nothing_false(files: tuple[str, ...]) -> None:
     run = load(*files)
     facts = run.facts
     hosts = {run.truth["nodes"][str(number)].rpartition(":")[0]: id_ for number, id_ in run.ids.items()}
@@ -782,7 +782,7 @@ def test_part_of_the_traffic_gives_a_part_of_the_story_and_no_lies(files: tuple[
     assert sum(snapshot.outcome == "installed" for snapshot in facts.snapshots) <= len(run.logged("fsm_restore"))
 
 
-def test_midway_capture_tells_of_all_that_happened_since() -> None:
+def test_midway_capture_reports_everything_since_its_start() -> None:
     run = load("s1-mid-cowsql-0.22.1.mid.pcap")
     begin = (run.report.capture.first_ns or 0) / 1e9
     later = {key for key, t in run.leaders.items() if t > begin}

@@ -1,4 +1,4 @@
-"""Hostile connections beside a working one: memory is bounded, the bound is said, and others lose no message."""
+"""Hostile connections beside a working one: memory is bounded, the limit is reported, and no message is lost."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ KIBIBYTE = 1024
 MEBIBYTE = 1024 * KIBIBYTE
 WORKING = Address("10.0.0.1", 40000)
 STREAM = GoldenStream(HANDSHAKE, USUAL)
-"""What the working connection carries."""
+"""The stream of the working connection."""
 
 
 class Outcome:
-    """What the engine gave, and the most memory that it needed meanwhile."""
+    """The engine's events, and its peak memory."""
 
     def __init__(self, frames: Iterable[bytes]) -> None:
         self.working: list[int | None] = []
@@ -59,12 +59,12 @@ class Outcome:
 
     @property
     def limits(self) -> set[str]:
-        """What was said of bounds."""
+        """The details of the `limit` diagnostics."""
         return {diagnostic.detail for diagnostic in self.diagnostics if diagnostic.kind == "limit"}
 
 
 def working(sizes: Iterable[int] = (100,)) -> list[bytes]:
-    """The working connection in segments of these sizes, so that most messages are cut; each is acknowledged."""
+    """The working connection in acknowledged segments of these sizes, which split most messages."""
     connection = Connection(WORKING)
     frames = connection.opening()
     for offset, data in pieces(STREAM.data, sizes):
@@ -73,7 +73,7 @@ def working(sizes: Iterable[int] = (100,)) -> list[bytes]:
 
 
 def beside(hostile: Iterable[bytes], others: Iterable[bytes], share: int) -> Iterator[bytes]:
-    """Both, `share` hostile frames for each of the others."""
+    """Interleave both, with `share` hostile frames for each normal one."""
     attack = iter(hostile)
     for frame in others:
         yield frame
@@ -93,7 +93,7 @@ def assert_all_found(outcome: Outcome) -> None:
 
 
 def half_open(count: int) -> Iterator[bytes]:
-    """Connections with a SYN alone, with an answer to it, and with the first bytes of a handshake."""
+    """Connections with only a SYN, with a SYN-ACK, and with the first bytes of a handshake."""
     for number, connection in enumerate(hostile_connections(count)):
         yield connection.syn()
         if number % 3:
@@ -109,8 +109,8 @@ def test_half_open_connections_do_not_disturb_a_working_one() -> None:
     assert outcome.peak < 200 * 10 * KIBIBYTE
 
 
-def test_a_connection_of_which_nothing_waits_takes_little_memory() -> None:
-    """Servers keep their connections, also those on which they have nothing to say."""
+def test_an_idle_connection_takes_little_memory() -> None:
+    """Servers keep their connections open even when they have nothing to send."""
 
     def idle(connections: int) -> Iterator[bytes]:
         for connection in hostile_connections(connections):
@@ -121,7 +121,7 @@ def test_a_connection_of_which_nothing_waits_takes_little_memory() -> None:
 
 
 def test_connections_take_no_memory_once_the_capture_is_over() -> None:
-    """What is said about a capture is made then, and may need as much."""
+    """The report is built then, and may need as much."""
     engine = Engine()
     gc.collect()
     gc.disable()
@@ -139,7 +139,7 @@ def test_connections_take_no_memory_once_the_capture_is_over() -> None:
     assert after < before / 2
 
 
-def test_half_open_connections_beyond_the_bound_are_forgotten_and_not_the_one_that_works(
+def test_excess_half_open_connections_are_evicted_before_the_working_one(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     monkeypatch.setattr(engine, "MAX_CONNECTIONS", 50)
@@ -151,8 +151,8 @@ def test_half_open_connections_beyond_the_bound_are_forgotten_and_not_the_one_th
     assert outcome.peak < MEBIBYTE
 
 
-def test_connections_that_are_reset_at_once_are_forgotten_like_others(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A scan whose packets all have the same time: a SYN, and a reset when a port is open."""
+def test_connections_that_are_reset_immediately_are_evicted_like_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A scan whose packets all have the same time: a SYN, and a reset if the port is open."""
     monkeypatch.setattr(engine, "MAX_CONNECTIONS", 50)
     monkeypatch.setattr(observations, "MAX_ROUTES", 50)
     under_test = Engine([9001])
@@ -182,7 +182,7 @@ def last_first(connection: Connection, size: int) -> Iterator[bytes]:
 
 
 def endless_header(connection: Connection, size: int) -> Iterator[bytes]:
-    """An AppendEntries whose header never ends, with nothing missing: entries and entries."""
+    """An AppendEntries without gaps whose header never ends."""
     preamble = wire.encode_preamble(table.APPEND_ENTRIES, 0, 16 * MEBIBYTE)
     return chain(
         [connection.data(0, HANDSHAKE.data + preamble)],
@@ -212,7 +212,7 @@ def never_completed(
 def test_segments_that_are_never_completed_do_not_disturb_a_working_connection(
     kind: Callable[[Connection, int], Iterator[bytes]], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """All that waits may be 64 KiB; ten connections want to keep 20 KB each waiting, or more."""
+    """The buffer limit is 64 KiB, and ten connections each try to buffer 20 KB or more."""
     monkeypatch.setattr(engine, "MAX_HELD", 64 * KIBIBYTE)
     outcome = Outcome(beside(never_completed([kind], 10, 20_000), working(), 2))
     assert_all_found(outcome)
@@ -223,7 +223,7 @@ def test_segments_that_are_never_completed_do_not_disturb_a_working_connection(
 
 
 @pytest.mark.parametrize("kind", KINDS, ids=lambda kind: str(kind.__name__))
-def test_below_the_bound_nothing_is_given_up_before_its_time(
+def test_below_the_limit_nothing_is_dropped_early(
     kind: Callable[[Connection, int], Iterator[bytes]],
 ) -> None:
     outcome = Outcome(beside(never_completed([kind], 3, 20_000), working(), 2))
@@ -231,7 +231,7 @@ def test_below_the_bound_nothing_is_given_up_before_its_time(
     assert outcome.limits == set()
 
 
-def test_a_segment_before_many_that_wait_costs_no_copy_of_them() -> None:
+def test_inserting_before_many_buffered_segments_does_not_copy_them() -> None:
     connection, under_test = Connection(WORKING), Engine([9001])
     *before, last = [connection.syn(), *last_first(connection, 1_000_000)]
     for number, frame in enumerate(before, 1):
@@ -244,8 +244,8 @@ def test_a_segment_before_many_that_wait_costs_no_copy_of_them() -> None:
         tracemalloc.stop()
 
 
-def test_others_are_not_made_to_pay_for_what_many_connections_keep_waiting(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Many connections keep a little each, so that as much waits as may wait, all the time."""
+def test_buffering_by_many_connections_does_not_slow_the_others(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Many connections each buffer a little, so that the total is always at the limit."""
     monkeypatch.setattr(engine, "MAX_HELD", 32 * KIBIBYTE)
     attackers = hostile_connections(375)
     attack = chain(
@@ -270,10 +270,10 @@ def snapshot(size: int) -> bytes:
     )
 
 
-def test_a_message_larger_than_what_may_wait_is_found_and_so_is_everything_beside_it(
+def test_a_message_larger_than_the_buffer_limit_is_found_with_its_neighbours(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """A snapshot of 1 MiB where 64 KiB may wait, and the message after it in the same stream."""
+    """A snapshot of 1 MiB with a buffer limit of 64 KiB, and the next message in the same stream."""
     monkeypatch.setattr(engine, "MAX_HELD", 64 * KIBIBYTE)
     data = HANDSHAKE.data + snapshot(MEBIBYTE) + USUAL[0].data
     connection = Connection(Address("10.9.0.1", 1000))
@@ -288,8 +288,8 @@ def test_a_message_larger_than_what_may_wait_is_found_and_so_is_everything_besid
     assert outcome.peak < 500 * KIBIBYTE
 
 
-def test_a_header_larger_than_any_is_not_waited_for() -> None:
-    """Nobody sends a header of 500 MB: the stream goes on at its next message."""
+def test_an_impossibly_large_header_is_not_awaited() -> None:
+    """No server sends a header of 500 MB, so the stream resumes at its next message."""
     preamble = wire.encode_preamble(table.APPEND_ENTRIES, 0, 500 * 1000 * 1000)
     data = HANDSHAKE.data + preamble + b"\xff" * MEBIBYTE + USUAL[0].data + USUAL[1].data
     connection = Connection(Address("10.9.0.1", 1000))
@@ -320,10 +320,10 @@ def was_reset(connection: Connection) -> list[bytes]:
 
 
 @pytest.mark.parametrize("frames", [closed, unanswered, was_reset])
-def test_connections_of_which_nothing_can_come_any_more_are_forgotten(
+def test_finished_connections_are_evicted(
     frames: Callable[[Connection], list[bytes]],
 ) -> None:
-    """A segment lives for two minutes at most (RFC 9293, section 3.4.1), and so does the answer to it."""
+    """A segment lives for at most two minutes (RFC 9293, section 3.4.1), and so does its reply."""
     under_test = Engine([9001])
     sizes = []
     tracemalloc.start()
@@ -342,12 +342,12 @@ def test_connections_of_which_nothing_can_come_any_more_are_forgotten(
 
 
 @pytest.mark.parametrize(("times", "second_next"), [((0,), 3), ((0, 1, 3), 15), ((0, 1, 3, 7, 15), 63)])
-def test_an_attempt_that_was_given_up_is_told_when_it_was_not_repeated_twice(
+def test_an_abandoned_attempt_is_reported_after_two_missed_retransmissions(
     times: tuple[int, ...], second_next: int
 ) -> None:
-    """Each time that a SYN is sent again is twice as long after the one before: RFC 6298, section 5.5.
+    """The SYN retransmission interval doubles each time (RFC 6298, section 5.5).
 
-    Until then it is told each time that somebody still asks, from four seconds on.
+    Until the attempt is abandoned, each retransmission from four seconds on is reported.
     """
     under_test = Engine([9001])
     connection = Connection()
@@ -362,7 +362,7 @@ def test_an_attempt_that_was_given_up_is_told_when_it_was_not_repeated_twice(
     assert not under_test.close()
 
 
-def test_a_syn_that_comes_again_and_again_takes_no_more_memory() -> None:
+def test_repeated_syns_take_no_more_memory() -> None:
     under_test = Engine([9001])
     syn = Connection().syn()
     sizes = []

@@ -1,4 +1,4 @@
-"""Copies of the same bytes that differ: a wrong checksum gives away the damaged one, as it does to the receiver."""
+"""When copies of the same bytes differ, a wrong checksum identifies the damaged one, as it does for the receiver."""
 
 from __future__ import annotations
 
@@ -43,19 +43,19 @@ both = pytest.mark.parametrize("connection", [FOUR, SIX], ids=["ipv4", "ipv6"])
 
 
 def with_checksum(frame: bytes) -> bytes:
-    """A frame as it is on the wire: Scapy puts the checksum in."""
+    """A frame as on the wire, with the checksum that Scapy computes."""
     packet = Ether(frame)
     del packet[TCP].chksum
     return bytes(packet)
 
 
 def damaged(frame: bytes) -> bytes:
-    """A frame with another last byte, whatever its checksum."""
+    """A frame with a changed last byte and an unchanged checksum."""
     return frame[:-1] + bytes([frame[-1] ^ 0x55])
 
 
 def before_the_card(frame: bytes, *, cut: bool) -> bytes:
-    """A frame as a kernel leaves it: the sum of the pseudo header, without the length if the card cuts the frame."""
+    """A frame with checksum offload: the pseudo header sum, without the length under segmentation offload."""
     packet = Ether(frame)
     network = IP if IP in packet else IPv6
     length = 0 if cut else len(bytes(packet[TCP]))
@@ -75,7 +75,7 @@ def payload(frames: list[bytes]) -> bytes | None:
 
 
 def parts(connection: Connection) -> list[bytes]:
-    """The packets that open the connection and bring all up to the payload; then its pieces, all with checksums."""
+    """The packets up to the payload, and then its pieces, all with checksums."""
     edges = [0, A, B, C, len(STREAM.data)]
     pieces = [connection.data(start, STREAM.data[start:end]) for start, end in pairwise(edges)]
     return [*connection.opening(), *map(with_checksum, pieces)]
@@ -90,15 +90,15 @@ def test_the_copy_with_the_right_checksum_wins(connection: Connection, bad_first
 
 
 @both
-def test_a_damaged_copy_that_waits_gives_way_to_a_larger_segment(connection: Connection) -> None:
+def test_a_buffered_damaged_copy_is_replaced_by_a_larger_segment(connection: Connection) -> None:
     *start, _, second, last = parts(connection)
     larger = with_checksum(connection.data(A, STREAM.data[A : C + 10]))
     assert payload([*start, damaged(second), larger, last]) == PAYLOAD
 
 
 @both
-def test_a_damaged_segment_that_comes_in_order_gives_way_to_what_waits(connection: Connection) -> None:
-    """All of it: the bytes before what waits come in another packet."""
+def test_a_damaged_in_order_segment_is_replaced_by_buffered_data(connection: Connection) -> None:
+    """All of it is dropped: the bytes before the buffered data come in another packet."""
     *start, first, second, last = parts(connection)
     larger = damaged(with_checksum(connection.data(A, STREAM.data[A:C])))
     larger = larger[: A - C] + b"bad" + larger[A - C + 3 :]
@@ -108,7 +108,7 @@ def test_a_damaged_segment_that_comes_in_order_gives_way_to_what_waits(connectio
 @both
 @pytest.mark.parametrize("offload", ["none", "pseudo header", "pseudo header without length"])
 @pytest.mark.parametrize("swapped", [True, False])
-def test_without_checksums_the_first_copy_is_believed(connection: Connection, offload: str, swapped: bool) -> None:
+def test_without_checksums_the_first_copy_wins(connection: Connection, offload: str, swapped: bool) -> None:
     *start, first, _, last = parts(connection)
     frame = connection.data(B, STREAM.data[B:C])
     if offload != "none":
@@ -119,7 +119,7 @@ def test_without_checksums_the_first_copy_is_believed(connection: Connection, of
     assert payload([*start, *copies, first, last]) == bytes(expected)
 
 
-def test_the_first_copy_is_believed_whatever_its_bytes_are() -> None:
+def test_the_first_copy_wins_whatever_its_bytes_are() -> None:
     """Two damaged copies, and one of another size that is damaged as well."""
     *start, first, second, last = parts(FOUR)
     other = with_checksum(FOUR.data(B - 10, STREAM.data[B - 10 : C]))
@@ -137,7 +137,7 @@ EDGES = [0, *(part.start for part in MESSAGES.parts), len(MESSAGES.data)]
 
 
 def with_byte(frame: bytes, offset: int, value: int) -> bytes:
-    """A frame with another byte in its payload, whatever its checksum."""
+    """A frame with a changed payload byte and an unchanged checksum."""
     at = frame.index(MESSAGES.data[EDGES[3] : EDGES[3] + 16]) + offset
     return frame[:at] + bytes([value]) + frame[at + 1 :]
 
@@ -155,8 +155,8 @@ NONSENSE = {"type": (0, 0x77), "length of the header": (10, 0x20), "size of an e
 
 @pytest.mark.parametrize("where", NONSENSE)
 @pytest.mark.parametrize("meanwhile", [0, 2])
-def test_a_damaged_segment_that_makes_no_sense_gives_way_to_its_good_copy(where: str, meanwhile: int) -> None:
-    """Its good copy comes next, or when others have come that were on their way."""
+def test_an_implausible_damaged_segment_is_replaced_by_its_good_copy(where: str, meanwhile: int) -> None:
+    """The good copy comes next, or after other segments that were in flight."""
     frames = sent()
     third = len(frames) - 4
     bad = with_byte(frames[third], *NONSENSE[where])
@@ -166,7 +166,7 @@ def test_a_damaged_segment_that_makes_no_sense_gives_way_to_its_good_copy(where:
     assert not result.diagnostics
 
 
-def test_a_message_that_makes_no_sense_stays_if_no_other_copy_comes() -> None:
+def test_an_implausible_message_stays_if_no_other_copy_comes() -> None:
     """Some network cards leave wrong checksums, and a capture may lack the good copy."""
     frames = sent()
     third = len(frames) - 4
@@ -176,8 +176,8 @@ def test_a_message_that_makes_no_sense_stays_if_no_other_copy_comes() -> None:
     assert [one.kind for one in result.diagnostics] == ["malformed", "resync"]
 
 
-def test_no_message_is_made_of_nonsense_behind_the_first_ones_of_a_capture() -> None:
-    """In a packet that the snaplen cuts, so that nothing more of it comes."""
+def test_garbage_after_the_first_messages_yields_no_message() -> None:
+    """The garbage is in a packet that the snaplen truncates, so no more of it follows."""
     append = wire.encode_message(table.APPEND_ENTRIES, {"term": 2}, layout="c-0.18.0", entries=[(2, 1, bytes(128))])
     heartbeat = wire.encode_message(table.APPEND_ENTRIES, {"term": 0}, layout="c-0.18.0")
     (packet,) = capture([FOUR.data(0, b"the end of a payload" + append + heartbeat + bytes(600))])
@@ -185,8 +185,8 @@ def test_no_message_is_made_of_nonsense_behind_the_first_ones_of_a_capture() -> 
     assert {message.type for message in result.messages} == {table.APPEND_ENTRIES}
 
 
-def test_checksums_that_a_network_card_leaves_wrong_delay_nothing_for_long() -> None:
-    """It has joined the segments of a message of 20 MiB, which would not wait behind a gap without a word."""
+def test_wrong_offloaded_checksums_cause_no_long_delay() -> None:
+    """The card has merged the segments of a 20 MiB message, which could not be buffered without a diagnostic."""
     large = wire.encode_message(table.APPEND_ENTRIES, {"term": 1}, entries=[(1, 1, bytes(20 << 20))])
     edges = [len(STREAM.data), *range(len(STREAM.data) + 60_000, len(STREAM.data) + len(large), 60_000)]
     pieces = [FOUR.data(at, large[at - edges[0] :][:60_000]) for at in edges]
@@ -212,7 +212,7 @@ def segment_of(frame: bytes) -> Segment:
 
 
 @given(st.sampled_from([FOUR, SIX]), st.binary(min_size=1, max_size=200), st.integers(0, 2**32), st.integers(0))
-def test_any_bit_that_changes_is_seen(connection: Connection, data: bytes, offset: int, bit: int) -> None:
+def test_any_changed_bit_is_detected(connection: Connection, data: bytes, offset: int, bit: int) -> None:
     frame = with_checksum(connection.data(offset, data))
     segment = segment_of(frame)
     header = tcp_header(segment)

@@ -1,4 +1,4 @@
-"""What the stream engine gives of dqlite's clients, whatever the capture lacks."""
+"""The client events of the stream engine, including for captures with missing data."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def test_each_request_has_its_response() -> None:
 
 
 def test_the_first_request_keeps_its_place() -> None:
-    """CLIENT looks like a handshake of Raft at first, so what it is shows later than its response."""
+    """CLIENT first looks like a Raft handshake, so it is identified only after its response."""
     client = encode_request("CLIENT", {"id": 1})
     welcome = encode_response("WELCOME", {"heartbeat_timeout": 15000})
     events = heard(Talk().send(client).answer(welcome).send(LEADER).answer(SERVER).packets())
@@ -80,8 +80,8 @@ def test_an_interrupted_query_is_answered_like_its_interrupt() -> None:
     ]
 
 
-def test_a_connection_that_began_before_the_capture_falls_into_step() -> None:
-    """Wherever the capture begins, all exchanges whose both halves are in it are found, and no others."""
+def test_a_connection_that_began_before_the_capture_is_synchronized() -> None:
+    """Wherever the capture starts, exactly those exchanges are found whose request and response are both in it."""
     talk = Talk(opened=False)
     exchanges = []
     for number in range(6):
@@ -96,8 +96,8 @@ def test_a_connection_that_began_before_the_capture_falls_into_step() -> None:
         assert found == [sql for begun, sql in exchanges if begun >= begin], f"from frame {begin + 1}"
 
 
-def test_statement_numbers_do_not_turn_client_and_server_around() -> None:
-    """STMT and then QUERY without values have the shape of EXEC and then RESULT, the other way round."""
+def test_statement_ids_do_not_swap_client_and_server() -> None:
+    """STMT followed by QUERY without values has the shape of EXEC followed by RESULT in the opposite direction."""
     talk = Talk(opened=False)
     talk.answer(encode_response("STMT", {"database": 0, "statement": 1, "n_parameters": 0}))
     query = encode_request("QUERY", {"database": 0, "statement": 1, "parameters": ()})
@@ -106,8 +106,8 @@ def test_statement_numbers_do_not_turn_client_and_server_around() -> None:
     assert names(events) == [("QUERY", "ROWS"), ("QUERY", "ROWS")]
 
 
-def test_a_lost_packet_costs_its_own_exchange() -> None:
-    """Each packet is left out once, and acknowledged: what is told is true, and all other exchanges are there."""
+def test_a_lost_packet_costs_only_its_own_exchange() -> None:
+    """Each packet in turn is omitted but acknowledged. No exchange is wrong, and all others are present."""
     talk = Talk()
     for number in range(5):
         talk.execute(f"INSERT INTO t VALUES ({number})", changed=number)
@@ -134,14 +134,14 @@ def test_a_short_snaplen_leaves_the_beginning_of_statements() -> None:
     assert [one.request.missing > 0 for one in exchanges] == [False, True]
 
 
-def test_raft_and_other_traffic_is_nobodys_client() -> None:
+def test_raft_and_other_traffic_yields_no_client_events() -> None:
     for file in ("s1-canon-0.9.0.pcap", "s1-mid-cowsql-0.22.1.mid.pcap", "noise-canon-0.18.1.pcap"):
         with open_capture([str(PCAPS / file)]) as opened:
             packets = [item for item in opened if isinstance(item, Packet)]
         assert [name for name in names(heard(packets)) if name[0] not in ("LEADER", "CLIENT")] == []
 
 
-def test_listening_to_clients_changes_nothing_about_raft() -> None:
+def test_parsing_clients_does_not_affect_raft() -> None:
     with open_capture([str(PCAPS / "dq1-dqlite-1.18.6.pcap")]) as opened:
         packets = [item for item in opened if isinstance(item, Packet)][:1500]
     alone, both = run(packets), run(packets, clients=True)
@@ -164,7 +164,7 @@ def test_hostile_bytes_of_a_client_do_no_harm() -> None:
 
 @pytest.mark.parametrize("sizes", [(1448,), (8, 1448)])
 def test_a_report_knows_a_client_whose_connection_began_before(sizes: Sequence[int]) -> None:
-    """Nobody listens to clients there; Go sends head and body apart."""
+    """A report does not parse clients. Go sends header and body separately."""
     talk = Talk(opened=False).send(
         encode_request("EXEC_SQL", {"database": 0, "sql": "INSERT INTO t VALUES (1)"}), sizes
     )
@@ -181,8 +181,8 @@ def test_a_client_may_come_through_an_http_upgrade() -> None:
     assert names(heard(talk.packets())) == [("LEADER", "SERVER"), ("EXEC_SQL", "RESULT")]
 
 
-def test_messages_that_show_no_client_take_linear_time() -> None:
-    """Both sides send responses, so the connection is never recognized, and its messages wait."""
+def test_messages_that_identify_no_client_take_linear_time() -> None:
+    """Both sides send responses, so the connection is never recognized, and its messages stay queued."""
 
     def work(count: int) -> int:
         talk = Talk(opened=False)

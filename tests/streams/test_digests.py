@@ -1,4 +1,4 @@
-"""The CRC-32 of entries and snapshots, which is that of their bytes in the payload, however the message came."""
+"""The CRC-32 of entries and snapshots matches their payload bytes, however the message was segmented."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ FILES = [
     "s1-canon-0.9.0.pcap",
     "s4-64k-canon-0.18.1.pcap",
 ]
-"""With entries in one segment and in many, some of them in disorder, and with snapshots."""
+"""Covers entries in one segment and in many, reordered segments, and snapshots."""
 
 
 def of_data(message: Message) -> tuple[int, ...] | None:
@@ -46,7 +46,7 @@ def digests(events: Iterable[object]) -> list[tuple[int | None, ...] | None]:
 
 
 @pytest.mark.parametrize("file", FILES if EVERY else FILES[-2:])
-def test_digests_are_those_of_the_data(file: str) -> None:
+def test_digests_match_the_data(file: str) -> None:
     path = PCAPS / file
     kept = Dissection(path, keep_payload=True)
     expected = [of_data(event) for event in kept if isinstance(event, Message)]
@@ -56,13 +56,13 @@ def test_digests_are_those_of_the_data(file: str) -> None:
     assert one_by_one == expected
 
 
-def test_there_are_none_unless_they_are_asked_for() -> None:
+def test_digests_are_computed_only_on_request() -> None:
     assert set(digests(Dissection(PCAPS / FILES[-1]))) == {None}
 
 
 @pytest.mark.parametrize("missing", [1, 2, 3])
-def test_entries_with_a_hole_have_none(missing: int) -> None:
-    """Three entries of 1448 bytes, the data of which begins behind a preamble and a header in the first segment."""
+def test_entries_with_a_gap_have_no_digest(missing: int) -> None:
+    """Three entries of 1448 bytes, whose data starts after the preamble and header in the first segment."""
     entries = [(1, table.COMMAND, bytes([number]) * 1448) for number in range(3)]
     script = Script().append(1, 2, 1, (1, 1), *entries).append(1, 2, 1, (1, 4), command(1))
     packets = script.packets()
@@ -77,8 +77,8 @@ def test_entries_with_a_hole_have_none(missing: int) -> None:
 
 
 @pytest.mark.parametrize("missing", [1, 2])
-def test_a_snapshot_with_a_hole_has_none(missing: int) -> None:
-    """A snapshot of 4000 bytes, in three segments of which the first has the header; one is lost, or cut short."""
+def test_a_snapshot_with_a_gap_has_no_digest(missing: int) -> None:
+    """A snapshot of 4000 bytes in three segments, the first with the header. One is lost or truncated."""
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
     script = Script().append(1, 2, 1, (1, 1))
     script.say(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=b"snapshot" * 500).append(1, 2, 1, (1, 1))

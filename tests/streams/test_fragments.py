@@ -1,4 +1,4 @@
-"""IP fragments: in any order, doubled, overlapping, lost, in tunnels; what a receiver makes of them is what is read."""
+"""IP fragments that are reordered, duplicated, overlapping, lost or tunnelled are read as a receiver would."""
 
 from __future__ import annotations
 
@@ -48,10 +48,10 @@ any_seed = st.integers(0, 2**32).map(Random)
 
 @given(st.sampled_from([FOUR, SIX]), st.sampled_from([64, 504, 1000]), any_seed)
 @few(8)
-def test_fragments_in_any_order_and_doubled_give_the_same_messages(
+def test_reordered_and_duplicated_fragments_give_the_same_messages(
     connection: Connection, size: int, chance: Random
 ) -> None:
-    """Those of one packet in any order; a message is complete where the last of its fragments is."""
+    """Each packet's fragments come in any order. A message is complete with the last of them."""
     frames: list[bytes] = []
     completed: dict[int, int] = {}
     for number, frame in enumerate(connection.whole(STREAM.data), 1):
@@ -66,7 +66,7 @@ def test_fragments_in_any_order_and_doubled_give_the_same_messages(
     assert result.statistics.skipped == {}
 
 
-def test_copies_that_come_too_late_are_passed_over() -> None:
+def test_late_duplicates_are_skipped() -> None:
     frames = [piece for number, frame in enumerate(FOUR.whole(STREAM.data)) for piece in cut(frame, number, 504)]
     result = run([*frames[:6], *frames[4:]])
     assert captures.contents(result.messages) == REFERENCES[id(FOUR)]
@@ -75,7 +75,7 @@ def test_copies_that_come_too_late_are_passed_over() -> None:
 
 @given(st.sampled_from([FOUR, SIX]), any_seed)
 @few(8)
-def test_fragments_of_all_packets_mixed_give_the_same_messages(connection: Connection, chance: Random) -> None:
+def test_interleaved_fragments_give_the_same_messages(connection: Connection, chance: Random) -> None:
     opening, *rest = [cut(frame, number, 400) for number, frame in enumerate(connection.whole(STREAM.data), 1)]
     mixed = [piece for pieces in rest for piece in pieces]
     chance.shuffle(mixed)
@@ -84,8 +84,8 @@ def test_fragments_of_all_packets_mixed_give_the_same_messages(connection: Conne
     assert result.statistics.skipped == {}
 
 
-def test_a_packet_that_is_its_only_fragment_stands_for_itself() -> None:
-    """An atomic fragment (RFC 6946), also while others with the same number wait."""
+def test_an_atomic_fragment_is_processed_in_isolation() -> None:
+    """An atomic fragment (RFC 6946), even while others with the same identification are pending."""
     frames = SIX.whole(STREAM.data)
     first = cut(frames[3], 7, 504)
     atomic = [bytes(Ether(**LINK) / piece) for frame in frames[4:] for piece in [_atomic(frame, 7)]]
@@ -104,7 +104,7 @@ def _atomic(frame: bytes, number: int) -> Any:
 
 @pytest.mark.parametrize("connection", [FOUR, SIX], ids=["ipv4", "ipv6"])
 def test_a_packet_whose_fragments_overlap_is_dropped(connection: Connection) -> None:
-    """Fragments of two sizes under one number: the receiver drops what RFC 5722 says; a retransmission comes."""
+    """Fragments of two sizes share an identification. The receiver drops them (RFC 5722), and TCP retransmits."""
     frames = connection.whole(STREAM.data)
     small, large = cut(frames[3], 4, 400), cut(frames[3], 4, 504)
     mixed = [small[0], large[1], *small[1:], large[-1]]
@@ -114,7 +114,7 @@ def test_a_packet_whose_fragments_overlap_is_dropped(connection: Connection) -> 
 
 
 @pytest.mark.parametrize("connection", [FOUR, SIX], ids=["ipv4", "ipv6"])
-def test_a_copy_with_other_bytes_is_no_copy(connection: Connection) -> None:
+def test_a_fragment_with_other_bytes_is_not_a_duplicate(connection: Connection) -> None:
     frames = connection.whole(STREAM.data)
     pieces = cut(frames[3], 4, 400)
     other = pieces[0][:-1] + bytes([pieces[0][-1] ^ 1])
@@ -124,7 +124,7 @@ def test_a_copy_with_other_bytes_is_no_copy(connection: Connection) -> None:
 
 
 @pytest.mark.parametrize("lost", [0, 1, -1])
-def test_a_packet_of_which_a_fragment_is_lost_is_a_gap(lost: int) -> None:
+def test_a_lost_fragment_causes_a_gap(lost: int) -> None:
     frames = FOUR.whole(STREAM.data)
     pieces = cut(frames[4], 5, 400)
     del pieces[lost]
@@ -141,8 +141,8 @@ def test_fragments_wait_thirty_seconds_for_the_rest(late: int, skipped: dict[str
     assert result.statistics.skipped == skipped
 
 
-def test_fragments_that_a_short_snaplen_cut_give_what_is_there() -> None:
-    """The first 400 bytes are whole: 380 of them payload. The second fragment is cut, and what is behind is no use."""
+def test_truncated_fragments_give_their_captured_part() -> None:
+    """The first 400 bytes are complete, 380 of them payload. The second fragment is truncated, so the rest is lost."""
     (segment,) = FOUR.segments(STREAM.data[:1448])
     frames = cut(segment, 1, 400)
     packets = [packet._replace(data=packet.data[:134]) if packet.frame == 2 else packet for packet in capture(frames)]
@@ -150,8 +150,8 @@ def test_fragments_that_a_short_snaplen_cut_give_what_is_there() -> None:
     assert (found.data, found.length) == (STREAM.data[: 380 + 100], 1448)
 
 
-def test_memory_is_bounded_and_that_is_said_once(monkeypatch: pytest.MonkeyPatch) -> None:
-    """First fragments of 1400 bytes that nothing follows."""
+def test_memory_is_bounded_and_the_limit_is_reported_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    """First fragments of 1400 bytes that are never completed."""
     monkeypatch.setattr(fragments, "MAX_HELD", 1_000_000)
     count = 2 * fragments.MAX_HELD // 1800
     frames = (
@@ -165,14 +165,14 @@ def test_memory_is_bounded_and_that_is_said_once(monkeypatch: pytest.MonkeyPatch
     assert result.statistics.skipped == {"IP fragment": count}
 
 
-def test_fragments_that_nobody_makes_are_named() -> None:
+def test_invalid_fragments_are_counted_by_reason() -> None:
     too_long = ethernet(ipv4("10.0.0.1", "10.0.0.2", bytes(1000), fragment=0x1FFF))
     odd = ethernet(ipv4("10.0.0.1", "10.0.0.2", bytes(1001), fragment=0x2000))
     empty = ethernet(ipv4("10.0.0.1", "10.0.0.2", b"", fragment=0x2000))
     assert run([too_long, odd, empty]).statistics.skipped == {"broken IP fragment": 3}
 
 
-def test_what_is_no_tcp_is_named_once_it_is_whole() -> None:
+def test_non_tcp_packets_are_counted_after_reassembly() -> None:
     datagram = Ether(**LINK) / IP(src="10.0.0.1", dst="10.0.0.2", id=5) / UDP(sport=5, dport=6) / bytes(3000)
     pieces = [bytes(piece) for piece in fragment(datagram, fragsize=1480)]
     assert run(pieces).statistics.skipped == {"IP protocol 17": 3}
@@ -187,20 +187,20 @@ def inner(number: int, size: int) -> Any:
     return IP(src="10.0.0.1", dst="10.0.0.2", id=number) / TCP(**ends) / data
 
 
-def test_a_tunnel_whose_packets_are_fragments_is_looked_into() -> None:
+def test_a_fragmented_tunnel_is_decoded() -> None:
     outer = IP(src="192.0.2.1", dst="192.0.2.2", id=9) / UDP(sport=1, dport=4789) / VXLAN(vni=7) / Ether(**LINK)
     pieces = [bytes(piece) for piece in fragment(Ether(**LINK) / outer / inner(1, 1400), fragsize=800)]
     assert len(pieces) == 2
     assert [s.data for s in segments(capture(pieces)).values()] == [STREAM.data[:1400]]
 
 
-def test_fragments_inside_a_tunnel_are_put_together() -> None:
+def test_fragments_inside_a_tunnel_are_reassembled() -> None:
     tunnel = Ether(**LINK) / IP(src="192.0.2.1", dst="192.0.2.2") / GRE()
     pieces = [bytes(tunnel / piece) for piece in fragment(inner(1, 1400), fragsize=800)]
     assert [s.data for s in segments(capture(pieces[::-1])).values()] == [STREAM.data[:1400]]
 
 
-def test_fragments_of_fragments_are_put_together() -> None:
+def test_nested_fragments_are_reassembled() -> None:
     tunnel = IP(src="192.0.2.1", dst="192.0.2.2") / GRE()
     pieces = []
     for number, piece in enumerate(fragment(inner(1, 1400), fragsize=800)):
@@ -214,7 +214,7 @@ def test_fragments_of_fragments_are_put_together() -> None:
 
 
 def segments(packets: list[Packet]) -> dict[int, Segment]:
-    """By number of the packet that completed it."""
+    """Keyed by the frame that completed each segment."""
     reassembled: dict[int, Segment] = {}
     waiting = Fragments(captures.run([]).statistics.skipped, [])
     for packet in packets:

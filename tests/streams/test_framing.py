@@ -1,4 +1,4 @@
-"""Messages follow one another without a gap: their payloads, their changes, and what breaks the chain."""
+"""Framing of consecutive messages: payloads, configuration entries, and recovery from malformed bytes."""
 
 from __future__ import annotations
 
@@ -61,7 +61,7 @@ def append(entries: list[tuple[int, int, bytes]], term: int = 5) -> bytes:
 # --- Payloads ---
 
 
-def test_payloads_are_kept_and_hashed_only_when_asked_for() -> None:
+def test_payloads_are_kept_and_hashed_only_on_request() -> None:
     stream = GoldenStream(HANDSHAKE, MESSAGES)
     frames = Connection().whole(stream.data, [100])
     payloads = [stream.data[part.payload : part.end] for part in stream.parts]
@@ -80,7 +80,7 @@ HASHED = ["s4-64k-canon-0.18.1.pcap", "dq4-dqlite-1.18.6.pcap", "s8-reorder10-ca
 
 
 @pytest.mark.parametrize("file", HASHED if EVERY else HASHED[:1])
-def test_hashes_of_real_payloads_are_those_of_the_bytes_in_the_stream(file: str) -> None:
+def test_hashes_of_real_payloads_match_the_stream_bytes(file: str) -> None:
     streams = {(str(s.client.host), s.client.port): s.data for s in captures.client_streams(file)}
     hashed = 0
     for message in captures.run_file(file).messages:
@@ -98,7 +98,7 @@ def test_hashes_of_real_payloads_are_those_of_the_bytes_in_the_stream(file: str)
 
 @given(golden_streams.sizes(200), st.booleans())
 @few(20)
-def test_the_configuration_of_a_change_is_decoded_whatever_segments_it_is_in(sizes: list[int], keep: bool) -> None:
+def test_a_configuration_entry_is_decoded_across_segments(sizes: list[int], keep: bool) -> None:
     first, second = wire.encode_configuration(SERVERS), wire.encode_configuration(OTHERS)
     entries = [(5, 1, bytes(100)), (5, 3, first), (5, 2, bytes(8)), (5, 3, second), (5, 1, b"x" * 33)]
     first_message, second_message = run_data(append(entries), append([]), sizes=sizes, keep_payload=keep).messages
@@ -118,7 +118,7 @@ def test_changes_of_the_golden_vectors(name: str, sizes: list[int]) -> None:
     assert changes
 
 
-def test_a_change_that_is_no_configuration_or_has_a_hole_has_none() -> None:
+def test_an_invalid_or_incomplete_change_has_no_configuration() -> None:
     good, bad = wire.encode_configuration(SERVERS), b"\7" * 40
     entries = [(5, 3, bad), (5, 3, b""), (5, 3, good), (5, 3, good)]
     data = HANDSHAKE.data + append(entries)
@@ -130,8 +130,8 @@ def test_a_change_that_is_no_configuration_or_has_a_hole_has_none() -> None:
     assert [message.change(number) for number in range(4)] == [None, None, tuple(SERVERS), None]
 
 
-def test_a_change_in_a_hole_is_not_made_of_other_bytes() -> None:
-    """The hole covers the change and 5 bytes more; the next packet has as many bytes as the change and 5 more."""
+def test_a_change_inside_a_gap_is_not_built_from_other_bytes() -> None:
+    """The gap covers the change and 5 more bytes. The next packet has the same size as the gap."""
     change = wire.encode_configuration(SERVERS)
     data = HANDSHAKE.data + append([(5, 1, bytes(8)), (5, 3, change), (5, 1, bytes(5) + change + bytes(50))])
     start = data.index(change)
@@ -146,7 +146,7 @@ def test_a_change_in_a_hole_is_not_made_of_other_bytes() -> None:
 # --- Layouts ---
 
 
-def test_the_layout_that_is_asked_for_reads_what_several_could_have_written() -> None:
+def test_the_requested_layout_resolves_an_ambiguous_message() -> None:
     """A flags word of 3 in RequestVote: one boolean in c-0.9.15, two bits in all later layouts."""
     data = wire.encode_message(3, {"term": 5, "candidate_id": 1, "disrupt_leader": 1, "pre_vote": 1}, layout="c-0.18.0")
     (newest,) = run_data(data).messages
@@ -164,7 +164,7 @@ inner_streams = golden_streams.golden_streams(USUAL, min_size=2, max_size=5)
 
 @given(inner_streams, golden_streams.sizes(), st.sampled_from(["entry", "snapshot"]))
 @few(15)
-def test_messages_inside_of_a_payload_are_none_of_the_stream(inner: GoldenStream, sizes: list[int], where: str) -> None:
+def test_messages_inside_a_payload_are_not_emitted(inner: GoldenStream, sizes: list[int], where: str) -> None:
     outer = carrier(inner, where)
     result = run_data(outer, HEARTBEAT.data, outer, RESULT.data, sizes=sizes, keep_payload=True)
     assert [message.type for message in result.messages] == [outer[0], 1, outer[0], 2]
@@ -183,7 +183,7 @@ def carrier(inner: GoldenStream, where: str) -> bytes:
 
 @given(inner_streams, golden_streams.sizes(), st.sampled_from(["entry", "snapshot"]), st.data())
 @few(25)
-def test_nor_are_they_when_a_part_of_the_payload_is_lost(
+def test_messages_inside_a_partly_lost_payload_are_not_emitted(
     inner: GoldenStream, sizes: list[int], where: str, drawn: st.DataObject
 ) -> None:
     outer = carrier(inner, where)
@@ -199,8 +199,8 @@ def test_nor_are_they_when_a_part_of_the_payload_is_lost(
     assert [(message.type, message.missing) for message in result.messages] == [(outer[0], last - first), (1, 0)]
 
 
-def test_when_the_header_before_them_is_lost_they_cannot_be_told_apart_but_what_was_passed_over_is_said() -> None:
-    """Nothing says any more that they are inside of a payload; the gap and what was passed over tell of it."""
+def test_messages_inside_a_payload_whose_header_is_lost_come_with_a_gap() -> None:
+    """Nothing shows any more that they are inside a payload. The gap and the skipped bytes are reported."""
     inner = GoldenStream(HANDSHAKE, [HEARTBEAT, RESULT, HEARTBEAT])
     outer = carrier(inner, "entry")
     data = HANDSHAKE.data + outer + RESULT.data + HEARTBEAT.data
@@ -245,9 +245,7 @@ def test_when_the_header_before_them_is_lost_they_cannot_be_told_apart_but_what_
     ],
 )
 @pytest.mark.parametrize("sizes", [[1448], [5]])
-def test_bytes_that_contradict_themselves_cost_no_message_that_follows(
-    broken: bytes, detail: str, sizes: list[int]
-) -> None:
+def test_malformed_bytes_cost_no_later_message(broken: bytes, detail: str, sizes: list[int]) -> None:
     follow = [HEARTBEAT.data, RESULT.data, HEARTBEAT.data]
     result = run_data(RESULT.data, broken, *follow, sizes=sizes)
     assert [message.type for message in result.messages] == [2, 1, 2, 1]
@@ -258,7 +256,7 @@ def test_bytes_that_contradict_themselves_cost_no_message_that_follows(
     assert result.statistics.malformed == 1
 
 
-def test_a_snapshot_whose_configuration_is_none_is_a_message_and_malformed() -> None:
+def test_a_snapshot_with_an_invalid_configuration_is_emitted_and_malformed() -> None:
     fields = {"term": 5, "last_index": 9, "last_term": 2, "conf_index": 1}
     message = bytearray(wire.encode_message(5, fields, configuration=SERVERS, data=bytes(100)))
     message[16 + 40] = 9
@@ -270,7 +268,7 @@ def test_a_snapshot_whose_configuration_is_none_is_a_message_and_malformed() -> 
     assert malformed.offset == len(HANDSHAKE.data)
 
 
-def test_real_receivers_take_headers_without_trailer_or_longer_than_known_and_so_does_this() -> None:
+def test_short_and_long_headers_are_accepted_as_by_real_receivers() -> None:
     without = wire.encode_preamble(1, 0, 40) + HEARTBEAT.data[16:56]
     longer = wire.encode_preamble(2, 0, 40) + RESULT.data[16:] + bytes(8)
     result = run_data(without, longer, HEARTBEAT.data)
@@ -284,8 +282,8 @@ def test_real_receivers_take_headers_without_trailer_or_longer_than_known_and_so
 
 
 @pytest.mark.parametrize("number", sorted(table.RESERVED))
-def test_a_reserved_type_is_named_and_what_follows_is_looked_for(number: int) -> None:
-    """Nobody knows yet how long the payload of such a message is."""
+def test_a_reserved_type_is_named_and_followed_by_a_search(number: int) -> None:
+    """The payload length of such a message is unknown."""
     reserved = wire.encode_preamble(number, 0, 32) + bytes(32) + b"payload?" * 3
     result = run_data(RESULT.data, reserved, HEARTBEAT.data, RESULT.data)
     assert [message.name for message in result.messages][1] == wire.MESSAGE_NAMES[number]
@@ -305,7 +303,7 @@ def test_a_reserved_type_is_named_and_what_follows_is_looked_for(number: int) ->
         (1159, "AppendEntries: 1159 of 1160 bytes, then the connection was closed", 1),
     ],
 )
-def test_what_was_there_of_an_unfinished_message(left: int, detail: str, size: int | None) -> None:
+def test_an_unfinished_message_keeps_its_captured_part(left: int, detail: str, size: int | None) -> None:
     result = run_data(RESULT.data, vector("ae_dqlite_frames__c-0.18.0").data[:left])
     assert [message.type for message in result.messages] == [2]
     (unfinished,) = result.diagnostics
@@ -318,7 +316,7 @@ def test_what_was_there_of_an_unfinished_message(left: int, detail: str, size: i
 # --- Evidence ---
 
 
-def test_events_carry_the_packets_that_show_them() -> None:
+def test_events_carry_their_packets() -> None:
     """Frames 1-3 open the connection; the handshake needs 4 and 5, the first message 5 to 7, the second 7 alone."""
     connection = Connection()
     data = HANDSHAKE.data + HEARTBEAT.data + RESULT.data
@@ -336,7 +334,7 @@ def test_events_carry_the_packets_that_show_them() -> None:
     assert [event.place.time_ns for event in result.events] == sorted(event.place.time_ns for event in result.events)
 
 
-def test_a_message_is_complete_with_the_last_packet_that_it_needs_whatever_their_order() -> None:
+def test_a_message_completes_with_its_last_needed_packet_in_any_order() -> None:
     connection = Connection()
     data = HANDSHAKE.data + HEARTBEAT.data + RESULT.data
     first, second, third = connection.segments(data, [40, 64, 48])
@@ -368,9 +366,7 @@ def test_a_message_is_complete_with_the_last_packet_that_it_needs_whatever_their
     ],
 )
 @pytest.mark.parametrize("sizes", [[1448], [5], [1]])
-def test_a_broken_handshake_is_told_where_a_message_stands_behind_it(
-    broken: bytes, detail: str, sizes: list[int]
-) -> None:
+def test_a_broken_handshake_is_reported_if_a_message_follows(broken: bytes, detail: str, sizes: list[int]) -> None:
     result = run(Connection().whole(broken + HEARTBEAT.data + RESULT.data, sizes))
     assert [message.type for message in result.messages] == [1, 2]
     (malformed,) = result.diagnostics
@@ -381,15 +377,15 @@ def test_a_broken_handshake_is_told_where_a_message_stands_behind_it(
 
 @pytest.mark.parametrize("behind", [b"", bytes(100), b"GET / HTTP/1.1\r\n\r\n" * 9])
 @pytest.mark.parametrize("sizes", [[1448], [5]])
-def test_what_only_looks_like_a_broken_handshake_is_no_raft(behind: bytes, sizes: list[int]) -> None:
+def test_a_lookalike_of_a_broken_handshake_is_not_raft(behind: bytes, sizes: list[int]) -> None:
     broken = b"\x02" + HANDSHAKE.data[1:]
     result = run(Connection().whole(broken + behind, sizes))
     assert result.events == []
     assert result.statistics.streams["unknown"] == 1
 
 
-def test_a_client_of_dqlite_stays_one_while_it_could_be_a_broken_handshake() -> None:
-    """The number 41 in its first request is where a handshake has the length of its address."""
+def test_a_dqlite_client_is_not_mistaken_for_a_broken_handshake() -> None:
+    """The number 41 in its first request is at the offset of a handshake's address length."""
     client = struct.pack("<QIBBH", 1, 1, 0, 0, 0) + struct.pack("<QIBBHQ", 41, 1, 1, 0, 0, 41)
     connection = Connection()
     for frames in (

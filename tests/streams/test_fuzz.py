@@ -1,4 +1,4 @@
-"""Hostile input: whatever the packets are, the engine gives events, raises nothing, and its memory has a bound."""
+"""For any packets, the engine emits events, raises nothing, and uses bounded memory."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ MEBIBYTE = 1024 * 1024
 
 
 def assert_events(result: Result) -> None:
-    """Nothing but events, and every one of them can be read."""
+    """Check that the result has only events, and that each can be read."""
     for event in result.events:
         assert isinstance(event, (Message, Diagnostic, StreamOpened, StreamClosed, TransportEvent))
         message = event.message if isinstance(event, Diagnostic) else event
@@ -50,7 +50,7 @@ def run(packets: Iterable[Packet]) -> None:
 
 
 def changed_bytes(generator: random.Random, data: bytes) -> bytes:
-    """The data with some bytes changed, cut off at some place, or with something put in."""
+    """The data with bytes changed, truncated or inserted."""
     changed = bytearray(data)
     place = generator.randrange(len(changed))
     kind = generator.randrange(3)
@@ -157,7 +157,7 @@ def test_any_header_in_a_raft_stream(type_: int, version: int, length: int, data
 
 
 def peak(packets: Iterable[Packet], *, keep_payload: bool = False) -> int:
-    """Bytes that the engine and its events needed at most; the events are dropped at once."""
+    """The peak memory of the engine, with events dropped immediately."""
     under_test = Engine(keep_payload=keep_payload)
     tracemalloc.start()
     try:
@@ -172,8 +172,8 @@ def packets_of(frames: Iterable[bytes]) -> Iterable[Packet]:
     return (Packet(frame, START + number, 1, len(frame), number) for number, frame in enumerate(frames, 1))
 
 
-def test_what_waits_behind_a_hole_is_bounded_and_the_bound_is_said(monkeypatch: pytest.MonkeyPatch) -> None:
-    """750 KB behind a hole that nobody acknowledges, in large segments and in tiny ones."""
+def test_data_buffered_after_a_gap_is_bounded_and_the_limit_is_reported(monkeypatch: pytest.MonkeyPatch) -> None:
+    """750 KB after a gap that is never acknowledged, in large and in tiny segments."""
     for module in (engine, reassembly):
         monkeypatch.setattr(module, "MAX_PENDING", MEBIBYTE // 4)
     connection = Connection()
@@ -189,8 +189,8 @@ def test_what_waits_behind_a_hole_is_bounded_and_the_bound_is_said(monkeypatch: 
     assert limit.detail == "more than 262144 bytes wait behind a gap: it is given up before its time"
 
 
-def test_all_that_waits_in_all_streams_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Twenty streams with a hole each, and twenty with a header of 16 MiB that never ends."""
+def test_the_total_buffered_data_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Twenty streams with a gap each, and twenty with a 16 MiB header that never ends."""
     monkeypatch.setattr(engine, "MAX_HELD", MEBIBYTE)
     data = bytes(15000)
     endless = HANDSHAKE.data + wire.encode_preamble(1, 0, 16 * MEBIBYTE)
@@ -212,7 +212,7 @@ def test_all_that_waits_in_all_streams_is_bounded(monkeypatch: pytest.MonkeyPatc
     assert len({limit.stream for limit in limits}) == len(limits)
 
 
-def test_strays_of_many_connections_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_stray_packets_of_many_connections_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each connection has a packet that cannot belong to it and could be the first of a new one."""
     monkeypatch.setattr(engine, "MAX_HELD", MEBIBYTE)
 
@@ -225,8 +225,8 @@ def test_strays_of_many_connections_are_bounded(monkeypatch: pytest.MonkeyPatch)
     assert peak(packets_of(frames())) < 4 * MEBIBYTE
 
 
-def test_the_number_of_connections_is_bounded_and_raft_is_forgotten_last(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A scan opens many connections; a Raft connection from before it goes on after it."""
+def test_the_number_of_connections_is_bounded_and_raft_is_evicted_last(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A scan opens many connections, and an earlier Raft connection continues after it."""
     monkeypatch.setattr(engine, "MAX_CONNECTIONS", 40)
     stream = GoldenStream(HANDSHAKE, MESSAGES[:4])
     half = stream.parts[2].start
@@ -247,7 +247,7 @@ def test_the_number_of_connections_is_bounded_and_raft_is_forgotten_last(monkeyp
     assert result.statistics.streams == {"raft": 1, "empty": 400}
 
 
-def test_connections_of_an_address_to_itself_are_forgotten_like_others(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_self_connections_are_evicted_like_others(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "MAX_CONNECTIONS", 10)
     ends = [Address("10.0.0.1", port) for port in range(1000, 1100)]
     result = captures.run(capture(Connection(end, end).syn() for end in ends))
@@ -267,7 +267,7 @@ def test_too_many_raft_connections_are_closed_by_the_limit(monkeypatch: pytest.M
 
 
 def test_a_kept_payload_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    """An entry that is larger than what may be kept is not kept and not waited for."""
+    """An entry above the limit is neither kept nor buffered."""
     monkeypatch.setattr(payload, "MAX_KEPT", 5 * MEBIBYTE - 1)
     header = bytearray(wire.encode_message(1, {"term": 1}, entries=[(1, 1, b"")]))
     header[68:72] = (5 * MEBIBYTE).to_bytes(4, "little")
@@ -282,10 +282,8 @@ def test_a_kept_payload_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 @pytest.mark.parametrize("size", [7, 1448] if EVERY else [7])
-def test_what_looks_like_a_long_header_is_not_judged_again_with_every_segment(
-    size: int, monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """Headers of 16 KB in a stream that has to be searched; two of three turn out wrong at their very end."""
+def test_a_long_candidate_header_is_not_rechecked_for_every_segment(size: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    """Headers of 16 KB in a stream without framing. Two of three turn out to be invalid at their very end."""
     judged = 0
     judge = wire.is_consistent
 

@@ -1,4 +1,4 @@
-"""What a capture does not have: lost packets, a start midway, a short snaplen; all that is there is found."""
+"""With lost packets, a mid-stream start or a short snaplen, everything that was captured is still found."""
 
 from __future__ import annotations
 
@@ -74,7 +74,7 @@ class Lossy(NamedTuple):
 
 @st.composite
 def lossy_streams(draw: st.DrawFn, *, keep: int = 0) -> Lossy:
-    """Any usual stream in any segments; those that hold none of the first `keep` handshakes' bytes may be lost."""
+    """Any ordinary stream in any segments, of which those after the first `keep` handshake bytes may be lost."""
     stream = draw(usual_streams)
     segments = list(pieces(stream.data, draw(golden_streams.sizes(600))))
     lost = [
@@ -96,14 +96,14 @@ def parts(stream: GoldenStream) -> list[tuple[int, bytes, bytes]]:
 
 
 def whole_parts(lossy: Lossy) -> list[tuple[int, bytes, bytes]]:
-    """Those messages of which nothing is lost."""
+    """The messages without lost bytes."""
     places = zip(parts(lossy.stream), lossy.stream.parts, strict=True)
     return [part for part, place in places if not lossy.lost_between(place.start, place.end)]
 
 
 @given(lossy_streams(keep=1), st.booleans())
 @few(40)
-def test_exactly_what_is_there_is_given_and_what_is_lost_is_a_gap(lossy: Lossy, fin: bool) -> None:
+def test_captured_data_is_emitted_and_lost_data_is_a_gap(lossy: Lossy, fin: bool) -> None:
     """Up to the last byte that was captured; up to the end of the stream when its FIN was captured."""
     result = run(lossy.frames(fin=fin))
     assert whole_messages(result) == whole_parts(lossy)
@@ -123,8 +123,8 @@ def test_exactly_what_is_there_is_given_and_what_is_lost_is_a_gap(lossy: Lossy, 
 
 @given(lossy_streams(keep=0))
 @few(40)
-def test_without_the_handshake_nothing_is_given_that_is_not_there(lossy: Lossy) -> None:
-    """The handshake may be lost too: then the stream has to show by its messages what it is."""
+def test_without_the_handshake_no_message_is_invented(lossy: Lossy) -> None:
+    """The handshake can be lost too. The stream must then be identified by its messages."""
     result = run(lossy.frames(fin=True))
     found = whole_messages(result)
     assert [part for part in whole_parts(lossy) if part in found] == found
@@ -134,7 +134,7 @@ def test_without_the_handshake_nothing_is_given_that_is_not_there(lossy: Lossy) 
 
 
 def assert_costs(result: Result) -> None:
-    """Bytes passed over and bytes of later gaps lie between a gap and the next message that is there."""
+    """Only skipped bytes and later gaps lie between a gap and the next captured message."""
     gaps = result.of_kind("gap")
     starts = [message.offset for message in result.messages if message.offset is not None]
     for number, gap in enumerate(gaps):
@@ -175,7 +175,7 @@ def holed_payloads(draw: st.DrawFn) -> Lossy:
 
 @given(holed_payloads())
 @few(40)
-def test_holes_in_payloads_cost_those_messages_alone(lossy: Lossy) -> None:
+def test_gaps_in_payloads_affect_only_those_messages(lossy: Lossy) -> None:
     result = run(lossy.frames(fin=True))
     expected = [(p.start, lossy.lost_between(p.start, p.end)) for p in lossy.stream.parts]
     assert [(message.offset, message.missing) for message in result.messages] == expected
@@ -190,8 +190,8 @@ def test_holes_in_payloads_cost_those_messages_alone(lossy: Lossy) -> None:
         assert cost_of(gap)[1:] == ("partial", wire.MESSAGE_NAMES[hit.vector.fields["type"]], hit.start, None)
 
 
-def test_a_hole_over_whole_messages_is_one_gap_and_framing_goes_on() -> None:
-    """A hole from the payload of the first message to the payload of the fourth."""
+def test_a_gap_over_whole_messages_is_reported_once_and_framing_resumes() -> None:
+    """A gap from the payload of the first message to the payload of the fourth."""
     stream = GoldenStream(HANDSHAKE, [APPEND, HEARTBEAT, RESULT, APPEND, HEARTBEAT])
     connection = Connection()
     start, end = stream.parts[0].payload + 100, stream.parts[3].payload + 200
@@ -207,7 +207,7 @@ def test_a_hole_over_whole_messages_is_one_gap_and_framing_goes_on() -> None:
 
 
 def without(stream: GoldenStream, *lost: tuple[int, int]) -> list[bytes]:
-    """The packets of a stream of which the bytes between these offsets are lost; each rest is a packet."""
+    """The packets of a stream that lost the bytes between these offsets, with one packet per remaining piece."""
     connection = Connection()
     starts = [0, *(end for _, end in lost)]
     ends = [*(start for start, _ in lost), len(stream.data)]
@@ -215,8 +215,8 @@ def without(stream: GoldenStream, *lost: tuple[int, int]) -> list[bytes]:
     return [*connection.opening(), *segments]
 
 
-def test_two_words_that_look_like_a_preamble_before_a_hole_are_no_message() -> None:
-    """Configuration index 1 and length 64 of InstallSnapshot, alone in a packet: AppendEntries may begin so."""
+def test_two_words_that_look_like_a_preamble_before_a_gap_are_no_message() -> None:
+    """InstallSnapshot's configuration index 1 and length 64, alone in a packet, look like AppendEntries."""
     stream = GoldenStream(HANDSHAKE, [next(v for v in USUAL if v.name == "is_odd_data__c-0.18.0"), HEARTBEAT, RESULT])
     words = stream.parts[0].start + 16 + 24
     assert stream.data[words : words + 16] == bytes([1, *bytes(7), 64, *bytes(7)])
@@ -225,14 +225,14 @@ def test_two_words_that_look_like_a_preamble_before_a_hole_are_no_message() -> N
 
 
 @pytest.mark.parametrize("left", [0, 1, 15])
-def test_a_message_between_two_holes_is_found_with_the_first_bytes_of_the_next(left: int) -> None:
+def test_a_message_between_two_gaps_is_confirmed_by_the_start_of_the_next(left: int) -> None:
     stream = GoldenStream(HANDSHAKE, [HEARTBEAT, RESULT, HEARTBEAT, HEARTBEAT])
     first, second, third = (part.start for part in stream.parts[1:])
     result = run(without(stream, (first - 60, first - 8), (second + left, third)))
     assert [message.offset for message in result.messages if not message.partial] == [first, third]
 
 
-def test_a_message_found_behind_a_hole_may_end_in_another() -> None:
+def test_a_message_found_after_a_gap_may_end_in_another_gap() -> None:
     stream = GoldenStream(HANDSHAKE, [HEARTBEAT, APPEND, HEARTBEAT, RESULT])
     first, second, third = stream.parts[1:]
     result = run(without(stream, (first.start - 60, first.start - 8), (first.payload + 50, second.start + 10)))
@@ -242,7 +242,7 @@ def test_a_message_found_behind_a_hole_may_end_in_another() -> None:
     ]
 
 
-def test_an_unfinished_message_found_behind_a_hole_is_told_of() -> None:
+def test_an_unfinished_message_found_after_a_gap_is_reported() -> None:
     stream = GoldenStream(HANDSHAKE, [HEARTBEAT, APPEND])
     append = stream.parts[1]
     frames = without(stream, (append.start - 60, append.start - 8), (append.payload + 50, append.end))
@@ -250,7 +250,7 @@ def test_an_unfinished_message_found_behind_a_hole_is_told_of() -> None:
     assert (unfinished.offset, unfinished.size) == (append.start, append.end - append.payload - 50)
 
 
-def test_bytes_passed_over_are_counted_across_holes() -> None:
+def test_skipped_bytes_are_counted_across_gaps() -> None:
     stream = GoldenStream(HANDSHAKE, [APPEND, RESULT, HEARTBEAT])
     connection = Connection()
     header, second, end = len(HANDSHAKE.data) + 20, stream.parts[0].payload + 300, stream.parts[0].end
@@ -271,13 +271,13 @@ FILES = FILES if EVERY else ["odd100-canon-0.9.0.pcap"]
 
 
 def believable(messages: Sequence[Message]) -> list[Message]:
-    """Of streams without handshake all messages, except one of a few words that is alone in its stream."""
+    """All messages of streams without a handshake, except a short one that is alone in its stream."""
     count = Counter(message.stream.number for message in messages)
     return [message for message in messages if count[message.stream.number] > 1 or message.type in (1, 5)]
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_a_capture_begun_at_any_packet_gives_all_messages_from_there_on(file: str) -> None:
+def test_a_capture_that_starts_at_any_packet_gives_all_later_messages(file: str) -> None:
     packets = captures.packets(file)
     whole = captures.run_file(file)
     opened = {e.stream.number: e.place.frame for e in whole.events if isinstance(e, StreamOpened)}
@@ -293,7 +293,7 @@ def test_a_capture_begun_at_any_packet_gives_all_messages_from_there_on(file: st
 
 @given(usual_streams, golden_streams.sizes(), st.integers(0, 3000))
 @few(40)
-def test_a_stream_begun_at_any_byte_gives_the_messages_from_there_on(
+def test_a_stream_that_starts_at_any_byte_gives_all_later_messages(
     stream: GoldenStream, sizes: list[int], start: int
 ) -> None:
     start %= len(stream.data)
@@ -307,7 +307,7 @@ def test_a_stream_begun_at_any_byte_gives_the_messages_from_there_on(
 
 @given(usual_streams, golden_streams.sizes())
 @few(15)
-def test_a_handshake_says_who_sends_also_when_the_syn_was_not_captured(stream: GoldenStream, sizes: list[int]) -> None:
+def test_a_handshake_identifies_the_sender_without_a_syn(stream: GoldenStream, sizes: list[int]) -> None:
     result = run(Connection().segments(stream.data, sizes))
     (opened,) = (event for event in result.events if isinstance(event, StreamOpened))
     assert opened.stream.handshake is not None
@@ -325,7 +325,7 @@ def test_an_append_that_looks_like_a_handshake_is_an_append() -> None:
     assert len(others) == 2
 
 
-def test_a_stream_without_its_start_is_waited_for_and_then_given() -> None:
+def test_a_stream_without_its_start_is_held_back_and_then_emitted() -> None:
     connection = Connection()
     packets = capture([connection.data(5000 + 64 * n, HEARTBEAT.data) for n in range(4)], step_ns=600 * MILLISECOND)
     engine = Engine()
@@ -334,8 +334,8 @@ def test_a_stream_without_its_start_is_waited_for_and_then_given() -> None:
 
 
 @pytest.mark.parametrize(("losing", "milliseconds"), [(False, 1000), (True, 10)])
-def test_what_was_dropped_is_not_waited_for_like_what_may_be_late(losing: bool, milliseconds: int) -> None:
-    """The receiver has acknowledged what is missing, so only a capture out of order has it."""
+def test_acknowledged_missing_data_is_not_awaited_like_late_data(losing: bool, milliseconds: int) -> None:
+    """The receiver has acknowledged the missing bytes, so they could only appear in a reordered capture."""
     stream = GoldenStream(HANDSHAKE, [APPEND, HEARTBEAT, APPEND, APPEND])
     connection = Connection()
     lost = stream.parts[1]
@@ -369,8 +369,8 @@ def segment_per_message(stream: GoldenStream) -> list[bytes]:
 @given(usual_streams, st.integers(24, 3000))
 @example(GoldenStream(HANDSHAKE, [APPEND, RESULT, HEARTBEAT]), 24)
 @few(30)
-def test_each_message_gives_what_the_snaplen_left_of_it(stream: GoldenStream, left: int) -> None:
-    """Each message is in a segment of its own, of which `left` bytes of payload were captured: 24 tell a handshake."""
+def test_each_truncated_message_gives_its_captured_part(stream: GoldenStream, left: int) -> None:
+    """Each message has its own segment, of which `left` payload bytes were captured. A handshake needs 24."""
     result = run(segment_per_message(stream), snaplen=54 + left)
     assert result.diagnostics == []
     for message, part in zip(result.messages, stream.parts, strict=True):
@@ -387,9 +387,7 @@ def test_each_message_gives_what_the_snaplen_left_of_it(stream: GoldenStream, le
 
 @given(usual_streams, golden_streams.sizes(), st.integers(0, 3000))
 @few(30)
-def test_a_cut_at_any_length_gives_only_messages_that_are_there(
-    stream: GoldenStream, sizes: list[int], snaplen: int
-) -> None:
+def test_no_snaplen_produces_a_false_message(stream: GoldenStream, sizes: list[int], snaplen: int) -> None:
     result = run(Connection().whole(stream.data, sizes), snaplen=snaplen)
     places = {part.start: part for part in stream.parts}
     for message in result.messages:
@@ -401,7 +399,7 @@ def test_a_cut_at_any_length_gives_only_messages_that_are_there(
     assert not result.of_kind("malformed")
 
 
-def test_a_cut_capture_begun_midway_shows_by_two_messages_that_it_is_raft() -> None:
+def test_a_truncated_midstream_capture_is_identified_by_two_messages() -> None:
     file = "s1-snaplen96-canon-0.18.1.pcap"
     packets = captures.packets(file)
     whole = captures.run_file(file)
@@ -414,14 +412,14 @@ def test_a_cut_capture_begun_midway_shows_by_two_messages_that_it_is_raft() -> N
         assert sum((expected - found).values()) <= len(streams)
 
 
-def test_a_handshake_whose_address_is_cut_off_still_tells_the_server() -> None:
+def test_a_handshake_with_a_truncated_address_still_gives_the_id() -> None:
     result = run(segment_per_message(GoldenStream(HANDSHAKE, [APPEND])), snaplen=54 + 24)
     assert result.messages[0].stream.handshake is not None
     assert result.messages[0].stream.handshake.id == HANDSHAKE.fields["id"]
     assert result.messages[0].stream.handshake.address == ""
 
 
-def test_the_fields_that_are_captured_are_given() -> None:
+def test_captured_fields_are_decoded() -> None:
     vector = next(v for v in vectors.load("raft_message") if v.name == "ae_3_mixed__c-0.18.0")
     for left in range(24, 130):
         (message,) = run(segment_per_message(GoldenStream(HANDSHAKE, [vector])), snaplen=54 + left).messages
@@ -459,8 +457,8 @@ COSTS: dict[str, tuple[int, int, tuple[object, ...]]] = {
 
 
 @pytest.mark.parametrize("where", COSTS)
-def test_a_gap_says_between_which_frames_it_is_and_what_it_cost(where: str) -> None:
-    """Three packets open the connection; then come one before the gap and one behind it."""
+def test_a_gap_has_its_frames_and_its_cost(where: str) -> None:
+    """Three packets open the connection. Then one comes before the gap, and one after it."""
     start, end, expected = COSTS[where]
     (gap,) = run(without(FIVE, (start, end))).of_kind("gap")
     assert (gap.offset, gap.size, gap.place.frame) == (start, end - start, 5)
@@ -468,7 +466,7 @@ def test_a_gap_says_between_which_frames_it_is_and_what_it_cost(where: str) -> N
     assert gap.detail.startswith("missing between frames 4 and 5, ")
 
 
-def test_a_gap_is_told_in_words() -> None:
+def test_a_gap_has_a_description() -> None:
     fields = APPEND.fields
     message = f"AppendEntries of term {fields['term']} with entries after index {fields['prev_log_index']}"
     said = {where: run(without(FIVE, COSTS[where][:2])).of_kind("gap")[0].detail for where in COSTS}
@@ -493,7 +491,7 @@ def test_each_of_several_gaps_has_its_own_frames_and_bytes() -> None:
     assert cost_of(one).passed_over == second[0] - first[1] + behind_second
 
 
-def test_a_gap_at_the_end_of_a_closed_connection_stands_before_its_fin() -> None:
+def test_a_gap_at_the_end_of_a_closed_connection_precedes_its_fin() -> None:
     connection = Connection()
     frames = [*connection.opening(), connection.data(0, FIVE.data[: FIFTH.start]), connection.fin(END)]
     (gap,) = run(frames).of_kind("gap")
@@ -501,8 +499,8 @@ def test_a_gap_at_the_end_of_a_closed_connection_stands_before_its_fin() -> None
     assert cost_of(gap)[1:] == ("unframed", None, None, 0)
 
 
-def test_packets_out_of_order_around_a_gap_are_named_in_the_order_of_the_stream() -> None:
-    """Behind the gap two packets come in the wrong order: frames 5 and 6; before it is frame 7."""
+def test_reordered_packets_around_a_gap_are_named_in_stream_order() -> None:
+    """Frame 7 precedes the gap. Frames 5 and 6 follow it, in the wrong order."""
     connection = Connection()
     start, end = SECOND.payload + 5, SECOND.payload + 50
     pieces = [(0, FIRST.start), (end + 20, END), (end, end + 20), (FIRST.start, start)]
@@ -511,8 +509,8 @@ def test_packets_out_of_order_around_a_gap_are_named_in_the_order_of_the_stream(
     assert (cost_of(gap).before.frame, gap.place.frame) == (7, 6)
 
 
-def test_a_gap_does_not_wait_for_ever_to_be_told() -> None:
-    """Behind it come 2 MiB in which no message begins."""
+def test_a_gap_is_reported_even_if_framing_is_never_restored() -> None:
+    """The gap is followed by 2 MiB in which no message starts."""
     connection = Connection()
     frames = [*connection.opening(), connection.data(0, FIVE.data[: SECOND.start + 3])]
     frames += connection.segments(bytes(2 * 1024 * 1024), [16384], SECOND.start + 20)

@@ -1,4 +1,4 @@
-"""Responses to dqlite's `Cluster` request become member lists, without listening to clients."""
+"""Responses to dqlite's `Cluster` request become member lists, even if clients are not parsed."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""What the network says of hosts beside TCP: ARP and neighbour discovery that nobody answers, and ICMP errors."""
+"""Host notices from unanswered ARP and neighbour discovery, and from ICMP errors."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def notices(packets: Iterable[Packet]) -> list[HostNotice]:
 
 
 def told(frames: Sequence[bytes], step_ns: int = SECOND) -> list[tuple[object, ...]]:
-    """Kind, host, who looks for it, the first and the last frame, and the number of requests."""
+    """Kind, target, requester, first and last frame, and number of requests."""
     found = notices(capture(frames, step_ns=step_ns))
     return [(one.kind, one.host, one.asker, one.place.frame, one.last.frame, one.times) for one in found]
 
@@ -67,12 +67,12 @@ def told(frames: Sequence[bytes], step_ns: int = SECOND) -> list[tuple[object, .
     [(ASKED, ONE, TWO), (arp(1, ONE, TWO, TAG), ONE, TWO), (ASKED_6, ONE_6, TWO_6)],
     ids=["arp", "arp in a VLAN", "ipv6"],
 )
-def test_a_host_that_is_asked_for_three_times_is_not_there(request_: bytes, asker: str, host: str) -> None:
-    """Linux asks three times, a second apart, before it gives up, and begins again with the next packet."""
+def test_three_unanswered_requests_mean_unresolved(request_: bytes, asker: str, host: str) -> None:
+    """Linux sends three requests a second apart before it gives up, and starts again with the next packet."""
     assert told([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
 
 
-def test_in_a_capture_of_all_interfaces_as_well() -> None:
+def test_unresolved_is_detected_in_a_cooked_capture() -> None:
     cooked = bytearray(linux_sll(ASKED[14:]))
     cooked[14:16] = b"\x08\x06"
     (notice,) = notices(capture([bytes(cooked)] * 3, step_ns=SECOND, link=SLL))
@@ -84,20 +84,20 @@ def test_in_a_capture_of_all_interfaces_as_well() -> None:
     [(ASKED, ANSWERED), (ASKED, arp(1, TWO, TWO)), (ASKED_6, ANSWERED_6)],
     ids=["arp", "announced", "ipv6"],
 )
-def test_a_host_that_answers_or_announces_itself_is_there(request_: bytes, answer: bytes) -> None:
+def test_a_host_that_replies_or_announces_itself_is_resolved(request_: bytes, answer: bytes) -> None:
     assert told([request_, request_, answer, request_, request_]) == []
 
 
-def test_requests_minutes_apart_are_not_repeated() -> None:
-    """The answers are for the one who asks, so others see the requests alone."""
+def test_requests_minutes_apart_are_not_a_series() -> None:
+    """Replies are unicast, so other hosts see only the requests."""
     assert told([ASKED] * 5, step_ns=60 * SECOND) == []
 
 
-def test_a_request_that_is_captured_on_each_port_of_a_bridge_is_one() -> None:
+def test_a_request_captured_on_each_port_of_a_bridge_counts_once() -> None:
     assert told([ASKED, ASKED, ASKED, ASKED, ANSWERED], step_ns=MILLISECOND // 100) == []
 
 
-def test_who_looks_whether_an_address_is_free_looks_for_nobody() -> None:
+def test_duplicate_address_probes_are_ignored() -> None:
     """Probes have no sender yet (RFC 5227 and 4862)."""
     assert told([arp(1, "0.0.0.0", TWO)] * 4) == told([neighbour(135, "::", TWO_6)] * 4) == []
 
@@ -117,7 +117,7 @@ def test_who_looks_whether_an_address_is_free_looks_for_nobody() -> None:
     ],
     ids=["host", "port", "firewall", "size", "size of old", "short", "host 6", "firewall 6", "size 6"],
 )
-def test_an_icmp_error_names_the_connection_that_it_is_about(frame: bytes, kind: str, mtu: int | None) -> None:
+def test_an_icmp_error_names_its_connection(frame: bytes, kind: str, mtu: int | None) -> None:
     six = frame[12:14] == b"\x86\xdd"
     asker, host, by = (ONE_6, TWO_6, ROUTER_6) if six else (ONE, TWO, ROUTER)
     for each in (frame, frame[:12] + TAG + frame[12:]):
@@ -126,7 +126,7 @@ def test_an_icmp_error_names_the_connection_that_it_is_about(frame: bytes, kind:
         assert (notice.asker, notice.by) == (asker, by)
 
 
-def test_other_icmp_is_of_no_concern() -> None:
+def test_other_icmp_is_ignored() -> None:
     udp = ipv4(ONE, TWO, bytes(8), protocol=17)
     assert told([icmp(8, 0, syn(ONE, TWO)), icmp(11, 0, syn(ONE, TWO)), icmp(3, 1, udp)]) == []
 
@@ -141,7 +141,7 @@ def test_other_icmp_is_of_no_concern() -> None:
     ],
     ids=["arp", "neighbour", "icmp", "icmpv6"],
 )
-def test_a_packet_that_is_cut_says_the_same_or_nothing(frame: bytes) -> None:
+def test_a_truncated_packet_gives_the_same_notice_or_none(frame: bytes) -> None:
     (whole,) = notices(capture([frame] * 3, step_ns=SECOND))[:1]
     for snaplen in range(0, len(frame), 3):
         assert notices(capture([frame] * 3, step_ns=SECOND, snaplen=snaplen))[:1] in ([], [whole])

@@ -1,4 +1,4 @@
-"""Captures of real clusters: the messages in them are those that their servers logged, and the frames are tshark's."""
+"""In captures of real clusters, the messages match the servers' logs, and the frames match tshark."""
 
 from __future__ import annotations
 
@@ -25,17 +25,17 @@ MID = "s1-mid-cowsql-0.22.1"
 MID_FILE = f"{MID}.mid.pcap"
 
 WHOLE = sorted({f"{run}.pcap" for run in captures.RUNS} & set(captures.FILES) - {f"{TLS}.pcap", f"{SNAPLEN}.pcap"})
-"""The main file of each run that is in clear text and holds whole packets."""
+"""The main file of each run that is unencrypted and has complete packets."""
 COUNTED = [
     file
     for file in captures.FILES
     if file in truth(captures.run_of(file))["wire"] and file not in (f"{TLS}.pcap", f"{SNAPLEN}.pcap", MID_FILE)
 ]
-"""Files of which an independent decoder counted the messages."""
+"""Files whose messages an independent decoder counted."""
 
 
 class Logged(NamedTuple):
-    """What servers logged of messages of one type: how many were received, how many written."""
+    """The logged counts for one message type: received and written."""
 
     received: int
     written: int
@@ -59,7 +59,7 @@ def servers_of(run: str) -> dict[str, str]:
 
 
 def by_handshake(run: str, message: Message) -> str | None:
-    """Number of the server that its handshake says the sender is."""
+    """The sender's server number, from its handshake."""
     handshake = message.stream.handshake
     if handshake is None:
         return None
@@ -82,7 +82,7 @@ def directions(file: str) -> dict[str, Counter[str]]:
 @thorough
 @pytest.mark.parametrize("file", [file for file in WHOLE if not file.startswith("lo-")])
 def test_each_direction_has_as_many_messages_as_its_servers_logged(file: str) -> None:
-    """The independent decoder, whose exact numbers are compared below, found as many."""
+    """The independent decoder, whose exact counts are compared below, found the same number."""
     expected = truth(captures.run_of(file))["message_counts"]
     found = directions(file)
     assert set(found) <= set(expected)
@@ -90,7 +90,7 @@ def test_each_direction_has_as_many_messages_as_its_servers_logged(file: str) ->
         assert_within(found.get(direction, {}), logged(counts))
 
 
-def test_on_loopback_the_handshake_and_the_port_tell_servers_apart() -> None:
+def test_on_loopback_the_handshake_and_the_port_distinguish_servers() -> None:
     run = "lo-cowsql-0.22.1"
     ports = {int(address.rpartition(":")[2]): number for number, address in truth(run)["nodes"].items()}
     found: dict[str, Counter[str]] = {}
@@ -133,7 +133,7 @@ def test_the_message_that_a_killed_server_left_unfinished() -> None:
 
 
 @pytest.mark.parametrize("file", [f"{TLS}.pcap", f"{TLS}.dsb.pcapng"])
-def test_tls_is_tls_and_gives_no_message(file: str) -> None:
+def test_tls_is_identified_and_gives_no_message(file: str) -> None:
     result = run_file(file)
     assert result.events == []
     assert set(result.statistics.streams) == {"tls"}
@@ -151,8 +151,8 @@ def test_http_and_junk_on_a_raft_port_are_not_raft() -> None:
     ]
 
 
-def test_dqlite_clients_on_the_raft_port_are_no_raft_servers() -> None:
-    """At the interface of the SQL client (10.77.77.4) there are 9 connections, none of them Raft's."""
+def test_dqlite_clients_on_the_raft_port_are_not_raft_servers() -> None:
+    """The interface of the SQL client (10.77.77.4) has 9 connections, and none carries Raft."""
     result = run_file("dq1-dqlite-1.18.6.node4.pcap")
     assert result.events == []
     assert result.statistics.streams == {"dqlite_client": 9}
@@ -165,7 +165,7 @@ def test_captures_of_several_points_give_each_message_once() -> None:
     assert merged.diagnostics == []
 
 
-def test_pcapng_gives_what_pcap_gives() -> None:
+def test_pcapng_and_pcap_give_the_same_messages() -> None:
     pcap, pcapng = run_file("s5-canon-0.18.1.pcap"), run_file("s5-canon-0.18.1.pcapng")
     assert captures.contents(pcapng.messages) == captures.contents(pcap.messages)
     assert [message.place for message in pcapng.messages] == [message.place for message in pcap.messages]
@@ -174,15 +174,15 @@ def test_pcapng_gives_what_pcap_gives() -> None:
 # --- Captures of which something is missing ---
 
 
-def test_connections_opened_after_the_start_of_the_capture_are_whole() -> None:
+def test_connections_opened_during_the_capture_are_complete() -> None:
     messages = [message for message in run_file(MID_FILE).messages if message.stream.handshake]
     assert Counter(message.name for message in messages) == truth(MID)["wire"][MID_FILE]["messages"]
 
 
-def test_connections_that_were_open_before_give_all_the_messages_that_are_there() -> None:
-    """Leader 1 sends AppendEntries to 2 and 3 on two connections and is answered on two others, all older.
+def test_preexisting_connections_give_all_captured_messages() -> None:
+    """Leader 1 sends AppendEntries to 2 and 3 on two connections, and gets results on two others, all preexisting.
 
-    The capture starts between an answer and the next AppendEntries, so each AppendEntries in it is answered in it.
+    The capture starts between a result and the next AppendEntries, so it has the result of every AppendEntries.
     """
     result = run_file(MID_FILE)
     before = [message for message in result.messages if message.stream.handshake is None]
@@ -231,7 +231,7 @@ TSHARKED = [
 
 
 class Line(NamedTuple):
-    """What tshark says of one TCP segment."""
+    """tshark's view of one TCP segment."""
 
     stream: int
     source: str
@@ -256,7 +256,7 @@ def tshark(file: str) -> dict[int, Line]:
 
 @pytest.mark.skipif(TSHARK is None, reason="tshark is not installed")
 @pytest.mark.parametrize("file", TSHARKED if EVERY else TSHARKED[:1])
-def test_stream_numbers_and_frames_are_those_of_tshark(file: str) -> None:
+def test_stream_numbers_and_frames_match_tshark(file: str) -> None:
     lines = tshark(file)
     arrivals: dict[tuple[int, str], list[tuple[int, int, int]]] = {}
     for frame, line in lines.items():
@@ -275,7 +275,7 @@ def test_stream_numbers_and_frames_are_those_of_tshark(file: str) -> None:
 
 
 def complete_at(frames: list[tuple[int, int, int]], start: int, end: int) -> int:
-    """The frame with which the last of the bytes from `start` to `end` has arrived."""
+    """The frame that completed the bytes from `start` to `end`."""
     last = 0
     place = start
     while place < end:

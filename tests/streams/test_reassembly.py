@@ -1,4 +1,4 @@
-"""However TCP carries the bytes of a stream, the messages are the same: cut, out of order, repeated, across a wrap."""
+"""Messages are the same however TCP carries them: split, reordered, repeated, or across a sequence wrap."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ REAL = "s9-canon0.18.1+cowsql0.22.1.pcap"
 """A capture of every type of message from two lineages."""
 SMALL = "s5-canon-0.18.1.pcap"
 GRACE = 900 * MILLISECOND
-"""Packets may be captured out of order by up to a second; that much is tried."""
+"""The engine tolerates reordering of up to a second, so the tests use that much."""
 
 any_stream = golden_streams.golden_streams()
 
@@ -37,7 +37,7 @@ def run(frames: Iterable[bytes]) -> Result:
 
 
 def reference(stream: GoldenStream) -> Counter[tuple[object, ...]]:
-    """The messages when a single packet brings them all."""
+    """The messages when a single packet carries them all."""
     return captures.contents(run(Connection().whole(stream.data, [len(stream.data)])).messages)
 
 
@@ -81,8 +81,8 @@ def test_sequence_numbers_wrap(stream: GoldenStream, sizes: list[int], isn: int)
         assert captures.contents(result.messages) == reference(stream)
 
 
-def test_a_stream_longer_than_all_sequence_numbers_keeps_its_offsets() -> None:
-    """Snapshots of 500 MiB, each mostly cut off by the snaplen: eleven of them are more than 4 GiB."""
+def test_a_stream_longer_than_the_sequence_space_keeps_its_offsets() -> None:
+    """Eleven snapshots of 500 MiB, each mostly cut off by the snaplen, exceed 4 GiB."""
     connection = Connection(client_isn=2**31)
     handshake = golden_streams.HANDSHAKES[0].data
     vector = next(v for v in golden_streams.MESSAGES if v.name == "ae_1_barrier__c-0.18.0")
@@ -107,7 +107,7 @@ def test_a_stream_longer_than_all_sequence_numbers_keeps_its_offsets() -> None:
 
 
 def shuffled(packets: list[Packet], delays: list[int]) -> list[Packet]:
-    """The packets as a capture has them in which each came late by its delay in nanoseconds."""
+    """The packets in capture order, each late by its delay in nanoseconds."""
     late = [packet._replace(time_ns=packet.time_ns + delays[i % len(delays)]) for i, packet in enumerate(packets)]
     late.sort(key=lambda packet: packet.time_ns)
     return [packet._replace(frame=number) for number, packet in enumerate(late, 1)]
@@ -145,8 +145,8 @@ def test_a_real_capture_in_any_order_within_a_second_gives_the_same_messages(lat
     assert result.diagnostics == []
 
 
-def test_each_hole_has_a_second_of_its_own() -> None:
-    """Two holes, acknowledged 0.6 s apart: the second one is filled 0.5 s after its own acknowledgement."""
+def test_each_gap_has_its_own_grace_period() -> None:
+    """Two gaps are acknowledged 0.6 s apart. The second is filled 0.5 s after its own acknowledgement."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:8])
     connection = Connection()
     pieces = connection.segments(stream.data, [50])
@@ -172,7 +172,7 @@ def test_each_hole_has_a_second_of_its_own() -> None:
     assert result.diagnostics == []
 
 
-def test_the_syn_last_of_all() -> None:
+def test_the_syn_can_arrive_last() -> None:
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:4])
     connection = Connection()
     segments = connection.segments(stream.data, [100])
@@ -191,7 +191,7 @@ def test_the_syn_last_of_all() -> None:
 
 @st.composite
 def recut(draw: st.DrawFn, stream: GoldenStream) -> list[bytes]:
-    """The segments of a stream, between them any of its bytes again in other cuts."""
+    """The segments of a stream, mixed with differently segmented repeats of its bytes."""
     connection = Connection()
     frames = connection.opening()
     end = 0
@@ -207,7 +207,7 @@ def recut(draw: st.DrawFn, stream: GoldenStream) -> list[bytes]:
 
 @given(st.data())
 @few(15)
-def test_any_repetition_in_other_cuts_gives_the_same_messages(data: st.DataObject) -> None:
+def test_resegmented_retransmissions_give_the_same_messages(data: st.DataObject) -> None:
     stream = data.draw(any_stream)
     frames = data.draw(recut(stream))
     end = len(stream.data)
@@ -254,8 +254,8 @@ def test_data_may_come_with_the_syn() -> None:
     assert captures.contents(run(frames).messages) == reference(stream)
 
 
-def test_keep_alives_and_window_probes_are_no_data_of_the_stream() -> None:
-    """A keep-alive repeats the last byte, often as a zero; a window probe brings the next byte before its time."""
+def test_keep_alives_and_window_probes_are_not_stream_data() -> None:
+    """A keep-alive repeats the last byte, often as a zero. A window probe sends the next byte early."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:6])
     connection = Connection()
     frames = connection.opening()
@@ -286,7 +286,7 @@ def test_a_new_connection_may_have_the_addresses_and_ports_of_an_old_one() -> No
         assert [event.reason for event in result.events if isinstance(event, StreamClosed)] == [reason, "fin"]
 
 
-def test_a_new_connection_is_known_without_its_syn() -> None:
+def test_a_new_connection_is_detected_without_its_syn() -> None:
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:3])
     second = Connection(client_isn=3_000_000_000)
     result = run([*Connection().whole(stream.data), *second.segments(stream.data, [100])])
@@ -304,7 +304,7 @@ def test_late_packets_of_an_old_connection_do_not_end_the_new_one() -> None:
 
 
 def test_a_stray_packet_does_not_end_a_connection() -> None:
-    """Packets whose sequence numbers are far away, as of a forger, between those of a stream."""
+    """Packets with far-off sequence numbers, as if forged, between those of a stream."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:6])
     connection, other = Connection(), Connection(client_isn=3_000_000_000)
     frames = connection.opening()
@@ -318,7 +318,7 @@ def test_a_stray_packet_does_not_end_a_connection() -> None:
     assert [event.reason for event in result.events if isinstance(event, StreamClosed)] == ["fin"]
 
 
-def test_a_repeated_syn_is_no_new_connection() -> None:
+def test_a_repeated_syn_is_not_a_new_connection() -> None:
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:3])
     connection = Connection()
     syns = [connection.syn(), connection.syn(), connection.syn_ack(), connection.syn_ack()]
@@ -327,7 +327,7 @@ def test_a_repeated_syn_is_no_new_connection() -> None:
 
 
 def test_a_new_connection_whose_old_one_was_seen_from_the_server_only() -> None:
-    """Of the old connection only the server's bytes are in the capture."""
+    """The capture has only the server's side of the old connection."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:3])
     old = [Connection(server_isn=3_000_000_000).reply(offset, b"x" * 100) for offset in range(0, 300, 100)]
     packets = [packet._replace(time_ns=packet.time_ns - 10 * SECOND) for packet in capture(old)]
@@ -365,7 +365,7 @@ def test_a_message_cut_by_the_end_of_its_connection_is_unfinished(end: str) -> N
     assert result.events[-1] == StreamClosed(diagnostic.stream, diagnostic.place, end)  # type: ignore[arg-type]  # one of StreamEnd
 
 
-def test_data_behind_a_hole_is_given_when_the_acknowledged_bytes_are_a_second_late() -> None:
+def test_data_after_a_gap_is_emitted_a_second_after_the_acknowledgement() -> None:
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:6])
     first, second = stream.parts[1].start, stream.parts[2].start
     connection = Connection()
@@ -382,7 +382,7 @@ def test_data_behind_a_hole_is_given_when_the_acknowledged_bytes_are_a_second_la
 @pytest.mark.parametrize("link", LINKS)
 @pytest.mark.parametrize("hosts", [("10.0.0.1", "10.0.0.2"), ("fd00::1", "fd00::2")])
 def test_every_link_layer_carries_the_same_messages(link: int, hosts: tuple[str, str]) -> None:
-    """A hole among them is given up a second after its acknowledgement, whatever the packets after it are."""
+    """A gap is given up a second after its acknowledgement, whatever packets follow."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL)
     connection = Connection(Address(hosts[0], 40000), Address(hosts[1], 9001), link=link)
     data = [connection.data(offset, data) for offset, data in pieces(stream.data, [50])]
@@ -395,7 +395,7 @@ def test_every_link_layer_carries_the_same_messages(link: int, hosts: tuple[str,
 
 
 def test_flags_in_one_packet() -> None:
-    """All of a stream in a single packet with data and FIN."""
+    """A whole stream in a single packet with data and FIN."""
     stream = GoldenStream(golden_streams.HANDSHAKES[0], golden_streams.USUAL[:3])
     connection = Connection()
     result = run([connection.syn(), connection.data(0, stream.data, ACK | FIN)])

@@ -1,4 +1,4 @@
-"""What is Raft and what is not: other protocols never give a message, and a Raft stream is found behind HTTP."""
+"""Protocol detection: other protocols never yield a message, and Raft is found after an HTTP upgrade."""
 
 from __future__ import annotations
 
@@ -67,7 +67,7 @@ OTHERS: dict[str, bytes] = {
     "page numbers as in AppendEntries": words(1, 48, 50, 51, 52, 53, 54, 55),
     "page numbers as in InstallSnapshot": words(5, 64, 65, 66, 67, 68, 69, 70, 71, 72),
 }
-"""What the client of some other protocol may send, or the server of one that speaks first."""
+"""The first bytes of other protocols, from the client or from a server that sends first."""
 CARRIERS: dict[str, bytes] = {
     "http post": b"POST /x HTTP/1.1\r\nContent-Length: 320\r\n\r\n" + words(2, 24, 1, 0, 5) * 8,
     "http answer": b"HTTP/1.1 200 OK\r\nContent-Length: 320\r\n\r\n" + words(2, 24, 1, 0, 5) * 8,
@@ -76,7 +76,7 @@ CARRIERS: dict[str, bytes] = {
     "ssh": b"SSH-2.0-OpenSSH_9.6\r\n" + words(2, 24, 1, 0, 5) * 8,
     "a few zeros": bytes(40) + words(2, 24, 1, 0, 5) * 8,
 }
-"""Streams of other protocols that carry whole Raft messages: their start says what they are."""
+"""Streams of other protocols that contain whole Raft messages. Their first bytes identify them."""
 
 
 def run(
@@ -121,7 +121,7 @@ def test_other_protocols_give_no_message(name: str, ports: list[int] | None) -> 
 
 
 @pytest.mark.parametrize("name", CARRIERS)
-def test_messages_inside_of_another_protocol_are_none(name: str) -> None:
+def test_messages_inside_another_protocol_are_not_emitted(name: str) -> None:
     data = CARRIERS[name]
     for sizes in ([len(data)], [1], [40], [1448]):
         assert_no_raft(run(Connection().whole(data, sizes)))
@@ -133,7 +133,7 @@ def test_messages_inside_of_another_protocol_are_none(name: str) -> None:
 @example(words(6, 24, 31, 40, 52), [40], 0, False, 300)
 @example(words(6, 24, 31, 40, 52), [40], 0, True, 84)
 @few(20)
-def test_other_streams_give_no_message_whole_or_midway_or_cut(
+def test_other_streams_give_no_message_even_midway_or_truncated(
     data: bytes, sizes: list[int], start: int, midway: bool, snaplen: int
 ) -> None:
     connection = Connection()
@@ -163,7 +163,7 @@ def test_other_streams_with_lost_packets_give_no_message(data: bytes, sizes: lis
         (b"\1", "unknown", "an unknown protocol"),
     ],
 )
-def test_what_is_on_a_raft_port_and_is_not_raft_is_said(data: bytes, kind: str, words_: str) -> None:
+def test_other_traffic_on_a_raft_port_is_reported(data: bytes, kind: str, words_: str) -> None:
     frames = Connection().whole(data)
     result = run(frames, [RAFT_PORT])
     (diagnostic,) = result.diagnostics
@@ -190,7 +190,7 @@ REQUEST = b"GET /internal/database HTTP/1.1\r\nHost: x\r\nUpgrade: dqlite\r\n\r\
 
 @given(golden_streams.sizes(100), st.booleans())
 @few(20)
-def test_an_http_upgrade_before_the_handshake_is_stepped_over(sizes: list[int], port_known: bool) -> None:
+def test_an_http_upgrade_before_the_handshake_is_skipped(sizes: list[int], port_known: bool) -> None:
     stream = GoldenStream(CONNECT, USUAL[:5])
     connection = Connection()
     frames = [
@@ -209,14 +209,14 @@ def test_an_http_upgrade_before_the_handshake_is_stepped_over(sizes: list[int], 
     assert result.statistics.streams == {"raft": 1}
 
 
-def test_the_answer_to_an_upgrade_alone_is_http() -> None:
+def test_an_upgrade_response_alone_is_http() -> None:
     assert_no_raft(run(Connection().whole(HTTP_UPGRADE_RESPONSE)))
 
 
 # --- Options ---
 
 
-def test_only_the_ports_that_are_asked_for_are_looked_at() -> None:
+def test_only_the_given_ports_are_examined() -> None:
     stream = GoldenStream(CONNECT, USUAL[:3])
     frames = []
     for port in (9001, 9002, 9003):
@@ -240,7 +240,7 @@ def test_connections_on_other_ports_are_not_counted() -> None:
     assert (result.events, result.statistics.streams) == ([], {})
 
 
-def test_what_the_capture_holds_is_counted() -> None:
+def test_statistics_count_the_capture() -> None:
     arp = bytes(12) + b"\x08\x06" + bytes(28)
     frames = [arp, *Connection().whole(REQUEST), arp]
     packets = capture(frames, snaplen=60)

@@ -1,4 +1,4 @@
-"""One packet, one TCP segment: every link type, IPv4 and IPv6, offload, padding, cuts, and what is no TCP."""
+"""Decoding a packet to a TCP segment: link types, IPv4 and IPv6, offload, padding, truncation and other protocols."""
 
 from __future__ import annotations
 
@@ -62,37 +62,37 @@ def test_raw_ip_has_several_numbers(link: int) -> None:
 
 
 @pytest.mark.parametrize("family", ["02000000", "00000002", "18000000", "1c000000", "1e000000", "0000001e"])
-def test_the_family_number_of_a_loopback_header_differs_between_systems_and_does_not_matter(family: str) -> None:
+def test_the_address_family_of_a_loopback_header_is_ignored(family: str) -> None:
     ends = (CLIENT, SERVER) if "02" in family else SIX
     assert_is_it(decode(bytes.fromhex(family) + segment_over(*ends), NULL), *ends)
 
 
 @pytest.mark.parametrize("tags", ["8100002a", "88a8002a8100002b", "9100002a"])
-def test_vlan_tags_are_stepped_over(tags: str) -> None:
+def test_vlan_tags_are_skipped(tags: str) -> None:
     assert_is_it(decode(ethernet(segment_over(CLIENT, SERVER), bytes.fromhex(tags))))
 
 
 @pytest.mark.parametrize("tags", ["8100002a", "8100002a8100002b"])
-def test_vlan_tags_behind_a_cooked_header_are_stepped_over(tags: str) -> None:
-    """As `tcpdump -i any` writes them: the first ethertype stands in the header."""
+def test_vlan_tags_after_a_cooked_header_are_skipped(tags: str) -> None:
+    """As `tcpdump -i any` writes them, with the first ethertype in the header."""
     cooked = linux_sll2(segment_over(CLIENT, SERVER))
     behind = bytes.fromhex(tags)[2:] + cooked[:2] + cooked[20:]
     assert_is_it(decode(bytes.fromhex(tags)[:2] + cooked[2:20] + behind, SLL2))
 
 
-def test_options_of_ip_and_tcp_are_stepped_over() -> None:
+def test_ip_and_tcp_options_are_skipped() -> None:
     inner = tcp(CLIENT, SERVER, 7, 9, PSH | ACK, DATA, OPTIONS)
     assert_is_it(decode(ethernet(ipv4(CLIENT.host, SERVER.host, inner, options=bytes([1] * 8)))))
 
 
-def test_extension_headers_of_ipv6_are_stepped_over() -> None:
+def test_ipv6_extension_headers_are_skipped() -> None:
     inner = tcp(*SIX, 7, 9, PSH | ACK, DATA)
     destination_options = bytes([6, 1]) + bytes(14) + inner
     hop_by_hop = bytes([60, 0]) + bytes(6) + destination_options
     assert_is_it(decode(ethernet(ipv6(SIX[0].host, SIX[1].host, hop_by_hop, protocol=0))), *SIX)
 
 
-def test_padding_of_a_short_frame_is_no_payload() -> None:
+def test_padding_of_a_short_frame_is_not_payload() -> None:
     for data in (b"", b"x"):
         segment = decode(ethernet(segment_over(CLIENT, SERVER, data)) + bytes(6))
         assert isinstance(segment, Segment)
@@ -100,14 +100,14 @@ def test_padding_of_a_short_frame_is_no_payload() -> None:
 
 
 @pytest.mark.parametrize("ends", [(CLIENT, SERVER), SIX], ids=["ipv4", "ipv6"])
-def test_a_packet_above_64_kb_has_a_length_of_0_and_holds_all_that_is_there(ends: tuple[Address, Address]) -> None:
+def test_a_packet_above_64_kb_has_length_0_and_extends_to_its_end(ends: tuple[Address, Address]) -> None:
     segment = decode(ethernet(segment_over(*ends, bytes(70000))))
     assert isinstance(segment, Segment)
     assert segment.length == len(segment.data) == 70000
 
 
 @pytest.mark.parametrize("ends", [(CLIENT, SERVER), SIX], ids=["ipv4", "ipv6"])
-def test_a_packet_cut_anywhere_gives_what_is_there_or_says_what_is_cut(ends: tuple[Address, Address]) -> None:
+def test_a_truncated_packet_gives_a_segment_or_a_reason(ends: tuple[Address, Address]) -> None:
     frame = ethernet(segment_over(*ends, DATA, OPTIONS))
     payload = len(frame) - len(DATA)
     header = 54 if ends == SIX else 34
@@ -138,11 +138,11 @@ def test_a_packet_cut_anywhere_gives_what_is_there_or_says_what_is_cut(ends: tup
         (bytes(60), 105, "link type 105"),
     ],
 )
-def test_what_is_no_tcp_is_named(frame: bytes, link: int, reason: str) -> None:
+def test_non_tcp_packets_give_a_reason(frame: bytes, link: int, reason: str) -> None:
     assert decode(frame, link) == reason
 
 
-def test_a_fragment_of_ipv4_is_what_its_header_says() -> None:
+def test_an_ipv4_fragment_matches_its_header() -> None:
     frame = ethernet(ipv4(CLIENT.host, SERVER.host, bytes(range(40)), fragment=0x2010))
     fragment = decode(frame + bytes(6))  # with padding
     assert isinstance(fragment, Fragment)
@@ -153,7 +153,7 @@ def test_a_fragment_of_ipv4_is_what_its_header_says() -> None:
     assert (last.key, last.offset, last.more) == (fragment.key, 8, False)
 
 
-def test_a_fragment_of_ipv6_stands_behind_the_headers_of_every_fragment() -> None:
+def test_an_ipv6_fragment_follows_the_unfragmentable_headers() -> None:
     fragment_header = bytes([6, 0, 0x01, 0x01]) + b"\1\2\3\4"
     hop_by_hop = bytes([44, 0]) + bytes(6)
     packet = ipv6(SIX[0].host, SIX[1].host, hop_by_hop + fragment_header + bytes(range(16)), protocol=0)
@@ -172,7 +172,7 @@ def test_the_other_direction_has_the_reverse_key() -> None:
     assert reverse_key(back.key) == there.key
 
 
-def test_flags_and_numbers_are_read_whole() -> None:
+def test_flags_and_numbers_are_decoded() -> None:
     frame = packets.Connection(client_isn=2**32 - 1).syn()
     segment = decode(frame)
     assert isinstance(segment, Segment)

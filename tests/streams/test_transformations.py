@@ -1,4 +1,4 @@
-"""Every real capture, changed so that what becomes of its messages is known: the same messages, or a known part."""
+"""Every real capture, transformed in ways with a known effect, gives the same messages or a known subset."""
 
 from __future__ import annotations
 
@@ -47,16 +47,16 @@ def contents(file: str) -> Counter[tuple[object, ...]]:
 
 
 LARGE = [file for file in WHOLE if (PCAPS / file).stat().st_size > 250_000]
-"""With these only the first changes are tried, for the sake of time."""
+"""Only the first transformations are applied to these, to save time."""
 SMALL = ["odd100-canon-0.9.0.pcap", "s1-hostnames-cowsql-0.22.1.any1.pcap"]
-"""One of Ethernet with nothing longer than a heartbeat, and one of a cooked link layer with a snapshot."""
+"""An Ethernet capture with nothing longer than a heartbeat, and a cooked capture with a snapshot."""
 if EVERY:
     SMALL = [file for file in WHOLE if file not in LARGE]
 TRIED = WHOLE if EVERY else SMALL
 
 
 def assert_same_messages(file: str, changed: Sequence[Packet]) -> None:
-    """The same messages with the same bytes at the same places of their streams, and no more trouble than before."""
+    """Check for the same messages, bytes and stream offsets, and no additional diagnostics."""
     expected = run_file(file)
     result = run(changed, hash_payload=True)
     assert captures.contents(result.messages) == contents(file)
@@ -88,8 +88,8 @@ def test_a_changed_capture_gives_the_same_messages(file: str, change: str) -> No
 
 
 @pytest.mark.parametrize("file", TRIED)
-def test_segments_cut_into_small_ones_give_the_same_messages(file: str) -> None:
-    """The larger the capture, the larger the segments, for the sake of time."""
+def test_smaller_segments_give_the_same_messages(file: str) -> None:
+    """Larger captures get larger segments, to save time."""
     size = 700 if file in LARGE else 100 if len(packets(file)) > 100 else 7
     assert_same_messages(file, transformations.cut(packets(file), size))
 
@@ -173,7 +173,7 @@ def flows_of(file: str) -> Flows:
 
 @cache
 def originals(file: str) -> dict[Flow, list[Expected]]:
-    """The messages of the connections that the capture saw begin, by the direction they are in."""
+    """The messages of the connections whose start was captured, by direction."""
     found: dict[Flow, list[Expected]] = {}
     for message in run_file(file).messages:
         if message.offset is not None:
@@ -184,9 +184,9 @@ def originals(file: str) -> dict[Flow, list[Expected]]:
 
 
 def surely_found(all_of_it: list[Expected], there: list[Range], proven: bool) -> list[Expected]:
-    """The messages all of whose bytes are there, and that must be found.
+    """The completely captured messages, which must be found.
 
-    Without a handshake a stream has to prove by its messages that it is Raft: a long one does that, or two in a row.
+    A stream without a handshake must prove that it is Raft, by one long message or two consecutive ones.
     """
     whole = [each for each in all_of_it if holds(there, each.start, each.end)]
     for place, each in enumerate(whole):
@@ -197,7 +197,7 @@ def surely_found(all_of_it: list[Expected], there: list[Range], proven: bool) ->
 
 
 def assert_known_part(file: str, kept: list[Packet]) -> None:
-    """All whole messages are found, none is invented, and each hole of a Raft stream seen to begin is a gap."""
+    """All complete messages are found, none is invented, and each gap after a captured start is reported."""
     result = run(kept, hash_payload=True)
     flows = flows_of(file)
     frames = {packet.frame for packet in kept}
@@ -231,12 +231,12 @@ def assert_known_part(file: str, kept: list[Packet]) -> None:
 
 
 @pytest.mark.parametrize(("file", "part"), [(f, p) for f in TRIED for p in (0.02, 0.3, 0.7)])
-def test_a_capture_begun_midway_gives_the_messages_from_there_on(file: str, part: float) -> None:
+def test_a_capture_that_starts_midway_gives_all_later_messages(file: str, part: float) -> None:
     assert_known_part(file, packets(file)[1 + int(part * len(packets(file))) :])
 
 
 @pytest.mark.parametrize(("file", "loss"), [(f, p) for f in TRIED for p in (0.01, 0.05)])
-def test_lost_packets_cost_only_the_messages_that_they_held_and_are_told_of(file: str, loss: float) -> None:
+def test_lost_packets_cost_only_their_own_messages_and_are_reported(file: str, loss: float) -> None:
     chance = Random(f"{file} {loss}")
     assert_known_part(file, [packet for packet in packets(file) if chance.random() >= loss])
 
@@ -244,7 +244,7 @@ def test_lost_packets_cost_only_the_messages_that_they_held_and_are_told_of(file
 @pytest.mark.parametrize("file", TRIED)
 @pytest.mark.parametrize("side", ["lower", "higher"])
 def test_one_side_of_each_connection_gives_all_that_it_sent(file: str, side: str) -> None:
-    """The sides are told apart by their ports: clients have the higher ones."""
+    """The sides are distinguished by port: clients have the higher one."""
     kept = []
     for segment in segments(packets(file)):
         source, destination = segment.header[:2], segment.header[2:4]

@@ -1,4 +1,4 @@
-"""What TCP did beside carrying bytes is what tshark says of it, and copies of a packet are not taken for anything."""
+"""Transport events agree with tshark, and duplicates made by the capture are ignored."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ needs_tshark = pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark
 SENDING_AGAIN = ["dq7-dqlite-1.18.6.pcap"]
 if EVERY:
     SENDING_AGAIN += ["s7-canon-0.18.1-pv.pcap", "s7-cowsql-0.22.1-nopv.pcap", "dq4-dqlite-1.18.6.pcap"]
-"""Captured before the network lost anything, so that what was sent again was captured before."""
+"""Captured upstream of the loss, so that every retransmission repeats a captured segment."""
 REORDERED = "s8-reorder10-canon-0.18.1.pcap"
 FAILING = ["s3-cowsql-0.22.1.pcap"]
 if EVERY:
@@ -53,12 +53,12 @@ POINTS = [f"s1-5n-cowsql-0.22.1.node{node}.pcap" for node in range(1, 6)]
 HANDSHAKE = vectors.load("uv_tcp_handshake")[0].data
 HEARTBEAT = next(v for v in vectors.load("raft_message") if "heartbeat" in v.name).data
 DATA = HANDSHAKE + HEARTBEAT * 40
-"""What a server sends; the segments of the tests cut it into pieces of 100 bytes."""
+"""A server's stream, which the tests split into segments of 100 bytes."""
 IPV6 = Address("fd77:77::1", 40000), Address("fd77:77::2", 9001)
 
 
 class Segment(NamedTuple):
-    """What tshark says of a packet."""
+    """tshark's view of a packet."""
 
     frame: int
     stream: int
@@ -102,7 +102,7 @@ def frames_of(result: Result, kind: TransportEventKind) -> list[int]:
 
 
 def streams(events: Iterable[Event]) -> list[Stream]:
-    """The streams of Raft."""
+    """The Raft streams."""
     found = {e.stream.number: e.stream for e in events if isinstance(e, (StreamOpened, StreamClosed))}
     return list(found.values())
 
@@ -112,7 +112,7 @@ def streams(events: Iterable[Event]) -> list[Stream]:
 
 @needs_tshark
 @pytest.mark.parametrize("file", SENDING_AGAIN)
-def test_retransmissions_are_those_of_tshark(file: str) -> None:
+def test_retransmissions_match_tshark(file: str) -> None:
     expected = frames(PCAPS / file, "tcp.analysis.retransmission && tcp.len > 0")
     assert expected
     assert frames_of(captures.run_file(file), "retransmission") == expected
@@ -120,10 +120,10 @@ def test_retransmissions_are_those_of_tshark(file: str) -> None:
 
 @thorough
 @needs_tshark
-def test_what_a_network_duplicates_or_reorders_is_not_sent_again() -> None:
-    """Bytes that were all captured before were sent again, unless the identification is that of an earlier packet.
+def test_network_duplicates_and_reordering_are_not_retransmissions() -> None:
+    """Repeated bytes are a retransmission, unless the identification is that of an earlier packet.
 
-    Where the network reorders what was sent again nothing tells that from a late packet, unless it is the newest.
+    A reordered retransmission cannot be distinguished from a late packet, unless it is the newest.
     """
     sent_again, newest, duplicates = [], [], []
     bytes_of: dict[tuple[int, str], bytearray] = {}
@@ -157,7 +157,7 @@ def test_a_capture_of_several_points_counts_each_packet_once() -> None:
 
 @pytest.mark.parametrize("file", SENDING_AGAIN if EVERY else ["s7-stall-canon-0.18.1.pcap"])
 @pytest.mark.parametrize("late", [200_000, 80 * MILLISECOND], ids=["at once", "another clock"])
-def test_what_is_sent_again_is_told_once_however_often_it_is_captured(file: str, late: int) -> None:
+def test_a_retransmission_is_reported_once_however_often_it_is_captured(file: str, late: int) -> None:
     once = captures.packets(file)
     copies = [packet._replace(time_ns=packet.time_ns + late, file=1) for packet in once]
     result = captures.run(sorted([*once, *copies], key=lambda packet: packet.time_ns), hash_payload=True)
@@ -181,7 +181,7 @@ def opened(connection: Connection) -> list[bytes]:
     return [*connection.opening(), *first, connection.ack(300)]
 
 
-def test_the_identification_tells_what_was_sent_again_from_a_copy() -> None:
+def test_the_identification_distinguishes_a_retransmission_from_a_duplicate() -> None:
     connection = Connection()
     last = connection.data(200, DATA[200:300])
     result = run([*opened(connection), numbered(last, 12), numbered(last, 13), numbered(last, 13), numbered(last, 11)])
@@ -189,7 +189,7 @@ def test_the_identification_tells_what_was_sent_again_from_a_copy() -> None:
     assert streams(result.events)[0].segments == 4
 
 
-def test_the_identification_is_counted_beyond_its_largest_value() -> None:
+def test_the_identification_wraps_around() -> None:
     connection = Connection()
     before = [numbered(connection.data(at, DATA[at : at + 100]), 0xFFFE + at // 100) for at in (0, 100)]
     last = connection.data(100, DATA[100:200])
@@ -197,7 +197,7 @@ def test_the_identification_is_counted_beyond_its_largest_value() -> None:
     assert frames_of(result, "retransmission") == [7]
 
 
-def test_the_senders_clock_tells_it_where_there_is_no_identification() -> None:
+def test_the_timestamp_is_used_if_there_is_no_identification() -> None:
     connection = Connection(*IPV6)
     opening = [stamped(frame, 100) for frame in connection.opening()]
     data = [stamped(connection.data(at, DATA[at : at + 100]), 100 + at) for at in (0, 100, 200)]
@@ -206,7 +206,7 @@ def test_the_senders_clock_tells_it_where_there_is_no_identification() -> None:
     assert frames_of(result, "retransmission") == [10]
 
 
-def test_without_both_only_a_long_time_tells_it_and_only_within_one_file() -> None:
+def test_without_either_only_a_long_delay_within_one_file_counts() -> None:
     connection = Connection()
     last = connection.data(200, DATA[200:300])
     before = capture([*(numbered(frame, 0) for frame in opened(connection)), last])
@@ -216,8 +216,8 @@ def test_without_both_only_a_long_time_tells_it_and_only_within_one_file() -> No
         assert frames_of(captures.run([*before[:-1], again]), "retransmission") == expected
 
 
-def test_parts_of_a_packet_that_the_network_card_has_cut_are_copies() -> None:
-    """One point captures 2000 bytes at once, the other what the card made of them; then a part is sent again."""
+def test_pieces_of_an_offloaded_packet_are_duplicates() -> None:
+    """One point captures 2000 bytes at once, and the other the card's segments. Then one piece is retransmitted."""
     connection = Connection()
     whole = numbered(connection.data(300, DATA[300:2300]), 20)
     cuts = [(300, 900), (1200, 900), (2100, 200)]
@@ -227,7 +227,7 @@ def test_parts_of_a_packet_that_the_network_card_has_cut_are_copies() -> None:
     assert frames_of(result, "retransmission") == [12]
 
 
-def test_bytes_that_wait_behind_a_hole_can_be_sent_again() -> None:
+def test_bytes_buffered_after_a_gap_can_be_retransmitted() -> None:
     connection = Connection()
     behind = connection.data(400, DATA[400:500])
     result = run([*opened(connection), numbered(behind, 14), numbered(behind, 14), numbered(behind, 15)])
@@ -235,7 +235,7 @@ def test_bytes_that_wait_behind_a_hole_can_be_sent_again() -> None:
 
 
 @needs_tshark
-def test_windows_of_zero_are_those_of_tshark_and_probes_are_not_sent_again(tmp_path: Path) -> None:
+def test_zero_windows_match_tshark_and_probes_are_not_retransmissions(tmp_path: Path) -> None:
     connection = Connection()
     closed = [numbered(windowed(connection.ack(300), 0), 100 + number) for number in range(3)]
     alive = numbered(connection.data(299, b""), 13)
@@ -252,7 +252,7 @@ def test_windows_of_zero_are_those_of_tshark_and_probes_are_not_sent_again(tmp_p
     assert streams(result.events)[0].segments == 4
 
 
-def test_a_copy_of_a_window_of_zero_is_not_another_one() -> None:
+def test_a_duplicate_of_a_zero_window_is_not_counted() -> None:
     connection = Connection()
     closed = windowed(connection.ack(300), 0)
     result = run([*opened(connection), numbered(closed, 100), numbered(closed, 100), numbered(closed, 101)])
@@ -268,8 +268,8 @@ def test_a_copy_of_a_window_of_zero_is_not_another_one() -> None:
     ],
     ids=["once", "for long", "for a backlog"],
 )
-def test_a_receiver_is_told_of_when_it_takes_nothing_for_long(taken: tuple[int, ...], found: list[str]) -> None:
-    """It says every 300 ms that its window is closed; what it takes in the meantime shows that it was open."""
+def test_a_receiver_that_stays_blocked_is_reported(taken: tuple[int, ...], found: list[str]) -> None:
+    """It advertises a zero window every 300 ms. Any data that it accepts in between shows that the window opened."""
     connection = Connection()
     closed = [numbered(windowed(connection.ack(size), 0), 100 + number) for number, size in enumerate(taken)]
     report = analyze(capture([*opened(connection), *closed], step_ns=300 * MILLISECOND))
@@ -281,7 +281,7 @@ def test_a_receiver_is_told_of_when_it_takes_nothing_for_long(taken: tuple[int, 
 
 @needs_tshark
 @pytest.mark.parametrize("file", FAILING)
-def test_connections_are_opened_refused_closed_and_reset_as_tshark_says(file: str) -> None:
+def test_opens_refusals_closes_and_resets_match_tshark(file: str) -> None:
     result = captures.run_file(file)
     by_stream: dict[int, list[Segment]] = {}
     for segment in tshark(PCAPS / file):
@@ -309,7 +309,7 @@ def test_connections_are_opened_refused_closed_and_reset_as_tshark_says(file: st
     assert {n: (o.asked.frame, o.answered.frame, o.attempts) for n, o in raft.items() if o is not None} == openings
 
 
-def test_a_syn_that_is_repeated_is_one_attempt_and_its_copy_is_none() -> None:
+def test_a_retransmitted_syn_counts_as_an_attempt_and_a_duplicate_does_not() -> None:
     connection = Connection()
     syn, first, *rest = connection.opening()
     asked = [numbered(syn, 5), numbered(syn, 5), numbered(syn, 6)]
@@ -320,7 +320,7 @@ def test_a_syn_that_is_repeated_is_one_attempt_and_its_copy_is_none() -> None:
 
 
 @pytest.mark.parametrize("wait_ms", [500, 1500])
-def test_a_syn_that_is_repeated_after_a_refusal_that_got_lost_opens_the_connection(wait_ms: int) -> None:
+def test_a_syn_retransmitted_after_a_lost_refusal_opens_the_connection(wait_ms: int) -> None:
     connection = Connection()
     syn, first, *rest = connection.opening()
     refusal = connection.reply(-connection.server_isn - 1, b"", RST | ACK)
@@ -335,16 +335,16 @@ def test_a_syn_that_is_repeated_after_a_refusal_that_got_lost_opens_the_connecti
     assert (stream.number, stream.opening.asked.frame, stream.opening.answered.frame) == (0, 4, 5)
 
 
-def test_a_reset_before_anybody_can_know_that_it_is_raft_is_told_when_it_is_known() -> None:
-    """What dqlite sends first, 8 bytes, its clients send as well; what follows them is answered by another reset."""
+def test_an_early_reset_is_reported_once_the_stream_is_known_to_be_raft() -> None:
+    """A dqlite server's first 8 bytes are the same as a client's. The bytes after them get another reset."""
     connection = Connection()
     reset = connection.reply(0, b"", RST)
     result = run([*connection.opening(), connection.data(0, DATA[:8]), reset, connection.data(8, DATA[8:]), reset])
     assert frames_of(result, "reset") == [5]
 
 
-def test_a_syn_that_is_answered_again_by_a_server_that_was_started_anew_opens_one_connection() -> None:
-    """Its first answer did not reach the client."""
+def test_a_syn_answered_again_by_a_restarted_server_opens_one_connection() -> None:
+    """The first SYN-ACK did not reach the client."""
     before, connection = Connection(), Connection(server_isn=3_000_000_000)
     syn, answer, ack = connection.opening()
     result = run([numbered(syn, 5), before.syn_ack(), numbered(syn, 6), answer, ack, connection.data(0, DATA)])
@@ -354,7 +354,7 @@ def test_a_syn_that_is_answered_again_by_a_server_that_was_started_anew_opens_on
     assert len(result.messages) == 40
 
 
-def test_a_connection_that_is_not_answered_for_a_second_is_told_at_the_end() -> None:
+def test_a_syn_unanswered_for_a_second_is_reported_at_the_end() -> None:
     connection, other = Connection(), Connection(Address(CLIENT.host, 40001))
     syn = connection.syn()
     times = [0, 1000, 3000, 4500, 5000]
@@ -368,7 +368,7 @@ def test_a_connection_that_is_not_answered_for_a_second_is_told_at_the_end() -> 
     assert (event.stream.source.port, event.place.frame, event.last.frame, event.attempts) == (CLIENT.port, 1, 3, 3)
 
 
-def test_an_attempt_whose_repetition_was_not_captured_has_not_failed() -> None:
+def test_an_attempt_with_an_uncaptured_retransmission_has_not_failed() -> None:
     """The SYNs of 0 and 1 s were captured, the one of 3 s was not, and the one of 7 s is answered."""
     connection = Connection()
     syn, syn_ack, ack = connection.opening()
@@ -384,7 +384,7 @@ def test_an_attempt_whose_repetition_was_not_captured_has_not_failed() -> None:
     assert all(stream.opening is not None and stream.opening.attempts == 3 for stream in streams(result.events))
 
 
-def test_what_follows_shows_that_a_syn_was_answered_although_that_was_not_captured() -> None:
+def test_later_packets_prove_an_uncaptured_syn_ack() -> None:
     connection = Connection()
     syn, _, ack = connection.opening()
     result = run([syn, ack, connection.data(0, DATA)], step_ns=2 * SECOND)
@@ -394,7 +394,7 @@ def test_what_follows_shows_that_a_syn_was_answered_although_that_was_not_captur
     assert told(result, "unanswered") == []
 
 
-def test_nothing_failed_where_the_capture_began_midway() -> None:
+def test_a_midway_capture_shows_no_failed_attempts() -> None:
     result = captures.run_file("s1-mid-cowsql-0.22.1.mid.pcap")
     begun = [stream for stream in streams(result.events) if stream.handshake is None]
     assert begun
@@ -403,8 +403,8 @@ def test_nothing_failed_where_the_capture_began_midway() -> None:
     assert told(result, "unanswered") == []
 
 
-def test_what_other_protocols_do_is_not_told() -> None:
-    """A server of the web closes, resets and sends again."""
+def test_events_of_other_protocols_are_not_reported() -> None:
+    """A web server closes, resets and retransmits."""
     connection = Connection(server=Address(SERVER.host, 80))
     request = connection.data(0, b"GET / HTTP/1.1\r\n\r\n")
     result = run([*connection.opening(), numbered(request, 5), numbered(request, 6), connection.fin(18)])
@@ -414,8 +414,8 @@ def test_what_other_protocols_do_is_not_told() -> None:
 # --- What is never acknowledged ---
 
 
-def test_a_segment_that_is_not_acknowledged_is_told_each_time_it_is_sent_until_it_is() -> None:
-    """Linux waits 200 ms, and twice as long each time (RFC 6298, section 5.5)."""
+def test_each_retransmission_is_reported_until_the_segment_is_acknowledged() -> None:
+    """Linux waits 200 ms, and doubles the timeout each time (RFC 6298, section 5.5)."""
     connection = Connection()
     segment = connection.data(300, DATA[300:400])
     before = [(0, frame) for frame in opened(connection)]
@@ -427,7 +427,7 @@ def test_a_segment_that_is_not_acknowledged_is_told_each_time_it_is_sent_until_i
     assert (acknowledged.stream.source.port, acknowledged.place.frame, acknowledged.last.frame) == (CLIENT.port, 8, 13)
 
 
-def test_a_segment_that_is_acknowledged_within_a_second_is_sent_again_and_no_more() -> None:
+def test_a_segment_acknowledged_within_a_second_is_only_a_retransmission() -> None:
     connection = Connection()
     segment = connection.data(300, DATA[300:400])
     before = [(0, frame) for frame in opened(connection)]
@@ -437,8 +437,8 @@ def test_a_segment_that_is_acknowledged_within_a_second_is_sent_again_and_no_mor
     assert told(result, "unacknowledged") == told(result, "acknowledged") == []
 
 
-def test_what_is_sent_again_although_it_was_acknowledged_shows_that_acknowledgements_are_lost() -> None:
-    """It has arrived, so nothing is wrong in its own direction."""
+def test_retransmitting_acknowledged_data_shows_lost_acks() -> None:
+    """The data has arrived, so its own direction works."""
     connection = Connection()
     segment = connection.data(300, DATA[300:400])
     timed = [(0, frame) for frame in opened(connection)]
@@ -454,8 +454,8 @@ def test_what_is_sent_again_although_it_was_acknowledged_shows_that_acknowledgem
 
 @needs_tshark
 @pytest.mark.parametrize("file", SENDING_AGAIN)
-def test_round_trips_are_those_of_tshark(file: str) -> None:
-    """One segment at a time is timed, so no more is known than that the extremes are among those of tshark."""
+def test_round_trips_match_tshark(file: str) -> None:
+    """Only one segment is timed at a time, so the test can check only that the extremes are among tshark's samples."""
     known: dict[tuple[int, str], list[int]] = {}
     for segment in tshark(PCAPS / file, "tcp.analysis.ack_rtt"):
         known.setdefault((segment.stream, segment.port), []).append(int(segment.round_trip))
@@ -470,8 +470,8 @@ def test_round_trips_are_those_of_tshark(file: str) -> None:
     assert timed > sum(map(len, known.values())) / 20
 
 
-def test_a_segment_that_is_sent_again_is_not_timed() -> None:
-    """RFC 6298, section 3: the acknowledgement may be that of either. A copy of it changes nothing."""
+def test_a_retransmitted_segment_is_not_timed() -> None:
+    """RFC 6298, section 3: the ACK may belong to either transmission. A capture duplicate changes nothing."""
     connection = Connection()
     first = connection.data(0, DATA[:100])
     for again, expected in ((10, (1, 2 * MILLISECOND)), (11, None)):
@@ -488,7 +488,7 @@ def test_an_acknowledgement_that_was_captured_before_its_segment_is_not_timed() 
     assert [stream.round_trips for stream in streams(result.events)] == [None]
 
 
-def test_round_trips_can_be_read_while_packets_come() -> None:
+def test_round_trips_can_be_read_during_the_capture() -> None:
     engine = Engine()
     packets = capture(opened(Connection()))
     events = [event for packet in packets for event in engine.feed(packet)]

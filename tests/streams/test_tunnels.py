@@ -1,4 +1,4 @@
-"""TCP inside labels and tunnels: what Scapy, which knows these headers too, wraps is found unwrapped."""
+"""TCP inside MPLS, PPPoE and tunnels, wrapped by Scapy as an independent encoder."""
 
 from __future__ import annotations
 
@@ -85,24 +85,24 @@ def assert_is_inner(segment: object, kind: str) -> None:
 @pytest.mark.parametrize("kind", INNER)
 @pytest.mark.parametrize("outer", UNDERLAY)
 @pytest.mark.parametrize("wrap", WRAPS.values(), ids=list(WRAPS))
-def test_a_tunnel_is_looked_into(wrap: Callable[[Any, Any, str], Any], outer: str, kind: str) -> None:
+def test_a_tunnel_is_decoded(wrap: Callable[[Any, Any, str], Any], outer: str, kind: str) -> None:
     assert_is_inner(decode(bytes(wrap(UNDERLAY[outer], INNER[kind], kind))), kind)
 
 
 @pytest.mark.parametrize("kind", INNER)
 @pytest.mark.parametrize("wrap", LINKS.values(), ids=list(LINKS))
-def test_labels_and_sessions_are_stepped_over(wrap: Callable[[Any, str], Any], kind: str) -> None:
+def test_labels_and_sessions_are_skipped(wrap: Callable[[Any, str], Any], kind: str) -> None:
     assert_is_inner(decode(bytes(wrap(INNER[kind], kind))), kind)
 
 
 @pytest.mark.parametrize("wrap", WRAPS.values(), ids=list(WRAPS))
-def test_a_tunnel_that_is_cut_anywhere_says_so(wrap: Callable[[Any, Any, str], Any]) -> None:
+def test_a_truncated_tunnel_gives_a_reason(wrap: Callable[[Any, Any, str], Any]) -> None:
     whole = bytes(wrap(UNDERLAY["ipv4"], INNER["ipv4"], "ipv4"))
     for size in range(len(whole) - len(DATA) - 6):
         assert isinstance(decode(whole[:size]), str)
 
 
-def test_other_udp_is_no_tunnel() -> None:
+def test_other_udp_is_not_a_tunnel() -> None:
     assert (
         decode(bytes(LINK / IP(src="192.0.2.3", dst="192.0.2.4") / UDP(dport=53) / Raw(bytes(40)))) == "IP protocol 17"
     )
@@ -112,14 +112,14 @@ TZSP = bytes.fromhex("01000001 01")
 """Version 1, received, Ethernet, no more tags."""
 
 
-def test_tunnels_that_only_tshark_knows_are_named_and_answers_to_clients_on_their_port_are_none() -> None:
+def test_tshark_only_tunnels_are_named_but_replies_on_their_port_are_not() -> None:
     outer = LINK / IP(src="192.0.2.3", dst="192.0.2.4")
     assert decode(bytes(outer / UDP(dport=37008) / Raw(TZSP + bytes(LINK / INNER["ipv4"])))) == "TZSP"
     assert decode(bytes(outer / UDP(sport=53, dport=37008) / Raw(bytes.fromhex("beef8180")))) == "IP protocol 17"
     assert decode(bytes(outer / UDP(dport=2152) / Raw(bytes(20)))) == "GTP"
 
 
-def test_tunnels_without_end_are_given_up() -> None:
+def test_endless_nesting_is_abandoned() -> None:
     nested = LINK / IP(src="192.0.2.3", dst="192.0.2.4")
     for _ in range(20):
         nested /= IP(src="192.0.2.3", dst="192.0.2.4")

@@ -1,4 +1,4 @@
-"""Every request of dqlite's client protocol, as the table writes it, asked of real nodes, which answer as it says."""
+"""Real nodes accept every client request as the table encodes it, and respond as the table specifies."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ ASKED: list[tuple[str, dict[str, Any], int]] = [
 ]
 
 
-def test_every_request_is_answered_as_the_table_says() -> None:
+def test_every_request_gets_the_response_in_the_table() -> None:
     told = {}
     with DqliteCluster() as cluster:
         leader = cluster.start(2)
@@ -86,7 +86,7 @@ def _read(connection: socket.socket, size: int) -> bytes:
     return data
 
 
-def test_a_real_lock_has_its_holder_and_real_changes_their_parts(tmp_path: Path) -> None:
+def test_a_real_lock_has_its_holder_and_real_writes_have_their_phases(tmp_path: Path) -> None:
     path = tmp_path / "lock.pcap"
     with DqliteCluster() as cluster:
         leader = cluster.start(3)

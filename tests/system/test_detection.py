@@ -41,7 +41,7 @@ def test_health_finds_the_leader_in_another_network_namespace(cluster: DqliteClu
     assert (done.returncode, done.stdout.split(" leads")[0]) == (0, "healthy: server 10.77.0.1")
 
 
-def test_health_at_a_follower_names_the_host_to_ask(cluster: DqliteCluster) -> None:
+def test_health_at_a_follower_names_the_leaders_host(cluster: DqliteCluster) -> None:
     done = run_seeing(cluster, [2], "health", "--quiet")
     assert (done.returncode, done.stderr) == (12, "")
     assert done.stdout.endswith("run this command on 10.77.0.1\n")
@@ -54,7 +54,7 @@ def test_live_falls_back_to_packets_and_says_why(cluster: DqliteCluster) -> None
     assert "10.77.0.1 leads term" in done.stdout
 
 
-def test_several_servers_or_none_are_wrong_usage_with_what_to_type(cluster: DqliteCluster) -> None:
+def test_several_servers_or_none_is_a_usage_error_with_a_suggestion(cluster: DqliteCluster) -> None:
     several, none = run_seeing(cluster, [1, 2], "health"), run_seeing(cluster, [], "live")
     assert (several.returncode, none.returncode) == (2, 2)
     assert f"--pid {cluster.servers[2].pid} " in several.stderr

@@ -1,4 +1,4 @@
-"""`live` beside a real cluster: it tells what the servers logged, nothing else, soon, and as the written file does."""
+"""`live` beside a real cluster reports what the servers logged and nothing else, promptly and like its output file."""
 
 from __future__ import annotations
 
@@ -37,23 +37,23 @@ pytestmark = [needs_clusters(), pytest.mark.xdist_group("live cluster")]  # whic
 
 
 class Lively(NamedTuple):
-    """Everything that befalls a cluster, as it was told."""
+    """A cluster that goes through every kind of event, and what `live` reported."""
 
     seen: Watched
     status: dict[str, str]
-    """What Linux said of the process that told it."""
+    """The status that Linux showed for the `live` process."""
     text: list[str]
-    """The lines of text of another `live`, which wrote a file of its own, and served metrics."""
+    """The text output of a second `live`, which wrote its own file and served metrics."""
     text_file: Path
     samples: Samples
 
 
 @pytest.fixture(scope="module")
 def lively(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lively]:
-    """A leader that comes back to a snapshot, a partition, a transfer, servers that join, move, leave and hang.
+    """Run a leader that recovers from a snapshot, a partition, a transfer, and servers that join, move, leave and hang.
 
-    Whom root becomes may not read root's own folders, where virtual environments often are, and so is the program.
-    Elections take their time, so that a server that gets no processor for a while still leads.
+    The unprivileged user may be unable to read root's folders, which often hold the virtual environment and the
+    program. The election timeout is long, so that a server that is starved of CPU for a while stays leader.
     """
     code = tmp_path_factory.mktemp("code")
     shutil.copytree(Path(raft_dissect.__file__).parent, code / "raft_dissect")
@@ -118,7 +118,7 @@ def followers(lines: list[Line], event: str) -> set[int]:
 
 
 def complete(samples: Samples, lines: list[Line], cluster: Cluster) -> Samples | None:
-    """The metrics, if they count all events that were told in lines, and say who leads now as the servers do."""
+    """The metrics, once they count all printed events and agree with the servers on the leader."""
     leader = cluster.agreed_leader()
     if leader is None or not value(samples, "raft_dissect_server_state", state="leader", server=leader):
         return None
@@ -129,29 +129,29 @@ def complete(samples: Samples, lines: list[Line], cluster: Cluster) -> Samples |
     return samples if told <= counted else None
 
 
-def test_live_tells_what_servers_logged_and_nothing_else(lively: Lively) -> None:
+def test_live_reports_what_servers_logged_and_nothing_else(lively: Lively) -> None:
     assert_told_as_logged(lively.seen.lines, lively.seen.logs, lively.seen.hosts)
     assert (lively.seen.code, lively.seen.errors) == (0, "")
 
 
 @thorough
-def test_what_a_packet_proves_is_told_within_a_second(lively: Lively) -> None:
+def test_what_a_packet_proves_is_reported_within_a_second(lively: Lively) -> None:
     assert not lively.seen.too_late
 
 
-def test_connections_are_told_as_tcp_opened_and_ended_them(lively: Lively) -> None:
+def test_connection_events_match_tcp(lively: Lively) -> None:
     assert_connections_told_as_captured(lively.seen.lines, lively.seen.file, lively.seen.hosts)
 
 
-def test_the_written_file_tells_the_same(lively: Lively) -> None:
-    """But for what only the time proves that passed behind its last packet."""
+def test_the_written_file_gives_the_same_events(lively: Lively) -> None:
+    """Except for events that only the time after the last packet proves."""
     records, told = run("events", "--json", str(lively.seen.file)).records, events(lively.seen.lines)
     assert records == told[: len(records)]
     assert not any(map(proven_by_packet, told[len(records) :]))
 
 
-def test_text_tells_the_same(lively: Lively) -> None:
-    """Beside what `events` prints there are findings of the audit, lateness on a busy host, and the summary."""
+def test_text_output_has_the_same_events(lively: Lively) -> None:
+    """Besides what `events` prints, it has audit findings, lateness notices on a busy host, and the summary."""
     printed = run("events", str(lively.text_file)).lines
     told = lively.text[: lively.text.index("")]
     assert [line for line in told if line in printed] == printed
@@ -162,8 +162,8 @@ def test_text_tells_the_same(lively: Lively) -> None:
     assert " packets with " in summary
 
 
-def test_metrics_say_what_servers_logged(lively: Lively) -> None:
-    """Who leads in which term was waited for."""
+def test_metrics_match_the_servers_logs(lively: Lively) -> None:
+    """The fixture has already waited for the leader and the term to match."""
     samples, logs = lively.samples, lively.seen.logs.values()
     assert value(samples, "raft_dissect_server_state", state="leader") == 1
     led = {r["term"] for log in logs for r in log if r["event"] == "state" and r["state"] == "leader"}
@@ -172,7 +172,7 @@ def test_metrics_say_what_servers_logged(lively: Lively) -> None:
     assert value(samples, "raft_dissect_dropped_packets_total") == 0
 
 
-def test_root_is_given_up(lively: Lively) -> None:
+def test_root_privileges_are_dropped(lively: Lively) -> None:
     status, nobody = lively.status, pwd.getpwnam("nobody")
     assert status["Uid"].split() == [str(nobody.pw_uid)] * 4
     assert status["Gid"].split() == [str(nobody.pw_gid)] * 4

@@ -1,4 +1,4 @@
-"""How `live` ends beside a cluster, and what it says when packets are lost: nothing that servers did not do."""
+"""How `live` terminates beside a cluster, and that packet loss causes no false events."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ pytestmark = [needs_clusters(), thorough]
 
 
 def packets_in(path: Path) -> int:
-    """How many packets capinfos counts in a file, which must be whole."""
+    """The number of packets that capinfos counts in a file, which must be intact."""
     done = subprocess.run(["capinfos", "-Mc", str(path)], capture_output=True, text=True, check=True)
     assert "cut short" not in done.stderr
     return int(done.stdout.split("Number of packets:")[1].split()[0])
@@ -39,7 +39,7 @@ def packets_in(path: Path) -> int:
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT, signal.SIGHUP])
 @pytest.mark.parametrize("suffix", ["pcap", "pcapng"])
-def test_signal_in_the_midst_of_traffic_ends_it_with_all_packets(number: signal.Signals, suffix: str) -> None:
+def test_a_signal_during_traffic_ends_it_with_all_packets(number: signal.Signals, suffix: str) -> None:
     with shared_folder() as folder, Cluster() as cluster:
         file = folder / f"live.{suffix}"
         with Live(cluster.network, "-i", "br0", "--write", str(file)) as live:
@@ -58,8 +58,8 @@ def test_signal_in_the_midst_of_traffic_ends_it_with_all_packets(number: signal.
 
 
 @pytest.mark.parametrize("before", [[], ["nohup"]])
-def test_terminal_that_is_closed_ends_it_with_all_packets_unless_nohup_started_it(before: list[str]) -> None:
-    """As when the ssh session ends in which it was started."""
+def test_closing_the_terminal_ends_it_with_all_packets_unless_under_nohup(before: list[str]) -> None:
+    """As when the ssh session that started it ends."""
     with shared_folder() as folder, Cluster() as cluster:
         cluster.start(3)
         cluster.load(1000, 200)
@@ -88,7 +88,7 @@ def test_terminal_that_is_closed_ends_it_with_all_packets_unless_nohup_started_i
 
 
 @pytest.mark.parametrize("gone", ["interface", "namespace"])
-def test_interface_that_goes_away_ends_it(gone: str) -> None:
+def test_a_vanished_interface_ends_it(gone: str) -> None:
     with shared_folder() as folder, Cluster() as cluster:
         network, file = cluster.network, folder / "live.pcapng"
         network.add(1)
@@ -109,8 +109,11 @@ def test_interface_that_goes_away_ends_it(gone: str) -> None:
         assert packets_in(file) == live.lines[-1]["packets"]
 
 
-def test_lost_and_reordered_packets_make_no_events() -> None:
-    """At one port of a switch segments come twice, late, or never: TCP makes up for it, and servers see nothing."""
+def test_lost_and_reordered_packets_cause_no_events() -> None:
+    """At one port of a switch, segments are duplicated, delayed or lost.
+
+    TCP recovers, and the servers notice nothing.
+    """
     with shared_folder() as folder, Cluster(switched=True, election_ms=1000, seed=3) as cluster:
         network, file = cluster.network, folder / "live.pcapng"
         assert network.switch is not None
@@ -134,8 +137,8 @@ def test_lost_and_reordered_packets_make_no_events() -> None:
         assert run("events", "--json", str(file)).records == events(seen.lines)
 
 
-def test_dropped_packets_are_said_and_make_no_events_and_no_accusations() -> None:
-    """Its ring has room for little, and it is stopped for a while."""
+def test_kernel_drops_are_reported_and_cause_no_events_or_findings() -> None:
+    """Its ring is small, and the process is stopped for a while."""
     with shared_folder() as folder, Cluster() as cluster:
         file = folder / "live.pcapng"
         with Live(cluster.network, "-i", "br0", "--write", str(file), "--ring-size", "1M") as live:
@@ -161,7 +164,7 @@ def test_dropped_packets_are_said_and_make_no_events_and_no_accusations() -> Non
         assert told == Truth(seen.logs).leaders
 
 
-def test_files_of_a_rotation_together_tell_the_same() -> None:
+def test_the_files_of_a_rotation_give_the_same_events() -> None:
     with shared_folder() as folder, Cluster() as cluster:
         options = ["--write", str(folder / "live.pcapng"), "--rotate-size", "100k"]
         with Live(cluster.network, "-i", "br0", *options) as live:
@@ -183,7 +186,7 @@ def without_places(line: Line) -> Line:
     return {key: value for key, value in line.items() if key not in ("frame", "file", "decided_at")}
 
 
-def test_folder_that_nobody_may_write_to_is_said_at_once(tmp_path: Path) -> None:
+def test_an_unwritable_folder_is_reported_immediately(tmp_path: Path) -> None:
     tmp_path.chmod(0o700)
     with Cluster() as cluster:
         command = [*cluster.network.command(0), *COMMAND, "live", "-i", "br0", "--write", str(tmp_path / "a.pcapng")]

@@ -1,4 +1,4 @@
-"""`health` beside a real cluster: what it says of members that are there or not, and how it waits for them."""
+"""`health` beside a real cluster: how it reports missing members, and how it waits for them."""
 
 from __future__ import annotations
 

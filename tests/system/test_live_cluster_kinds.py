@@ -1,4 +1,4 @@
-"""`live` beside clusters of other kinds and from other places: what it tells is what their servers logged."""
+"""`live` matches the servers' logs for other kinds of clusters and other capture points."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ def test_dqlite_nodes_with_a_snapshot_and_a_transfer() -> None:
 
 
 def test_pre_votes_over_ipv6_on_all_ports_of_the_bridge() -> None:
-    """Each packet passes two of the interfaces; nothing is told, or counted, twice."""
+    """Each packet crosses two of the interfaces, but nothing is reported or counted twice."""
     with shared_folder() as folder, Cluster(pre_vote=True, ip_version=6) as cluster:
         file = folder / "live.pcapng"
         for host in (1, 2, 3):
@@ -75,7 +75,7 @@ def count(seen: Watched, event: str, until_ns: int) -> int:
 
 
 class OneHost(Cluster):
-    """A cluster in the namespace of the hub, where servers are at ports 9001, 9002 ... of the loopback interface."""
+    """A cluster in the hub's namespace, with servers on loopback ports 9001, 9002 and so on."""
 
     def address(self, id_: int) -> str:
         return f"127.0.0.1:{9000 + id_}"
@@ -88,7 +88,7 @@ class OneHost(Cluster):
         program.start()
 
 
-def test_servers_on_one_host_are_told_from_each_other() -> None:
+def test_servers_on_one_host_are_distinguished() -> None:
     with shared_folder() as folder, OneHost() as cluster:
         file = folder / "live.pcapng"
         with Live(cluster.network, "-i", "lo", "--write", str(file)) as live:
@@ -109,10 +109,10 @@ def test_servers_on_one_host_are_told_from_each_other() -> None:
     assert sum(summary["messages"].values()) <= count(seen, "send", summary["time_ns"])
 
 
-def test_live_that_begins_while_a_cluster_works() -> None:
-    """Servers are called by their hosts until packets tell their ids.
+def test_live_that_starts_beside_a_running_cluster() -> None:
+    """Servers are named by host until packets reveal their ids.
 
-    A stream whose beginning was not captured is held back for a second, since its first packets may be out of order.
+    A stream whose start was not captured is held back for a second, since its first packets may be reordered.
     """
     with shared_folder() as folder, Cluster() as cluster:
         file = folder / "live.pcapng"

@@ -1,4 +1,4 @@
-"""`live --metrics` beside a real cluster: Prometheus reads what the servers say of themselves."""
+"""`live --metrics` beside a real cluster: the metrics match the servers' own state."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 pytestmark = [needs_clusters(), thorough]
 
 
-def test_each_server_is_what_it_says_of_itself_and_one_that_is_gone_is_not_known() -> None:
+def test_each_servers_state_matches_its_own_and_a_dead_one_is_unknown() -> None:
     with Cluster(pre_vote=True) as cluster:
         network = cluster.network
         with Live(network, "-i", "br0", "--metrics", f":{PORT}", "--user", "root") as live:
@@ -30,7 +30,7 @@ def test_each_server_is_what_it_says_of_itself_and_one_that_is_gone_is_not_known
             again = {leader: "leader", parted: "follower", other: "follower"}
 
             def is_told() -> bool:
-                """It may ask for pre-votes once more before its leader reaches it."""
+                """It may request pre-votes once more before its leader reaches it."""
                 return {id_: cluster.state(id_)["state"] for id_ in cluster.servers} == _states(network) == again
 
             wait_for("a follower again", is_told)
@@ -56,7 +56,7 @@ def _age(network: Network, server: int) -> float:
 
 
 def _states(network: Network) -> dict[int, str]:
-    """By server: the state that the metrics say it has."""
+    """The state of each server according to the metrics."""
     found = {}
     for (name, labels), value_ in scraped(network).items():
         if name == "raft_dissect_server_state" and value_:

@@ -1,4 +1,4 @@
-"""What `live --process` tells of a cluster as MicroK8s and Juju run it: what its nodes log, and what packets show."""
+"""`live --process` on a cluster like those of MicroK8s and Juju agrees with the nodes' logs and with the packets."""
 
 from __future__ import annotations
 
@@ -33,20 +33,20 @@ OF_THE_KILL = {
     *("finding_begun", "finding_ended"),
 }
 Talk = dict[tuple[str, str], list[tuple[int, dict[str, Any]]]]
-"""By the ends of each connection: its messages, with the nanoseconds since the epoch at which each was seen."""
+"""The messages of each connection, by its endpoints, each with its time in nanoseconds since the epoch."""
 
 
 class Seen(NamedTuple):
     lines: list[Line]
-    """What was told by a `live` that began when the cluster was at work."""
+    """The output of a `live` that started while the cluster was running."""
     killed: int
     elected: list[int]
     terms: list[int]
     members: set[int]
     kills_ns: list[int]
-    """When each process was killed: the first leader, and in the end all."""
+    """When each process was killed: the first leader, and finally all of them."""
     clear: Talk
-    """From a `live` that was there before the cluster."""
+    """The output of a `live` that started before the cluster."""
     decrypted: Talk
     clear_sql: list[dict[str, Any]]
     decrypted_sql: list[dict[str, Any]]
@@ -105,7 +105,7 @@ def test_a_running_cluster_is_read_through_the_loss_of_its_leader(seen: Seen) ->
     assert (seen.lines[-1]["gaps"], seen.lines[-1]["sources"][0]["dropped"]) == (0, 0)
 
 
-def test_the_messages_are_those_of_the_decrypted_packets(seen: Seen) -> None:
+def test_the_messages_match_the_decrypted_packets(seen: Seen) -> None:
     for ends in seen.clear.keys() | seen.decrypted.keys():
         both = [[said for _, said in talk[ends]] for talk in (seen.clear, seen.decrypted)]
         common = min(map(len, both))
@@ -116,8 +116,8 @@ def test_the_messages_are_those_of_the_decrypted_packets(seen: Seen) -> None:
     assert len(large) == 2, "one for each follower"
 
 
-def test_what_clients_asked_is_what_the_decrypted_packets_hold(seen: Seen) -> None:
-    """The clients are in the nodes, and ask whoever leads; the packets to a node's own address pass no network."""
+def test_client_statements_match_the_decrypted_packets(seen: Seen) -> None:
+    """The clients run inside the nodes, and query the leader. Packets to a node's own address cross no network."""
     clear, decrypted = (
         Counter((one["client"], one["server"], one["statement"], one["outcome"]) for one in asked)
         for asked in (seen.clear_sql, seen.decrypted_sql)

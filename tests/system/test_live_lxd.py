@@ -1,4 +1,4 @@
-"""What `live --process` tells of a cluster of LXD, whose traffic is encrypted, is what LXD says and writes."""
+"""`live --process` on an encrypted LXD cluster agrees with LXD's own output and writes."""
 
 from __future__ import annotations
 
@@ -17,9 +17,9 @@ from tests.support.rig.waiting import wait_for
 skip_module(missing_for_lxd())
 
 COUNTS_OLD_ENTRIES = "CM-03"
-"""What C-Raft does before its release 0.17.1, which Debian 12 has not."""
+"""A behaviour of C-Raft before release 0.17.1, which Debian 12 does not have."""
 LARGE = 1_000_000
-"""Bytes of a value of the configuration, all of which goes to the followers."""
+"""Size in bytes of a configuration value, all of which is replicated to the followers."""
 
 
 def test_a_running_cluster_of_lxd_is_read_through_the_loss_of_its_leader_and_restarts() -> None:

@@ -1,4 +1,4 @@
-"""`live --process` for its user: a private file of what was said, and what is missing where it cannot work."""
+"""`live --process` from the user's side: a private output file, and clear errors where it cannot work."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 @needs_root
-def test_the_file_that_is_written_is_private_and_says_who_spoke() -> None:
+def test_the_output_file_is_private_and_names_its_processes() -> None:
     with networks.new_namespace(), shared_folder() as folder, speakers() as both:
         file = folder / "clear.pcapng"
         process_id, name = int(both.connecting), Path(f"/proc/{both.connecting}/comm").read_text()[:-1]
@@ -45,7 +45,7 @@ def test_the_file_that_is_written_is_private_and_says_who_spoke() -> None:
 
 
 @needs_root
-def test_the_servers_that_are_read_come_first() -> None:
+def test_the_traced_servers_are_listed_first() -> None:
     with live("--process", str(os.getpid())) as process:
         assert os.getpriority(os.PRIO_PROCESS, process.pid) > os.getpriority(os.PRIO_PROCESS, 0)
 
@@ -68,7 +68,7 @@ def test_one_line_says_what_is_missing_and_what_works_without_it(before: Sequenc
 
 
 @needs_root
-def test_a_name_that_no_process_has_is_given_as_the_reason_for_an_unknown_state() -> None:
+def test_an_unmatched_process_name_is_the_reason_for_an_unknown_state() -> None:
     done = run_process("health", "--process", f"none{os.getpid()}", "--for", "0.1")
     assert done.code == 12
     assert "no such process has run" in done.err

@@ -1,4 +1,4 @@
-"""The example of live capture with Scapy does what its page says, beside a real cluster."""
+"""The documented example of live capture with Scapy works beside a real cluster."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ NAMES = {"request_vote": "RequestVote", "request_vote_result": "RequestVoteResul
 
 
 def captures(pid: int) -> bool:
-    """Whether a process has bound a packet socket to a device; only those of its namespace are listed."""
+    """Whether a process has bound a packet socket to a device. Only the sockets of its namespace are listed."""
     rows = Path(f"/proc/{pid}/net/packet").read_text().splitlines()[1:]
     return any(int(row.split()[4]) for row in rows)
 

@@ -1,4 +1,4 @@
-"""Where synthesized and real packets of a connection meet, transport events are those of the real packets alone."""
+"""When a connection has both synthesized and real packets, transport events come from the real ones alone."""
 
 from __future__ import annotations
 
@@ -129,7 +129,7 @@ def test_each_segment_of_a_long_record_is_timed_by_its_own_ack() -> None:
     assert (len(result.messages), longest_round_trip(result)) == (60, 2)
 
 
-def test_data_that_wait_in_the_socket_are_no_part_of_a_retransmission() -> None:
+def test_data_queued_in_the_socket_is_not_part_of_a_retransmission() -> None:
     sender = connected()
     lost = sender.write(100, HEARTBEAT)
     sender.transmit(100, *lost)
@@ -167,7 +167,7 @@ def test_a_lost_segment_inside_a_record_stays_unacknowledged_until_its_own_ack(o
     ]
 
 
-def test_a_slow_tls_handshake_is_not_taken_for_the_start_of_the_clear_text() -> None:
+def test_a_slow_tls_handshake_is_not_mistaken_for_the_start_of_the_plaintext() -> None:
     sender = Sender()
     sender.connect(0)
     sender.capture(1, sender.connection.data(0, b"\x16\x03\x01\x01\x27" + bytes(295)))
@@ -192,7 +192,7 @@ def test_keep_alives_before_the_first_message_neither_hide_it_nor_join_the_strea
     assert result.messages[0].stream.synthesized
 
 
-def test_ciphertext_before_the_first_message_does_not_hide_the_clear_text() -> None:
+def test_ciphertext_before_the_first_message_does_not_hide_the_plaintext() -> None:
     sender = Sender()
     for number in range(3):
         sender.capture(number * 500, sender.connection.data(number * 45, b"\x17\x03\x03\x00\x28" + bytes(40)))

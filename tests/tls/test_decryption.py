@@ -1,4 +1,4 @@
-"""TLS with secrets: the messages inside are those of the clear text, with the frames and streams of the capture."""
+"""TLS with secrets: the decrypted messages equal the plaintext, with the capture's frames and streams."""
 
 from __future__ import annotations
 
@@ -38,12 +38,12 @@ KEYS = PCAPS / f"{RUN}.keys"
 REAL = "s1-cowsql-0.20.0.pcap"
 CLEAR = scenarios.load("healthy").packets
 CONNECTIONS = 12
-"""In it."""
+"""The number of connections in `CLEAR`."""
 SEALINGS = [Sealing(*each) for each in product([TLS_1_2, TLS_1_3], [False, True], [60_000, 1_000, 11])]
 
 
 class Opened:
-    """What came of a capture with the secrets that there are."""
+    """The result of reading a capture with the available secrets."""
 
     def __init__(self, source: Source, keys: Path | None) -> None:
         self.dissection = Dissection(source, tls_keys=keys, hash_payload=True)
@@ -58,7 +58,7 @@ def has_data(packet: Packet) -> bool:
 
 
 def counted(packet: Packet, frame: int) -> Packet:
-    """A frame whose number is also the identification of its IPv4 packet, which Linux counts."""
+    """A frame whose number is also its IPv4 identification, which Linux increments."""
     data = packet.data
     if data[12:14] == b"\x08\x00":
         data = data[:18] + frame.to_bytes(2, "big") + data[20:]
@@ -76,7 +76,7 @@ def key_log(tmp_path: Path) -> Path:
 
 
 class Whole(NamedTuple):
-    """A capture inside TLS of which nothing is missing, what opens it, and what is inside."""
+    """A complete TLS capture, its secrets, and its plaintext."""
 
     packets: list[Packet]
     log: Path
@@ -90,7 +90,7 @@ def whole(tmp_path_factory: pytest.TempPathFactory) -> Whole:
     return Whole(packets, log, Opened(packets, log).messages)
 
 
-def test_a_run_inside_tls_is_what_its_servers_logged() -> None:
+def test_a_decrypted_run_matches_the_servers_logs() -> None:
     counts = Counter(message.name for message in opened_run().messages)
     for name, logged in truth(RUN)["message_totals"].items():
         assert logged["received"] <= counts[name] <= logged["write_ok"]
@@ -98,12 +98,12 @@ def test_a_run_inside_tls_is_what_its_servers_logged() -> None:
 
 
 @thorough
-def test_secrets_inside_the_capture_open_it_as_well() -> None:
+def test_secrets_embedded_in_the_capture_also_decrypt_it() -> None:
     opened = Opened(PCAPS / f"{RUN}.dsb.pcapng", None)
     assert contents(opened.messages) == contents(opened_run().messages)
 
 
-def test_what_is_decrypted_at_one_server_is_what_it_sent_and_received_in_clear() -> None:
+def test_decrypted_traffic_of_one_server_equals_its_plaintext() -> None:
     host = truth(RUN)["ips"]["1"]
     decrypted = Counter(
         (message.preamble, message.header, message.payload_sha256)
@@ -118,7 +118,7 @@ def test_what_is_decrypted_at_one_server_is_what_it_sent_and_received_in_clear()
     assert not decrypted - plain
 
 
-def test_frames_times_and_streams_are_those_of_the_capture() -> None:
+def test_frames_times_and_streams_match_the_capture() -> None:
     packets = {packet.frame: packet for packet in captures.packets(f"{RUN}.pcap")}
     numbers: dict[frozenset[tuple[bytes, bytes]], int] = {}
     for packet in packets.values():
@@ -137,8 +137,8 @@ def test_frames_times_and_streams_are_those_of_the_capture() -> None:
         assert message.stream.source.port == int.from_bytes(segment.key[8:10], "big")
 
 
-def test_messages_inside_tls_are_those_of_the_clear_text(log: Path) -> None:
-    """Each connection is encrypted in another way."""
+def test_decrypted_messages_equal_the_plaintext(log: Path) -> None:
+    """Each connection is encrypted differently."""
     clear = captures.run(CLEAR, hash_payload=True)
     assert len({message.stream.number // 2 for message in clear.messages}) == len(SEALINGS)
     assert_clear(Opened(sealed(CLEAR, log, *SEALINGS), log), clear)
@@ -146,12 +146,12 @@ def test_messages_inside_tls_are_those_of_the_clear_text(log: Path) -> None:
 
 @thorough
 @pytest.mark.parametrize("sealing", SEALINGS)
-def test_messages_of_a_real_capture_inside_tls_are_those_of_the_clear_text(sealing: Sealing, log: Path) -> None:
+def test_decrypted_messages_of_a_real_capture_equal_the_plaintext(sealing: Sealing, log: Path) -> None:
     assert_clear(Opened(sealed(captures.packets(REAL), log, sealing), log), captures.run_file(REAL))
 
 
 def assert_clear(opened: Opened, clear: captures.Result) -> None:
-    """See that what was opened says what the clear text says, on the same streams."""
+    """Check that the decrypted capture matches the plaintext, stream by stream."""
     assert not opened.diagnostics
     assert contents(opened.messages, offset=False) == contents(clear.messages, offset=False)
     assert [message.stream.number for message in opened.messages] == [
@@ -159,7 +159,7 @@ def assert_clear(opened: Opened, clear: captures.Result) -> None:
     ]
 
 
-def test_packets_twice_and_out_of_order_change_nothing(log: Path) -> None:
+def test_duplicated_and_reordered_packets_change_nothing(log: Path) -> None:
     clear = captures.run(CLEAR, hash_payload=True)
     packets = sealed(CLEAR, log, Sealing(TLS_1_3, most=900))
     choice = random.Random(20)
@@ -176,7 +176,7 @@ def test_packets_twice_and_out_of_order_change_nothing(log: Path) -> None:
     assert contents(opened.messages, offset=False) == contents(clear.messages, offset=False)
 
 
-def test_a_lost_record_ends_its_direction_with_a_gap_that_says_so(whole: Whole) -> None:
+def test_a_lost_record_ends_its_direction_with_an_explained_gap(whole: Whole) -> None:
     victim = whole.messages[len(whole.messages) // 2]
     lossy = [packet for packet in whole.packets if packet.frame != victim.place.frame]
     opened = Opened(lossy, whole.log)
@@ -196,7 +196,7 @@ def test_a_lost_record_ends_its_direction_with_a_gap_that_says_so(whole: Whole) 
     assert contents(opened.messages) == contents(expected)
 
 
-def test_what_is_sent_again_is_a_retransmission_and_nothing_else(whole: Whole) -> None:
+def test_a_repeated_segment_is_only_a_retransmission(whole: Whole) -> None:
     victim = whole.messages[len(whole.messages) // 2]
     again = whole.packets[victim.place.frame - 1]
     again = again._replace(time_ns=again.time_ns + 300_000_000)
@@ -208,7 +208,7 @@ def test_what_is_sent_again_is_a_retransmission_and_nothing_else(whole: Whole) -
     assert event.place.time_ns == again.time_ns
 
 
-def test_an_acknowledgement_covers_the_clear_text_of_whole_records() -> None:
+def test_an_acknowledgement_covers_the_plaintext_of_whole_records() -> None:
     positions = Positions(100)
     positions.add(200, 50)
     positions.add(300, 70)
@@ -216,7 +216,7 @@ def test_an_acknowledgement_covers_the_clear_text_of_whole_records() -> None:
     assert {position: positions.clear(position) for position in expected} == expected
 
 
-def test_a_lost_answer_to_the_first_flight_is_said(whole: Whole) -> None:
+def test_a_lost_reply_to_the_first_flight_is_reported(whole: Whole) -> None:
     packets = whole.packets
     answer = next(packet for packet in packets if b"\x16\x03\x03" in packet.data[:80] and packet.data[59:60] == b"\x02")
     opened = Opened([packet for packet in packets if packet is not answer], whole.log)
@@ -240,7 +240,7 @@ def test_a_snaplen_ends_decryption_with_that_reason(whole: Whole) -> None:
     assert len(opened.messages) < len(whole.messages)
 
 
-def test_a_process_of_tshark_that_was_given_too_much_is_replaced(whole: Whole, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_tshark_is_restarted_at_its_input_limit(whole: Whole, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr("raft_dissect.tls.decryption.MOST_GIVEN", 70_000)
     packets = whole.packets
     decryption = Decryption(KeyLog(str(whole.log)))
@@ -261,8 +261,8 @@ def test_a_connection_that_began_before_the_capture_is_counted_as_such(whole: Wh
     assert opened.dissection.decryption.counts == {"decrypted": CONNECTIONS - 1, "begun_midway": 1}
 
 
-def test_secrets_open_their_connection_and_wrong_ones_are_said(log: Path, whole: Whole) -> None:
-    """The key log has those of one connection, wrong ones for another, and none for the others."""
+def test_secrets_decrypt_their_connection_and_wrong_ones_are_reported(log: Path, whole: Whole) -> None:
+    """The key log has the right secrets for one connection, wrong ones for another, and none for the rest."""
     lines = [line for line in whole.log.read_text().splitlines() if not line.startswith("#")]
     right, wrong = list(dict.fromkeys(line.split()[1] for line in lines))[:2]
     kept = [line for line in lines if line.split()[1] == right]
@@ -279,7 +279,7 @@ def test_secrets_open_their_connection_and_wrong_ones_are_said(log: Path, whole:
     )
 
 
-def test_clear_text_beside_tls_is_left_alone() -> None:
+def test_plaintext_beside_tls_is_unchanged() -> None:
     for file in (REAL, "noise-canon-0.18.1.pcap"):
         opened = Opened(PCAPS / file, KEYS)
         clear = Opened(PCAPS / file, None)

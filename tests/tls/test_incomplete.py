@@ -1,4 +1,4 @@
-"""What is told of a cluster inside TLS where the secrets are there and some of the packets are not."""
+"""Reports for an encrypted cluster whose secrets are known, but whose capture lacks packets."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ needs_tshark = pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark
 RUN = "tls13-cowsql-0.22.1"
 KEYS = PCAPS / f"{RUN}.keys"
 LEADER, PORT = "10.77.77.2", 9443
-"""Who leads for the first eight seconds, by its log, and where all servers listen."""
+"""The leader of the first eight seconds according to its log, and the listening addresses of all servers."""
 TWO_SECONDS = 2_000_000_000
 
 
@@ -48,15 +48,15 @@ def without_one_segment_each(packets: Sequence[Packet]) -> Iterator[Packet]:
 
 
 @needs_tshark
-def test_a_leader_that_cannot_be_read_any_more_is_not_said_to_be_silent() -> None:
+def test_an_undecryptable_leader_is_not_reported_as_silent() -> None:
     (facts,) = analyze(without_one_segment_each(packets()), tls_keys=KEYS).clusters
     assert [one.cause for one in facts.leader_unknown] == ["unreadable"]
     assert "heartbeats_absent" not in [one.cause for one in facts.leaderless]
 
 
 @needs_tshark
-def test_a_follower_that_cannot_be_read_any_more_is_not_said_to_lag() -> None:
-    """Server 1 was stopped, refuses the first entries after its return, and is sent a snapshot (frame 772)."""
+def test_an_undecryptable_follower_is_not_reported_as_lagging() -> None:
+    """Server 1 was stopped, rejects the first entries after its return, and is sent a snapshot (frame 772)."""
     lost = next(
         number
         for number, packet in enumerate(packets())
@@ -67,7 +67,7 @@ def test_a_follower_that_cannot_be_read_any_more_is_not_said_to_lag() -> None:
 
 
 def is_sent(packet: Packet, sender: str, receiver: str) -> bool:
-    """Whether a packet brings data from a host to where another one listens."""
+    """Whether a packet carries data from a host to another's listening address."""
     segment = decode_segment(packet)
     if not isinstance(segment, Segment) or not segment.data:
         return False
@@ -76,8 +76,8 @@ def is_sent(packet: Packet, sender: str, receiver: str) -> bool:
 
 
 @needs_tshark
-def test_connections_without_their_handshake_are_missing_in_the_report_which_says_so() -> None:
-    """Three servers have six connections with one another, and open more when one of them is started again."""
+def test_the_report_mentions_connections_without_a_handshake() -> None:
+    """Three servers have six connections between them, and open more when one of them restarts."""
     begin = packets()[0].time_ns + TWO_SECONDS
     later = dropwhile(lambda packet: packet.time_ns < begin, packets())
     assert analyze(later, tls_keys=KEYS).capture.unread_beside_raft == 6

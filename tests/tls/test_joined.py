@@ -1,4 +1,4 @@
-"""Packets of an interface and the words of a process at one end, together: one connection that has both."""
+"""Packets from an interface and plaintext from the process at one end are joined into one connection."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
 pytestmark = needs_root
 
 BEAT_SECONDS = 0.1
-"""Packets that are further apart than 50 ms cannot be taken for one another."""
+"""Packets more than 50 ms apart cannot be confused."""
 OTHER_PORT = 1
 
 
@@ -41,7 +41,7 @@ def _namespace() -> Iterator[None]:
 
 
 def events(capture: JoinedCapture) -> list[Event]:
-    """All of a capture that ends as soon as the last packets have been given out by the kernel."""
+    """All items of a capture, which ends as soon as the kernel has delivered the last packets."""
     Timer(0.5, capture.stop).start()
     return list(Dissection(capture))
 
@@ -50,7 +50,7 @@ def messages(found: Collection[Event]) -> list[Message]:
     return [event for event in found if isinstance(event, Message)]
 
 
-def test_the_packets_of_a_connection_have_its_messages_and_measure_the_network() -> None:
+def test_joined_packets_carry_messages_and_measure_the_network() -> None:
     with speakers() as both, open_both(["lo"], [both.connecting]) as capture:
         both.say(HELLO, HEARTBEAT, HEARTBEAT)
         with suppress(ConnectionRefusedError):
@@ -65,7 +65,7 @@ def test_the_packets_of_a_connection_have_its_messages_and_measure_the_network()
     assert [event.reason for event in found if isinstance(event, StreamClosed)] == ["fin"]
 
 
-def test_a_connection_that_had_begun_before_finds_its_packets() -> None:
+def test_a_preexisting_connection_is_matched_to_its_packets() -> None:
     with speakers() as both:
         both.say(HELLO, HEARTBEAT)
         with open_both(["lo"], [both.accepting]) as capture:
@@ -79,8 +79,8 @@ def test_a_connection_that_had_begun_before_finds_its_packets() -> None:
     assert not any(isinstance(event, Diagnostic) for event in found)
 
 
-def test_messages_that_follow_one_another_quickly_find_their_own_packets() -> None:
-    """They are equally long, so many places may be those at which the process began to count."""
+def test_rapid_messages_are_matched_to_their_own_packets() -> None:
+    """They all have the same length, so many alignments are possible."""
     with speakers() as both:
         both.say(HELLO, HEARTBEAT)
         with open_both(["lo"], [both.accepting]) as capture:
@@ -92,8 +92,8 @@ def test_messages_that_follow_one_another_quickly_find_their_own_packets() -> No
     assert len({message.place for message in found}) == len(found) == 8
 
 
-def test_requests_of_a_client_that_was_connected_before_stay_apart() -> None:
-    """It takes several to know that they are a client's, and until then they wait."""
+def test_requests_of_a_preexisting_client_stay_separate() -> None:
+    """Several requests are needed to identify a client, and they are held until then."""
     statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(8)]
     with speakers() as both:
         both.say(SQL)
@@ -108,7 +108,7 @@ def test_requests_of_a_client_that_was_connected_before_stay_apart() -> None:
     assert [segment.data for segment in segments if segment.data] == statements
 
 
-def test_what_passes_no_interface_is_told_by_the_process_alone() -> None:
+def test_traffic_that_crosses_no_interface_comes_from_the_process_alone() -> None:
     with speakers() as both, open_both(["lo"], [both.connecting], [OTHER_PORT]) as capture:
         both.say(HELLO, HEARTBEAT, HEARTBEAT)
         both.close()

@@ -1,4 +1,4 @@
-"""TLS without secrets: what sizes and times of records alone say of Raft servers, against what the servers logged."""
+"""TLS without secrets: estimates from record sizes and times, compared with the servers' logs."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ HEARTBEAT = {
     "s3-cowsql-0.22.1.pcap": 0.04,
     "s5-canon-0.18.1.pcap": 0.05,
 }
-"""Seconds between the heartbeats that the servers of a run were told to send."""
+"""The configured heartbeat interval of a run, in seconds."""
 
 
 def estimates(packets: Iterable[Packet]) -> tuple[SealedFacts, ...]:
@@ -52,13 +52,13 @@ FILES = list(HEARTBEAT) if EVERY else [f"{RUN}.pcap", "s5-canon-0.18.1.pcap"]
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_the_interval_of_heartbeats_is_within_a_tenth_of_that_of_the_servers(file: str) -> None:
+def test_the_heartbeat_estimate_is_within_ten_percent(file: str) -> None:
     for version in (TLS_1_2, TLS_1_3):
         assert of_run(file, version).heartbeat_seconds == pytest.approx(HEARTBEAT[file], rel=0.1)
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_whoever_seems_to_lead_does(file: str) -> None:
+def test_every_estimated_leader_was_the_leader(file: str) -> None:
     run_ = truth(file.removesuffix(".pcap"))
     facts = of_run(file)
     elected = sorted((each["t"], each["node"]) for leaders in run_["leaders_by_term"].values() for each in leaders)
@@ -69,7 +69,7 @@ def test_whoever_seems_to_lead_does(file: str) -> None:
         assert leader.leader.host == hosts[str([node for time, node in elected if time <= middle][-1])]
 
 
-def test_a_snapshot_looks_like_one_and_goes_to_the_server_that_logged_it() -> None:
+def test_a_snapshot_is_detected_and_goes_to_the_server_that_logged_it() -> None:
     facts = of_run(f"{RUN}.pcap")
     (snapshot,) = [burst for burst in facts.bursts if burst.looks_like == "snapshot"]
     hosts = truth(RUN)["ips"]
@@ -79,8 +79,8 @@ def test_a_snapshot_looks_like_one_and_goes_to_the_server_that_logged_it() -> No
     assert snapshot.bytes >= 64 * 1024
 
 
-def test_a_killed_server_is_silent_until_it_is_started_again() -> None:
-    """Server 1 was killed 3.0 s after the start of the run, and started again 2 s later."""
+def test_a_killed_server_is_silent_until_it_restarts() -> None:
+    """Server 1 was killed 3.0 s after the start of the run, and restarted 2 s later."""
     events = truth(RUN)["orchestrator_events"]
     killed, started = (next(e["t"] for e in events if e["what"] == what and e["node"] == 1 and e["t"] > after)
                        for what, after in (("kill", 0), ("start", events[3]["t"])))  # fmt: skip
@@ -92,7 +92,7 @@ def test_a_killed_server_is_silent_until_it_is_started_again() -> None:
 
 
 def browsing(seconds: int, keep_alive: bool) -> list[Packet]:
-    """Three hosts whose browsers ask the others' web servers again and again; requests are small, answers large."""
+    """Three hosts whose browsers repeatedly query each other's web servers, with small requests and large responses."""
     choice = random.Random(7)
     hosts = [f"10.1.0.{number}" for number in (1, 2, 3)]
     timed: list[tuple[int, bytes]] = []
@@ -136,19 +136,19 @@ def _visit(
 
 
 @pytest.mark.parametrize("keep_alive", [False, True])
-def test_browsers_are_no_raft_cluster(keep_alive: bool) -> None:
+def test_browsers_are_not_a_raft_cluster(keep_alive: bool) -> None:
     packets = browsing(5, keep_alive)
     report = analyze(packets)
     assert report.capture.other_streams == {"tls": 6 if keep_alive else 30}
     assert (report.sealed, report.estimated, report.findings) == ((), (), ())
 
 
-def test_nothing_is_claimed_of_a_second_of_traffic() -> None:
+def test_one_second_of_traffic_gives_no_estimate() -> None:
     packets = captures.packets(f"{RUN}.pcap")
     assert estimates(packet for packet in packets if packet.time_ns < packets[0].time_ns + SECOND) == ()
 
 
-def test_the_report_has_it_from_a_file_and_from_a_pipe() -> None:
+def test_estimates_work_for_a_file_and_for_a_pipe() -> None:
     (from_file,) = analyze(PCAPS / f"{RUN}.pcap").sealed
     assert from_file == of_run(f"{RUN}.pcap")
     dissection = Dissection(captures.packets(f"{RUN}.pcap"), watch_sealed=True)

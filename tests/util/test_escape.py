@@ -1,4 +1,4 @@
-"""Text from the wire is harmless wherever it is shown: on terminals, in spreadsheets, in diagrams, in timelines."""
+"""Text from the wire is harmless wherever it is shown: in terminals, spreadsheets, diagrams and timelines."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 
 @given(st.text())
-def test_what_is_visible_is_one_line_that_acts_on_nothing(text: str) -> None:
+def test_visible_text_is_one_line_without_control_characters(text: str) -> None:
     shown = visible(text)
     assert not {unicodedata.category(c) for c in shown} & {"Cc", "Cf", "Cs", "Co", "Cn", "Zl", "Zp", "Mn", "Me", "Mc"}
 
@@ -52,27 +52,27 @@ def test_a_host_name_of_one_script_is_readable(name: str) -> None:
         "10.0.0.\u05d01",  # a letter that turns the direction
     ],
 )
-def test_a_name_that_could_be_taken_for_another_is_escaped(name: str) -> None:
+def test_a_homograph_is_escaped(name: str) -> None:
     assert visible(name).isascii()
 
 
 @pytest.mark.parametrize("text", ["a" * 5000, "a " * 2500, "\x1b" * 5000])
-def test_no_text_floods_the_reader(text: str) -> None:
+def test_long_text_is_truncated(text: str) -> None:
     assert max(map(len, visible(text).split(" "))) <= 200
     assert len(visible(text)) <= 2000
     assert visible(text).endswith("...")
 
 
 @pytest.mark.parametrize("first", ["=", "+", "-", "@"])
-def test_a_text_that_would_be_a_formula_has_an_apostrophe(first: str) -> None:
+def test_formula_text_gets_an_apostrophe(first: str) -> None:
     assert cell(f"{first}1+1") == f"'{first}1+1"
     assert cell(f" {first}1+1") == f" '{first}1+1"  # some spreadsheets drop the blank
     assert cell(f"a; {first}1+1") == f"a; '{first}1+1"  # some end a cell there
 
 
 @pytest.mark.parametrize("first", ["\t=", "\r=", "\n=", "\uff1d", "\uff0b", "\uff0d", "\uff20", "\ufe62", "\u207c"])
-def test_signs_of_other_widths_begin_no_formula(first: str) -> None:
-    """Spreadsheets in Japanese and Chinese take those of double width for the usual ones."""
+def test_full_width_signs_start_no_formula(first: str) -> None:
+    """Japanese and Chinese spreadsheets treat full-width signs as the normal ones."""
     assert str(cell(f"{first}1+1")).startswith("\\")
 
 
@@ -116,7 +116,7 @@ COMMANDS = [
 
 
 @pytest.mark.parametrize("command", COMMANDS, ids=" ".join)
-def test_no_output_holds_a_character_that_acts(command: list[str], file: str) -> None:
+def test_no_output_has_control_characters(command: list[str], file: str) -> None:
     done = run(*command, file)
     assert (done.code, done.err) == (0, "")
     assert done.out
@@ -124,7 +124,7 @@ def test_no_output_holds_a_character_that_acts(command: list[str], file: str) ->
 
 
 @pytest.mark.parametrize("option", [[], ["--html", "-"], ["--csv", "configurations"], ["--trace", "-"]], ids=" ".join)
-def test_no_address_poses_as_another_or_floods_the_reader(option: list[str], file: str) -> None:
+def test_addresses_are_neither_homographs_nor_overlong(option: list[str], file: str) -> None:
     out = run("report", *option, file).out
     assert not {"\u0430", "\u0301"} & set(out)
     assert "a" * 201 not in out
@@ -137,7 +137,7 @@ def test_hostile_addresses_fit_the_terminal(command: list[str], file: str) -> No
     assert max(map(len, done.lines)) <= 80
 
 
-def test_addresses_are_seen_as_what_they_are(file: str) -> None:
+def test_addresses_are_shown_unambiguously(file: str) -> None:
     out = run("report", file).out
     assert r"\x1b[2J\x1b]0;owned\x07" in out
     assert r"10.0.0.\u202e1\u2066:9001\u200b" in out
@@ -147,14 +147,14 @@ def rows(text: str) -> Iterator[dict[str, str]]:
     return csv.DictReader(io.StringIO(text))
 
 
-def test_addresses_are_no_formulas_in_a_table(file: str) -> None:
+def test_addresses_are_not_formulas_in_a_table(file: str) -> None:
     found = {row["server"]: row["address"] for row in rows(run("report", "--csv", "configurations", file).out)}
     assert found["1"] == "10.0.0.1:9001"
     assert found["2"] == "'" + hostile.FORMULA
     assert all(address[0] not in "=+-@\t\r" for address in found.values())
 
 
-def test_a_file_name_acts_no_more_than_an_address(tmp_path: Path) -> None:
+def test_file_names_are_escaped_like_addresses(tmp_path: Path) -> None:
     name = "a\x1b[31m\n\u202eb.pcap"
     hostile.write(tmp_path / name)
     for command in (["report"], ["report", "--trace", "-"]):
@@ -166,14 +166,14 @@ def test_a_file_name_acts_no_more_than_an_address(tmp_path: Path) -> None:
     assert done.err.removesuffix("\n").isprintable()
 
 
-def test_an_output_that_can_hold_ascii_only_gets_ascii(tmp_path: Path) -> None:
+def test_ascii_only_output_gets_ascii(tmp_path: Path) -> None:
     hostile.write(tmp_path / "\u65e5\u672c\u00e9.pcap")
     done = run("report", str(tmp_path / "\u65e5\u672c\u00e9.pcap"), env={"PYTHONIOENCODING": "ascii"})
     assert (done.code, done.err) == (0, "")
     assert r"\u65e5\u672c\xe9.pcap" in "".join(done.out.split())  # a long path goes on in the next line
 
 
-def test_a_trace_is_json_with_no_markup_of_its_own(file: str) -> None:
+def test_a_trace_is_json_without_injected_markup(file: str) -> None:
     trace = json.loads(run("report", "--trace", "-", file).out)
     names = [event["args"]["name"] for event in trace["traceEvents"] if event["name"] == "thread_name"]
     assert {"server 1", "server 2", "server 7"} <= set(names)

@@ -1,4 +1,4 @@
-"""The hint about a missing package is a command for the installation at hand."""
+"""The hint for a missing package is a command that suits the current installation."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def test_the_command_suits_the_installer(
 
 
 def test_nothing_installs_this_project_by_its_name() -> None:
-    """It is not published, so an index has nothing of that name, or a stranger's package."""
+    """It is not published, so a package of that name on an index would belong to someone else."""
     paths = [ROOT / "README.md", *ROOT.glob("docs/**/*.md"), *ROOT.glob("raft_dissect/**/*.py")]
     by_name = re.compile(r"""(pipx?|tool) install( -\S+)* ['"]?raft[-_]dissect""")
     assert [str(path) for path in paths if by_name.search(path.read_text())] == []

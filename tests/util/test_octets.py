@@ -10,7 +10,7 @@ from raft_dissect.util import octets
 
 
 @given(st.binary(min_size=8, max_size=24), st.data())
-def test_integers_are_those_that_python_reads(data: bytes, chosen: st.DataObject) -> None:
+def test_integers_match_pythons_own_decoding(data: bytes, chosen: st.DataObject) -> None:
     at = chosen.draw(st.integers(0, len(data) - 8))
     assert octets.u32be(data, at) == int.from_bytes(data[at : at + 4], "big")
     assert octets.u32le(data, at) == int.from_bytes(data[at : at + 4], "little")

@@ -1,4 +1,4 @@
-"""Spreads: percentiles stay close to the exact ones, whatever the values and however they were counted."""
+"""Histogram percentiles stay close to the exact ones, for any values and in any order."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ def cumulated(values: list[int], bounds: list[int]) -> Cumulated:
 
 
 def nearest_rank(values: list[int], percent: int) -> int:
-    """The smallest value that is at least as large as so many of the values."""
+    """The exact percentile by nearest rank."""
     return next(v for v in sorted(values) if 100 * sum(other <= v for other in values) >= percent * len(values))
 
 
@@ -41,7 +41,7 @@ def test_percentiles_are_within_two_percent_of_the_nearest_rank(values: list[int
 
 
 @given(VALUES)
-def test_many_values_are_spread_as_few(values: list[int]) -> None:
+def test_dense_and_sparse_counts_agree(values: list[int]) -> None:
     assert spread_of(values, times=1000) == spread_of(values)._replace(samples=1000 * len(values))
 
 
@@ -74,12 +74,12 @@ def test_values_below_zero_count_as_zero() -> None:
     assert spread_of([-5]) == Spread(1, 0, 0, 0, 0, 0)
 
 
-def test_what_is_left_of_a_spread_is_never_below_zero() -> None:
+def test_subtracting_from_a_spread_never_goes_below_zero() -> None:
     assert Spread(2, 1.0, 2.0, 3.0, 4.0, 5.0).less(2.5) == Spread(2, 0.0, 0.0, 0.5, 1.5, 2.5)
 
 
 @given(VALUES, st.lists(st.integers(0, 1 << 62), max_size=20).map(sorted))
-def test_counts_up_to_bounds_are_those_of_bounds_within_two_percent(values: list[int], bounds: list[int]) -> None:
+def test_cumulative_counts_are_accurate_to_two_percent(values: list[int], bounds: list[int]) -> None:
     found = cumulated(values, bounds)
     for bound, count in zip(bounds, found.counts, strict=True):
         assert sum(value <= 0.98 * bound for value in values) <= count <= sum(0.98 * value <= bound for value in values)
@@ -88,7 +88,7 @@ def test_counts_up_to_bounds_are_those_of_bounds_within_two_percent(values: list
 
 
 @given(VALUES, VALUES, st.lists(st.integers(0, 1 << 62), max_size=20).map(sorted))
-def test_what_is_counted_up_to_bounds_never_gets_less(one: list[int], other: list[int], bounds: list[int]) -> None:
+def test_cumulative_counts_never_decrease(one: list[int], other: list[int], bounds: list[int]) -> None:
     before, after = cumulated(one, bounds), cumulated(one + other, bounds)
     assert all(less <= more for less, more in zip(before.counts, after.counts, strict=True))
     assert list(after.counts) == sorted(after.counts)
@@ -97,14 +97,14 @@ def test_what_is_counted_up_to_bounds_never_gets_less(one: list[int], other: lis
 
 
 @given(VALUES, VALUES, st.lists(st.integers(0, 1 << 62), max_size=20).map(sorted))
-def test_counts_of_two_add_up(one: list[int], other: list[int], bounds: list[int]) -> None:
+def test_cumulative_counts_can_be_added(one: list[int], other: list[int], bounds: list[int]) -> None:
     added, both = cumulated(one, bounds).plus(cumulated(other, bounds)), cumulated(one + other, bounds)
     assert (added.counts, added.samples) == (both.counts, both.samples)
 
 
-def test_small_values_are_counted_up_to_bounds_exactly() -> None:
+def test_cumulative_counts_of_small_values_are_exact() -> None:
     assert cumulated([0, 1, 5, 5, 63], [0, 5, 62]) == Cumulated((1, 4, 4), 5, 74.0)
 
 
-def test_no_values_are_below_any_bound() -> None:
+def test_empty_histogram_has_zero_cumulative_counts() -> None:
     assert Histogram().cumulated([1, 2]) == Cumulated((0, 0), 0, 0.0)

@@ -1,4 +1,4 @@
-"""Messages as columns: what a batch says is what its messages say."""
+"""The columns of a batch agree with its message objects."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ def words(message: Message) -> list[int]:
 
 
 @pytest.mark.parametrize("file", SAMPLE)
-def test_rows_say_what_their_messages_say(file: str) -> None:
+def test_rows_match_their_messages(file: str) -> None:
     rows = 0
     partial = 0
     for batch in Dissection(PCAPS / file).batches():
@@ -42,7 +42,7 @@ def test_events_come_in_the_same_order_from_batches() -> None:
     assert [told(event) for batch in batches for event in batch] == [told(event) for event in Dissection(path)]
 
 
-def test_what_is_no_message_has_its_place_between_the_rows() -> None:
+def test_other_events_keep_their_order_among_the_rows() -> None:
     message = next(iter(messages(PCAPS / "s4-64k-canon-0.18.1.pcap")))
     said = Diagnostic("limit", message.place, None, None, None, "a bound")
     batch = MessageBatch.of([message, said, message, said, said])
@@ -51,7 +51,7 @@ def test_what_is_no_message_has_its_place_between_the_rows() -> None:
     assert len(batch) == 2
 
 
-def test_a_dissection_is_gone_through_once() -> None:
+def test_a_dissection_can_be_iterated_only_once() -> None:
     dissection = Dissection(PCAPS / "s4-64k-canon-0.18.1.pcap")
     for _ in dissection.batches():
         pass

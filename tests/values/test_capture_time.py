@@ -1,4 +1,4 @@
-"""Captures of which the clock was set back while they were taken: the same story, at the times that the clock said."""
+"""A capture whose clock was set back gives the same results, at the times that the clock showed."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 
 FILE = "s4-64k-canon-0.18.1.pcap"
 STEP = 353
-"""The last frame before the clock is set, in the middle of a follower's way back."""
+"""The last frame before the clock is set, while a follower is rejoining."""
 HOUR = 3600 * SECOND
 TIMES = ("time", "time_ns", "from", "to", "first_seen", "last_seen", "started", "finished", "answered")
 
 
 @pytest.fixture(scope="module", params=[-HOUR, -15 * SECOND])
 def set_back(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> tuple[Path, int]:
-    """The capture with its clock set while it was taken, and by how many nanoseconds."""
+    """The capture with its clock set midway, and the size of the jump in nanoseconds."""
     by: int = request.param
     path = tmp_path_factory.mktemp("set") / FILE
     moved = [one._replace(time_ns=one.time_ns + (by if one.frame > STEP else 0)) for one in captures.packets(FILE)]
@@ -35,7 +35,7 @@ def set_back(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
     return path, by
 
 
-def test_everything_is_told_at_the_time_that_the_clock_said(set_back: tuple[Path, int]) -> None:
+def test_results_are_shown_in_clock_time(set_back: tuple[Path, int]) -> None:
     path, by = set_back
     told = run("events", "--json", str(path)).records
     expected = run("events", "--json", str(PCAPS / FILE)).records
@@ -49,7 +49,7 @@ def test_everything_is_told_at_the_time_that_the_clock_said(set_back: tuple[Path
 
 
 def without_times(record: Any) -> Any:
-    """The record without times of day, and with durations to a tenth of a second: none passes while a clock is set."""
+    """The record without times of day, and with durations rounded to 0.1 s, since no time passes during a jump."""
     if isinstance(record, dict):
         return {key: without_times(value) for key, value in record.items() if key not in TIMES}
     if isinstance(record, list):
@@ -57,7 +57,7 @@ def without_times(record: Any) -> Any:
     return round(record, 1) if isinstance(record, float) else record
 
 
-def test_durations_are_what_they_were(set_back: tuple[Path, int]) -> None:
+def test_durations_are_unchanged(set_back: tuple[Path, int]) -> None:
     path, _ = set_back
     reports = (json.loads(run("report", "--json", str(one)).out) for one in (path, PCAPS / FILE))
     (then,), (before,) = (report["clusters"] for report in reports)
@@ -65,7 +65,7 @@ def test_durations_are_what_they_were(set_back: tuple[Path, int]) -> None:
         assert without_times(then[key]) == without_times(before[key]), key
 
 
-def test_the_audit_says_what_it_says_of_the_same_without(set_back: tuple[Path, int]) -> None:
+def test_audit_results_are_unchanged(set_back: tuple[Path, int]) -> None:
     path, _ = set_back
     then, before = (run("audit", "--json", str(one)).records for one in (path, PCAPS / FILE))
     assert [(one["rule"], one["frame"]) for one in then[:-1]] == [(one["rule"], one["frame"]) for one in before[:-1]]
@@ -75,7 +75,7 @@ def test_the_audit_says_what_it_says_of_the_same_without(set_back: tuple[Path, i
 
 
 def shown(clocks: list[int]) -> tuple[list[int], list[str], list[int]]:
-    """Running seconds of packets with these seconds, what is said of the clock, and what it said at those times."""
+    """For packets at these seconds: their running times, the clock problems, and the clock times."""
     time = RunningTime()
     items = list(time.run(packet(number, FIRST + clock * SECOND) for number, clock in enumerate(clocks, 1)))
     packets = [item for item in items if isinstance(item, Packet)]
@@ -93,15 +93,15 @@ def test_late_packets_change_nothing() -> None:
     assert shown([0, 9, 1, 10, 3, 1000, 991]) == ([0, 9, 1, 10, 3, 1000, 991], [], [0, 9, 1, 10, 3, 1000, 991])
 
 
-def test_time_runs_on_when_the_clock_is_set_back_and_forward_again() -> None:
+def test_running_time_continues_when_the_clock_is_set_back_and_forward() -> None:
     running, said, clocks = shown([100, 101, 1, 2, 103, 104])
     assert running == [100, 101, 101, 102, 103, 104]
     assert said == ["back by 100 s", "forward again by 100 s"]
     assert clocks == [100, 101, 1, 2, 103, 104]
 
 
-def test_what_goes_wrong_with_a_live_capture_is_behind_its_last_packet() -> None:
-    """Otherwise packets that were dropped would be missing before the clock was set back, and not where they are."""
+def test_live_capture_problems_follow_the_last_packet() -> None:
+    """Otherwise dropped packets would be placed before the clock was set back, instead of where they were lost."""
     time = RunningTime()
     noticed = [FIRST - HOUR + SECOND, FIRST - HOUR + 3 * SECOND]
     drops = [CaptureProblem("dropped", 0, 1, 0, "dropped", 1, moment) for moment in noticed]
@@ -113,7 +113,7 @@ def test_what_goes_wrong_with_a_live_capture_is_behind_its_last_packet() -> None
     assert time.clock_ns(second) == noticed[1]
 
 
-def test_beats_go_on_when_nothing_comes_but_time() -> None:
+def test_ticks_continue_without_packets() -> None:
     def items() -> Iterator[Item]:
         yield packet(1, FIRST)
         for second in range(5):

@@ -1,6 +1,6 @@
-"""Messages that only continue the one before them are taken in runs: the results are those of taking each by itself.
+"""The steady-state fast path gives the same results as processing each message individually.
 
-That holds whatever field changes on the way, also for fields and rules that do not exist yet.
+That holds whichever field changes, including fields and rules that do not exist yet.
 """
 
 from __future__ import annotations
@@ -33,14 +33,14 @@ if TYPE_CHECKING:
 
 CALM = (table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT)
 CHANGES = {5: lambda value, _: value + 1, 6: lambda value, _: value + 1, 9: lambda _, most: most, 11: lambda *_: 0}
-"""What becomes of a field in the fifth message of each dozen, and so on."""
+"""How a field is changed in the fifth message of each dozen, and in other patterns."""
 
 
 class Changing(Script):
-    """A script in which some messages of a type have another value in one field than they should."""
+    """A script in which some messages of one type have a wrong value in one field."""
 
     def __init__(self, layout: str, type_: int, at: int, size: int) -> None:
-        """The field begins `at` a byte behind the begin of the message."""
+        """`at` is the field's byte offset in the message."""
         super().__init__(layout)
         self._type = type_
         self._field = slice(at, at + size)
@@ -59,7 +59,7 @@ class Changing(Script):
 
 
 def talk(script: Script, rounds: int = 40) -> Script:
-    """A leader with two followers, who gets an entry from a client in every third round of heartbeats."""
+    """A leader with two followers, which gets a client entry in every third round of heartbeats."""
     last = 8
     script.append(1, 2, 2, (1, last)).append(1, 3, 2, (1, last)).result(2, 1, 2, last).result(3, 1, 2, last)
     for number in range(rounds):
@@ -74,7 +74,7 @@ def talk(script: Script, rounds: int = 40) -> Script:
 
 
 def fields() -> dict[str, tuple[str, int, int, int]]:
-    """By a name: the layout, type, first byte and size of every field in the messages of calm clusters."""
+    """The layout, type, offset and size of every field in steady-state messages, by name."""
     found = {}
     for message in table.MESSAGES:
         for form in message.forms if message.number in CALM else ():
@@ -94,7 +94,7 @@ def fields() -> dict[str, tuple[str, int, int, int]]:
 
 
 def check(script: Script, path: Path) -> int:
-    """Compare both ways, and give how often rules found something."""
+    """Compare the fast and the slow path, and return the number of findings."""
     packets = script.packets()
     path.write_bytes(pcap(*packets))
     verdicts = audit(packets)
@@ -110,7 +110,7 @@ def check(script: Script, path: Path) -> int:
 
 
 @pytest.mark.parametrize("name", fields())
-def test_whatever_field_changes_the_results_are_the_same(name: str, tmp_path: Path) -> None:
+def test_results_are_the_same_whichever_field_changes(name: str, tmp_path: Path) -> None:
     check(talk(Changing(*fields()[name]), 40 if EVERY else 18), tmp_path / "changing.pcap")
 
 
@@ -118,7 +118,7 @@ RULE = Rule("OWN-01", "Nothing is left to say", "warning", "A field is 0.", "", 
 
 
 def rules_about(name: str, declared: frozenset[str] | None) -> type[Group]:
-    """Rules that look at one field, and declare something."""
+    """Test rules that read one field, with a declaration of the fields that may vary."""
 
     class OwnRules(Group):
         going_on = declared
@@ -136,22 +136,22 @@ def add(rules: type[Group], monkeypatch: pytest.MonkeyPatch) -> None:
 
 
 def found(path: Path) -> int:
-    """How often the own rule found something."""
+    """The number of findings of the test rule."""
     return sum(finding.times for finding in audit(str(path)).findings if finding.rule is RULE)
 
 
 @pytest.mark.parametrize("declared", [None, GOING_ON - {"capacity"}])
-def test_a_new_rule_sees_all_that_it_does_not_give_up(
+def test_a_new_rule_sees_every_field_that_it_does_not_declare_steady(
     declared: frozenset[str] | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Of 82 results the 58 behind the first 24 are changed, of each dozen 3 to a capacity that is not 0."""
+    """Of 82 results the last 58 are changed, 3 of each dozen to a non-zero capacity."""
     add(rules_about("capacity", declared), monkeypatch)
     path = tmp_path / "changing.pcap"
     check(talk(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), path)
     assert found(path) == 4 * 3 + 3
 
 
-def test_a_new_rule_that_gives_up_what_it_looks_at_is_found_out(
+def test_a_new_rule_that_declares_its_own_field_steady_is_detected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     add(rules_about("capacity", GOING_ON | {"capacity"}), monkeypatch)
@@ -162,7 +162,7 @@ def test_a_new_rule_that_gives_up_what_it_looks_at_is_found_out(
 
 @pytest.mark.parametrize("size", [4, 8, 16])
 def test_a_new_field_is_seen_by_the_rules(size: int, tmp_path: Path) -> None:
-    """It is read from the wire table, so another process has one with a field more."""
+    """Fields come from the wire table, so this runs in another process whose table has an extra field."""
     path = os.pathsep.join(sys.path)
     command = [sys.executable, "-c", OWN_FIELD, str(size), str(tmp_path / "changing.pcap")]
     run = subprocess.run(

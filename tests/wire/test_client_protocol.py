@@ -37,7 +37,7 @@ def test_a_message_has_the_fields_that_the_protocol_gives_it(name: str, body: by
     assert encode(name, fields)[:8] == (len(body) // 8 | BY_NAME[name].number << 32).to_bytes(8, "little")
 
 
-def test_every_message_of_the_table_was_tried() -> None:
+def test_every_message_of_the_table_is_covered() -> None:
     assert {name for name, _, _ in MESSAGES} == set(BY_NAME)
 
 
@@ -88,7 +88,7 @@ VALUES = some.one_of(
 
 @few(15)
 @given(some.sampled_from([1, 2, 15, 16, 17]).flatmap(lambda n: some.lists(some.tuples(*[VALUES] * n), max_size=4)))
-def test_rows_of_any_values_come_back(rows: list[tuple[Value, ...]]) -> None:
+def test_rows_of_any_values_round_trip(rows: list[tuple[Value, ...]]) -> None:
     """The types of 16 columns fill a word."""
     columns = tuple(f"c{number}" for number in range(len(rows[0]) if rows else 3))
     fields = {"columns": columns, "rows": tuple(rows), "end": DONE}
@@ -100,8 +100,8 @@ def test_rows_of_any_values_come_back(rows: list[tuple[Value, ...]]) -> None:
 @pytest.mark.parametrize(
     ("name", "body", "fields"), MESSAGES, ids=lambda value: value if isinstance(value, str) else ""
 )
-def test_a_part_of_a_message_is_refused_or_another_message(name: str, body: bytes, fields: dict[str, Any]) -> None:
-    """Nothing but MalformedError, wherever the message ends; and what is read of a cut one is what it says."""
+def test_a_truncated_message_is_refused_or_is_another_message(name: str, body: bytes, fields: dict[str, Any]) -> None:
+    """Truncation raises only MalformedError, and the fields read from a truncated message are correct."""
     is_request = BY_NAME[name] in REQUESTS
     for end in range(len(body)):
         with suppress(MalformedError):

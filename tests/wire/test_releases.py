@@ -1,4 +1,4 @@
-"""Ranges of releases, and the layouts of the wire table that they write."""
+"""Version ranges, and the wire layouts that their releases write."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layo
 from raft_dissect.wire.table import NOT_RELEASED
 
 
-def test_a_layout_is_of_releases_that_write_no_other() -> None:
+def test_a_layout_matches_only_if_all_its_releases_do() -> None:
     """c-0.11.3 is written up to v0.17.1, c-0.9.21 up to v0.11.2."""
     before = Versions(CANONICAL, before="v0.17.1")
     assert layouts_of(before) == {"c-0.9.0", "c-0.9.15", "c-0.9.21"}
@@ -20,13 +20,13 @@ def test_a_layout_of_several_lineages_needs_all_of_them() -> None:
     assert "c-0.18.0" in layouts_of(Versions(CANONICAL), Versions(DQLITE), Versions(COWSQL, before="v0.17.4"))
 
 
-def test_what_is_not_released_comes_last() -> None:
+def test_unreleased_versions_sort_last() -> None:
     """c-main is written by dqlite after v1.18.6."""
     assert layouts_of(Versions(DQLITE, "v1.18.7")) == {"c-main"}
     assert layouts_of(Versions(DQLITE, before=NOT_RELEASED)) == frozenset()
 
 
-def test_releases_in_words() -> None:
+def test_ranges_are_formatted_as_text() -> None:
     assert str(Versions(DQLITE, before=NOT_RELEASED)) == "dqlite up to v1.18.6"
     versions = Versions(CANONICAL, "v0.9.22"), Versions(DQLITE), Versions(COWSQL, before="v0.19.0")
     assert listed([str(one) for one in versions]) == (

@@ -1,4 +1,4 @@
-"""The wire table against the golden vectors: every byte that a real encoder wrote, both ways."""
+"""The wire table decodes and encodes the golden vectors, which real encoders wrote."""
 
 from __future__ import annotations
 
@@ -99,13 +99,13 @@ def test_every_real_message_is_consistent_and_none_is_when_shifted(vector: Vecto
 
 
 @pytest.mark.parametrize("vector", MESSAGES, ids=by_name)
-def test_a_cut_message_needs_more_bytes_and_is_never_malformed(vector: Vector) -> None:
+def test_a_truncated_message_needs_more_bytes_and_is_never_malformed(vector: Vector) -> None:
     for size in range(len(vector.data)):
         assert wire.decode_message(vector.data[:size]) is None
 
 
 @pytest.mark.parametrize("vector", MESSAGES, ids=by_name)
-def test_a_cut_header_gives_the_fields_that_are_there(vector: Vector) -> None:
+def test_a_truncated_header_gives_its_captured_fields(vector: Vector) -> None:
     message = wire.decode_message(vector.data)
     assert message is not None
     whole = message.header.fields
@@ -141,7 +141,7 @@ def test_handshake(vector: Vector) -> None:
 
 
 @pytest.mark.parametrize("vector", vectors.load("uv_tcp_handshake", "dqlite_connect", "dqlite_client"), ids=by_name)
-def test_opening_needs_more_bytes_until_it_is_sure(vector: Vector) -> None:
+def test_opening_needs_more_bytes_until_it_is_certain(vector: Vector) -> None:
     sure = wire.recognise(vector.data)
     for size in range(len(vector.data)):
         assert wire.recognise(vector.data[:size]) in (wire.Opening("more"), sure)
@@ -158,7 +158,7 @@ def test_a_host_name_in_utf8_is_the_same_text_in_a_handshake_and_in_a_configurat
 
 
 @pytest.mark.parametrize("address", [b"host\xff", b"host\x1b", b"host\xed\xa0\x80"])
-def test_what_is_no_text_is_no_address_of_a_handshake(address: bytes) -> None:
+def test_a_handshake_address_must_be_text(address: bytes) -> None:
     data = wire.encode_handshake("raft", 2, "x" * len(address)).replace(b"x" * len(address), address)
     assert wire.recognise(data).handshake is None
 
@@ -208,7 +208,7 @@ def test_dqlite_snapshot(vector: Vector) -> None:
 
 
 @pytest.mark.parametrize("vector", vectors.load("dqlite_command", "dqlite_snapshot"), ids=by_name)
-def test_cut_dqlite_content_is_malformed_and_nothing_else(vector: Vector) -> None:
+def test_truncated_dqlite_content_raises_only_malformed_error(vector: Vector) -> None:
     decode = dqlite.decode_command if vector.kind == "dqlite_command" else dqlite.decode_snapshot
     for size in range(len(vector.data) - 8):
         with pytest.raises(wire.MalformedError):
@@ -216,7 +216,7 @@ def test_cut_dqlite_content_is_malformed_and_nothing_else(vector: Vector) -> Non
 
 
 @pytest.mark.parametrize("vector", vectors.load("stream"), ids=by_name)
-def test_stream_is_its_parts(vector: Vector) -> None:
+def test_stream_decodes_to_its_parts(vector: Vector) -> None:
     parts = {v.name: v for v in vectors.load("raft_message", "uv_tcp_handshake", "dqlite_connect")}
     offset = wire.recognise(vector.data).length
     assert vector.data[:offset] == parts[vector.fields["parts"][0]].data
@@ -228,7 +228,7 @@ def test_stream_is_its_parts(vector: Vector) -> None:
     assert offset == len(vector.data)
 
 
-def test_one_shape_of_several_layouts_is_the_newest_unless_a_layout_is_asked_for() -> None:
+def test_an_ambiguous_header_gets_the_newest_layout_by_default() -> None:
     # A 40-byte RequestVote with a flags word of 3: two bits since v0.9.21, one boolean word before.
     header = bytes(8 * 4) + (3).to_bytes(8, "little")
     assert wire.decode_header(3, 0, header).fields["pre_vote"] is True
@@ -237,7 +237,7 @@ def test_one_shape_of_several_layouts_is_the_newest_unless_a_layout_is_asked_for
     assert "pre_vote" not in old
 
 
-def test_a_header_longer_than_any_release_writes_is_read_like_the_longest_of_its_version() -> None:
+def test_an_oversized_header_is_read_as_the_longest_of_its_version() -> None:
     # RequestVote of 48 bytes: the flags are bits, as in the newest layout of version 0.
     words = [3, 1, 5, 2, 2, 0]
     longer = wire.decode_header(3, 0, b"".join(word.to_bytes(8, "little") for word in words)).fields
@@ -274,7 +274,7 @@ def test_reserved_types_have_a_name(number: int) -> None:
         (6, bytes(16), 0),  # TimeoutNow of 16 bytes
     ],
 )
-def test_header_that_contradicts_itself_is_malformed(type_: int, header: bytes, place: int) -> None:
+def test_inconsistent_header_is_malformed(type_: int, header: bytes, place: int) -> None:
     with pytest.raises(wire.MalformedError) as caught:
         wire.decode_header(type_, 0, header)
     assert caught.value.offset == place
@@ -292,13 +292,13 @@ def test_header_that_contradicts_itself_is_malformed(type_: int, header: bytes, 
         b"\x01" + (1).to_bytes(8, "little") + bytes(8) + b"127.0.0.1:9001\0",  # no role
     ],
 )
-def test_configuration_that_cannot_be_one_is_malformed(data: bytes) -> None:
+def test_invalid_configuration_is_malformed(data: bytes) -> None:
     with pytest.raises(wire.MalformedError):
         wire.decode_configuration(data)
 
 
-def test_a_configuration_with_more_servers_than_have_room_is_wrong_in_their_number() -> None:
-    """The servers that it can hold may be as they were, so that none of them is what a reader should look at."""
+def test_too_many_servers_are_reported_as_a_wrong_count() -> None:
+    """The servers that fit may be intact, so the error must not point at one of them."""
     with pytest.raises(wire.MalformedError, match="5 servers do not fit") as caught:
         wire.decode_configuration(b"\x01" + (5).to_bytes(8, "little") + bytes(20))
     assert caught.value.offset == 1  # behind the format
@@ -323,7 +323,7 @@ def test_any_bytes_decode_or_are_malformed(data: bytes) -> None:
 
 
 @given(st.integers(1, 6), st.sampled_from([0, 2]), st.binary(max_size=200))
-def test_any_header_decodes_or_is_malformed_and_measures_the_same(type_: int, version: int, header: bytes) -> None:
+def test_any_header_decodes_with_a_consistent_length_or_is_malformed(type_: int, version: int, header: bytes) -> None:
     try:
         decoded = wire.decode_header(type_, version, header)
     except wire.MalformedError:
@@ -350,7 +350,7 @@ def test_append_entries_round_trip(layout: str, entries: list[tuple[int, int, by
     assert message.payload == b"".join(data for _, _, data in entries)
 
 
-def test_the_structs_are_those_of_the_table() -> None:
+def test_the_structs_match_the_table() -> None:
     assert PREAMBLE_STRUCT.size == sum(field.size for field in table.PREAMBLE) == 16
     assert ENTRY_STRUCT.size == sum(field.size for field in table.ENTRY) == 16
     one = wire.encode_configuration([wire.ConfigurationServer(1, "1", 1)])
@@ -360,7 +360,7 @@ def test_the_structs_are_those_of_the_table() -> None:
 
 @pytest.mark.parametrize("vector", vectors.load("raft_message"), ids=by_name)
 def test_unused_bytes_are_those_that_the_encoders_do_not_write(vector: Vector) -> None:
-    """Every byte that real encoders leave as it was is one of them, apart from the data of barriers."""
+    """Every byte that real encoders leave uninitialized counts as unused, except the data of barriers."""
     preamble = wire.decode_preamble(vector.data)
     assert preamble is not None
     marked = bytearray(vector.data)

@@ -1,4 +1,4 @@
-"""A capture that was read into a transcript and written again says the same; a changed one says what was changed."""
+"""A capture survives a round trip through a transcript, and mutations change exactly what they should."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ HOSTNAMES = "s1-hostnames-cowsql-0.22.1.pcap"
 
 
 def by_stream(given: list[Message]) -> list[tuple[object, list[tuple[object, ...]]]]:
-    """The messages of each stream in order; streams between the same ends in the order of their beginning."""
+    """The messages of each stream in order. Streams with the same endpoints are ordered by their start."""
     streams: dict[object, list[tuple[object, ...]]] = {}
     for message in given:
         streams.setdefault(message.stream, []).append(captures.content(message))
@@ -47,14 +47,14 @@ def said(talk: Transcript) -> list[Message]:
 
 
 @pytest.mark.parametrize("file", [file for file in WHOLE if "node4" not in file] if EVERY else [S1, S4, HOSTNAMES])
-def test_a_transcript_written_as_packets_says_the_same_in_the_same_streams(file: str) -> None:
+def test_a_written_transcript_has_the_same_messages_and_streams(file: str) -> None:
     original = by_stream(list(messages(captures.packets(file), keep_payload=True)))
     assert original
     assert by_stream(said(transcript(file))) == original
 
 
 class Course(NamedTuple):
-    """How a connection went that carried data: which direction its SYN and its first FIN or RST are of."""
+    """For a connection with data: the directions of its SYN and of its first FIN or RST."""
 
     opened: bytes | None
     ended: bytes | None
@@ -62,7 +62,7 @@ class Course(NamedTuple):
 
 
 def courses(packets: Sequence[Packet]) -> Counter[Course]:
-    """Of each connection; worked out from flags alone."""
+    """Derived for each connection from the TCP flags alone."""
     flows = Flows(packets)
     found: dict[int, Course] = {}
     used = set()
@@ -80,19 +80,19 @@ def courses(packets: Sequence[Packet]) -> Counter[Course]:
 
 
 @pytest.mark.parametrize("file", [S1, S4, S9, "s2-cowsql-0.22.1.pcap", "lo-cowsql-0.22.1.pcap"] if EVERY else [S4])
-def test_connections_open_and_end_as_they_did(file: str) -> None:
+def test_connections_open_and_close_as_in_the_original(file: str) -> None:
     written = transcript(file).packets()
     assert courses(written) == courses(captures.packets(file))
     assert not captures.run(written).diagnostics
 
 
 @pytest.mark.parametrize("file", [S1, S5, "s4-ipv6-cowsql-0.22.1.pcap"] if EVERY else [S1])
-def test_messages_are_complete_at_the_times_at_which_they_were(file: str) -> None:
+def test_messages_keep_their_completion_times(file: str) -> None:
     times = sorted(message.place.time_ns for message in messages(captures.packets(file)))
     assert sorted(message.place.time_ns for message in said(transcript(file))) == times
 
 
-def test_ports_can_be_used_again() -> None:
+def test_ports_can_be_reused() -> None:
     talk = Transcript()
     client, server = Endpoint("10.0.0.1", 40000), Endpoint("10.0.0.2", 9001)
     handshake = wire.encode_handshake("raft", 1, "10.0.0.1:9001")
@@ -105,7 +105,7 @@ def test_ports_can_be_used_again() -> None:
     assert found == [(0, len(handshake)), (1, len(handshake))]
 
 
-def test_a_connection_begun_before_the_capture_stays_so() -> None:
+def test_a_preexisting_connection_stays_preexisting() -> None:
     talk = transcript("s1-mid-cowsql-0.22.1.mid.pcap", 1)
     midway = [channel for channel in talk.channels if channel.opened_ns is None]
     assert midway
@@ -123,7 +123,7 @@ def test_segments_are_acknowledged_and_no_longer_than_an_mtu() -> None:
 
 @pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark is not installed")
 @pytest.mark.parametrize("file", [S1, "s2-cowsql-0.22.1.pcap", "s4-ipv6-cowsql-0.22.1.pcap"] if EVERY else [S1])
-def test_tshark_finds_nothing_amiss_in_the_connections(file: str, tmp_path: Path) -> None:
+def test_tshark_finds_no_anomalies_in_the_connections(file: str, tmp_path: Path) -> None:
     path = tmp_path / "written.pcap"
     transcript(file).write(path)
     asked = ["tshark", "-r", str(path), "-Y", "tcp.analysis.flags or not tcp"]
@@ -139,7 +139,7 @@ def test_reading_what_was_written_gives_the_same_transcript() -> None:
 
 
 def test_unused_bytes_of_handshakes_are_kept() -> None:
-    """canonical/raft writes stale memory behind the address; the bytes are compared with a plain reassembly."""
+    """canonical/raft leaves uninitialized memory after the address. The bytes are compared with a plain reassembly."""
     streams = captures.client_streams(S1)
     openings = [opening.data for opening in transcript(S1).openings]
     assert all(any(stream.data.startswith(opening) for stream in streams) for opening in openings)
@@ -147,7 +147,7 @@ def test_unused_bytes_of_handshakes_are_kept() -> None:
 
 
 def test_servers_are_known_by_their_ids() -> None:
-    """Server K of these runs has the host 10.77.77.K; on loopback, behind forwarders and with names there is none."""
+    """Server K of these runs has the host 10.77.77.K, except on loopback, behind proxies and with host names."""
     for utterance in transcript(S1).utterances:
         assert utterance.channel.client.host == f"10.77.77.{utterance.sender}"
         assert utterance.channel.server.host == f"10.77.77.{utterance.receiver}"
@@ -158,7 +158,7 @@ def test_servers_are_known_by_their_ids() -> None:
 
 
 def the_message(talk: Transcript, utterance: Utterance) -> Message:
-    """What is said now by the frame that completes an utterance."""
+    """The message now found in the frame that completes an utterance."""
     frame = talk.frame(utterance)
     return next(m for m in said(talk) if m.place.frame == frame and m.name == utterance.name)
 
@@ -228,7 +228,7 @@ def test_entries_are_replaced_with_their_payload() -> None:
 
 
 def test_unused_bytes_of_entries_are_kept() -> None:
-    """Three bytes after the type of each entry are stale memory of the sender."""
+    """The three bytes after each entry's type are uninitialized memory of the sender."""
     talk = transcript(S1)
     stale = [each for each in talk.all("AppendEntries") if any(any(entry.unused) for entry in each.entries)]
     assert stale
@@ -250,7 +250,7 @@ def test_configuration_and_snapshot_are_replaced() -> None:
     assert not said(talk)[-1].partial
 
 
-def test_an_inserted_message_is_on_the_connection_right_behind_the_other() -> None:
+def test_an_inserted_message_directly_follows_the_other_on_its_connection() -> None:
     talk = transcript(S5)
     timeout = talk.find("TimeoutNow")
     target, leader = timeout.receiver, timeout.sender
@@ -271,7 +271,7 @@ def test_an_inserted_message_is_on_the_connection_right_behind_the_other() -> No
     assert the_message(talk, later).place.time_ns == timeout.time_ns + 5 * MILLISECOND
 
 
-def test_a_message_can_go_the_wrong_way() -> None:
+def test_a_message_can_be_sent_in_the_wrong_direction() -> None:
     talk = transcript(S1)
     one = talk.find("AppendEntries")
     assert one.sender is not None
@@ -284,7 +284,7 @@ def test_a_message_can_go_the_wrong_way() -> None:
     assert (message.stream.source, message.stream.destination) == (one.channel.server, one.channel.client)
 
 
-def test_no_message_is_inserted_where_no_connection_is() -> None:
+def test_inserting_a_message_requires_a_connection() -> None:
     talk = transcript(S1)
     first = talk.messages[0]
     with pytest.raises(LookupError):
@@ -325,7 +325,7 @@ def test_a_handshake_is_changed() -> None:
     assert (3, "dqlite") in {(h.id, h.kind) for h in handshakes if h}
 
 
-def test_what_is_not_there_is_not_found() -> None:
+def test_a_missing_message_is_not_found() -> None:
     talk = transcript(S1)
     with pytest.raises(LookupError, match="0 messages TimeoutNow"):
         talk.find("TimeoutNow")
@@ -334,7 +334,7 @@ def test_what_is_not_there_is_not_found() -> None:
     assert talk.all("AppendEntries", sender=3, after=everything[0]) == everything[1:]
 
 
-def test_changes_do_not_reach_other_transcripts_of_the_capture() -> None:
+def test_changes_do_not_affect_other_transcripts_of_the_capture() -> None:
     talk = transcript(S1)
     before = talk.messages[0].data
     talk.messages[0].set(term=99)
@@ -345,7 +345,7 @@ def test_changes_do_not_reach_other_transcripts_of_the_capture() -> None:
     assert len(other.channels) == 4
 
 
-def test_a_written_file_is_read_as_the_packets_are(tmp_path: Path) -> None:
+def test_a_written_file_reads_like_its_packets(tmp_path: Path) -> None:
     talk = transcript(S1)
     talk.write(tmp_path / "written.pcap")
     assert captures.contents(messages(tmp_path / "written.pcap")) == captures.contents(messages(talk.packets()))

@@ -1,6 +1,6 @@
-"""The clusters that tests run: what befalls them, and that nothing of them is left.
+"""The test clusters: fault injection works, and clean-up leaves nothing behind.
 
-That their servers log what packets show is tested beside `live` (`tests/support/rig/live_truth.py`).
+That their logs agree with their packets is tested together with `live` (`tests/support/rig/live_truth.py`).
 """
 
 from __future__ import annotations
@@ -38,9 +38,9 @@ if TYPE_CHECKING:
 pytestmark = [needs_clusters(), thorough]
 
 SLACK_NS = 50_000_000
-"""What was under way when servers were parted has come by then, and no election is over."""
+"""By then the messages in flight at the partition have arrived, and no election has finished."""
 OURS = f"raft-{os.getpid()}-"
-"""How the namespaces of this process's networks begin."""
+"""The name prefix of this process's network namespaces."""
 
 
 # What befalls clusters
@@ -49,7 +49,7 @@ WAYS = ["bridge", "link", *(["drop"] if has_iptables() else [])]
 
 
 @pytest.mark.parametrize("way", [*WAYS, "switch"])
-def test_parted_leader_is_heard_of_no_more(way: str) -> None:
+def test_a_partitioned_leader_reaches_nobody(way: str) -> None:
     with Cluster(switched=way == "switch") as cluster:
         old = cluster.start(3)
         cluster.apply(5)
@@ -70,7 +70,7 @@ def test_parted_leader_is_heard_of_no_more(way: str) -> None:
         assert len({cluster.state(id_)["digest"] for id_ in (1, 2, 3)}) == 1
 
 
-def test_group_that_is_parted_goes_on_among_itself() -> None:
+def test_a_partitioned_group_continues_internally() -> None:
     with Cluster() as cluster:
         leader = cluster.start(5)
         friend = leader % 5 + 1
@@ -84,7 +84,7 @@ def test_group_that_is_parted_goes_on_among_itself() -> None:
 
 
 def heard(cluster: Cluster, id_: int, since_ns: int) -> set[int]:
-    """Those whose messages a server received from then on."""
+    """The servers from which a server received messages after that time."""
     return {record["peer"] for record in cluster.log(id_, "received") if record["t"] > since_ns}
 
 
@@ -123,7 +123,7 @@ def test_host_behind_a_router_can_vanish() -> None:
                 two.recv(100)
 
 
-def test_slow_disk_delays_the_answer_to_entries() -> None:
+def test_slow_disk_delays_the_response_to_entries() -> None:
     with Cluster(election_ms=1000) as cluster:
         leader = cluster.start(2)
         cluster.slow_disk(3 - leader, 200)
@@ -181,7 +181,7 @@ def test_load_is_applied_everywhere_in_the_same_order() -> None:
         assert cluster.log(leader, "snapshot_taken")
 
 
-def test_server_says_why_it_cannot_do_something() -> None:
+def test_server_reports_why_a_command_fails() -> None:
     with Cluster() as cluster:
         leader = cluster.start(2)
         other = 3 - leader
@@ -195,7 +195,7 @@ def test_server_says_why_it_cannot_do_something() -> None:
         assert (done["to"], done["ok"]) == (7, False)
 
 
-def test_server_that_does_not_start_says_why() -> None:
+def test_server_reports_why_it_does_not_start() -> None:
     with Cluster() as cluster, pytest.raises(ServerError, match=r"exit code 1.*--bootstrap"):
         cluster.spawn(1, bootstrap="nonsense")
 
@@ -204,13 +204,13 @@ def test_server_that_does_not_start_says_why() -> None:
 
 
 class Passed(NamedTuple):
-    """Numbered datagrams from host 1 to host 2, at the switch's two ports, and what it says of them."""
+    """Numbered datagrams from host 1 to host 2, as captured at both ports of the switch, with its counters."""
 
     taken: list[tuple[int, int]]
     """Number and time in nanoseconds."""
     given: list[tuple[int, int]]
     back: list[tuple[int, int]]
-    """Those from host 2 to host 1, which the switch was told nothing of."""
+    """The datagrams from host 2 to host 1, for which the switch has no impairment."""
     counts: dict[str, int]
 
     @property
@@ -219,7 +219,7 @@ class Passed(NamedTuple):
 
 
 def pass_through(folder: Path, seed: int = 1, datagrams: int = 200, **rule: float) -> Passed:
-    """Send datagrams through a switch, one behind the other without a pause, in both directions."""
+    """Send datagrams through a switch back to back, in both directions."""
     with Network(switched=True, seed=seed) as network:
         network.add(1)
         network.add(2)
@@ -239,7 +239,7 @@ def pass_through(folder: Path, seed: int = 1, datagrams: int = 200, **rule: floa
 
 
 def settled(network: Network, before: dict[str, int], datagrams: int) -> dict[str, int] | None:
-    """The switch's counts, when it has no datagram left."""
+    """The switch's counters, once it has drained."""
     assert network.switch is not None
     counts = network.switch.statistics(1, 2)
     done = counts["forwarded"] + counts["lost"] - before["forwarded"] - before["lost"]
@@ -282,7 +282,7 @@ def test_switch_forwards_everything_in_order(tmp_path: Path) -> None:
     assert passed.counts == {"taken": 200, "forwarded": 200, "lost": 0, "delayed": 0, "reordered": 0}
 
 
-def test_switch_loses_what_it_was_told_to_in_one_direction(tmp_path: Path) -> None:
+def test_switch_drops_the_configured_share_in_one_direction(tmp_path: Path) -> None:
     passed = pass_through(tmp_path, loss=0.3)
     assert len(passed.taken) == 200
     assert passed.numbers == sorted(passed.numbers)
@@ -291,7 +291,7 @@ def test_switch_loses_what_it_was_told_to_in_one_direction(tmp_path: Path) -> No
     assert len(passed.back) == 200
 
 
-def test_same_seed_has_the_same_packets_lost(tmp_path: Path) -> None:
+def test_the_same_seed_drops_the_same_packets(tmp_path: Path) -> None:
     found = []
     for number, seed in enumerate((5, 5, 6)):
         folder = tmp_path / str(number)
@@ -308,7 +308,7 @@ def test_switch_delays_each_packet(tmp_path: Path) -> None:
     assert passed.counts["delayed"] == 200
 
 
-def test_switch_lets_packets_be_overtaken_by_the_next_one(tmp_path: Path) -> None:
+def test_switch_reorders_adjacent_packets(tmp_path: Path) -> None:
     passed = pass_through(tmp_path, reorder=0.2)
     assert sorted(passed.numbers) == list(range(200))
     overtaken = [b for a, b in zip(passed.numbers, passed.numbers[1:], strict=False) if b < a]
@@ -322,7 +322,7 @@ def test_jitter_reorders_and_loses_nothing(tmp_path: Path) -> None:
     assert sorted(passed.numbers) == list(range(200)) != passed.numbers
 
 
-def test_cluster_works_behind_a_bad_switch(tmp_path: Path) -> None:
+def test_cluster_works_behind_a_lossy_switch(tmp_path: Path) -> None:
     path = tmp_path / "port.pcap"
     with Cluster(switched=True, election_ms=1000, seed=3) as cluster:
         switch = cluster.network.switch
@@ -347,7 +347,7 @@ def test_cluster_works_behind_a_bad_switch(tmp_path: Path) -> None:
 
 
 def test_rows_are_on_all_dqlite_nodes() -> None:
-    """Also on one that was killed and comes back to a snapshot; a new leader takes them."""
+    """That includes a node that was killed and recovers from a snapshot. A new leader accepts the writes."""
     with DqliteCluster(latency_ms=40, threshold=20, trailing=20) as cluster:
         cluster.start(3)
         cluster.execute("CREATE TABLE numbers (n INTEGER, name TEXT)")
@@ -404,7 +404,7 @@ def test_capture_has_all_of_a_burst(tmp_path: Path) -> None:
     assert [number for number, _ in numbered(path)[1]] == list(range(3000))
 
 
-def test_capture_says_why_it_cannot_begin(tmp_path: Path) -> None:
+def test_capture_reports_why_it_cannot_start(tmp_path: Path) -> None:
     with Network() as network, pytest.raises(OSError, match=r"tcpdump on nowhere: .*nowhere"):
         network.capture(tmp_path / "none.pcap", "nowhere").__enter__()
 
@@ -425,7 +425,7 @@ def test_capture_that_misses_packets_is_an_error(tmp_path: Path, monkeypatch: py
 
 
 def descriptors() -> set[str]:
-    """What this process has open, pipes and sockets by their numbers."""
+    """The open files of this process, with pipes and sockets by number."""
     found = set()
     for link in Path("/proc/self/fd").iterdir():
         with suppress(OSError):
@@ -434,7 +434,7 @@ def descriptors() -> set[str]:
 
 
 def left(pids: Iterable[int]) -> list[int]:
-    """The processes of these that are there."""
+    """Those of the given processes that still exist."""
     return [pid for pid in pids if Path(f"/proc/{pid}").exists()]
 
 

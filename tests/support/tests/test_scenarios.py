@@ -1,4 +1,4 @@
-"""Scenarios written as text: the packets say exactly what the lines say, and mistakes are told with their line."""
+"""Text scenarios produce exactly the packets that their lines describe, and errors name their line."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ def between(message: Message) -> tuple[int, int]:
     return sender, receiver
 
 
-def test_a_vote_goes_to_each_server_that_is_named() -> None:
+def test_a_vote_goes_to_each_named_server() -> None:
     text = "at 1.5s 1 -> 2,3 RequestVote term=2 last=5/1 disrupt\nat 1501ms 2,3 -> 1 RequestVoteResult term=2 granted"
     votes = said(scenario(HEAD + text))
     assert [between(message) for message in votes] == [(1, 2), (1, 3), (2, 1), (3, 1)]
@@ -52,7 +52,7 @@ def test_a_vote_goes_to_each_server_that_is_named() -> None:
     assert votes[2].fields == {"term": 2, "vote_granted": True, "pre_vote": False}
 
 
-def test_entries_are_those_that_are_written() -> None:
+def test_entries_match_the_scenario() -> None:
     entries = 'command:"x, (y",command@1:24*2,barrier,change@2(1 voter, 2 standby 3 spare),command'
     message = only(f"at 0ms 1 -> 2 AppendEntries term=3 prev=5/1 commit=4 entries={entries}  # a comment (")
     assert message.fields == {
@@ -89,7 +89,7 @@ def test_results_and_transfers_have_their_fields() -> None:
     assert (other.fields["candidate_id"], other.fields["pre_vote"]) == (3, True)
 
 
-def test_messages_and_handshakes_are_those_of_the_release() -> None:
+def test_messages_and_handshakes_match_the_release() -> None:
     """Header lengths of the wire table: 16-byte vote results before v0.11.3, version byte 2 since cowsql v0.20.0."""
     lines = "at 0ms 1 -> 2 RequestVoteResult term=2 granted\nat 1ms 2 -> 1 RequestVoteResult term=2 granted"
     old, new = said(scenario(f"cluster 1 2 release canonical-0.9.16\nserver 2 release cowsql-main\n{lines}"))
@@ -109,7 +109,7 @@ def test_a_line_can_be_repeated_in_time() -> None:
     assert times == [10, 10, 110, 110, 210, 210, 310, 310]
 
 
-def test_connections_end_and_are_opened_again() -> None:
+def test_connections_end_and_reopen() -> None:
     lines = """
     at 0ms 1,2 -> 3 AppendEntries term=1 prev=1/1
     at 0ms 3 -> 1 AppendEntriesResult term=1 last=1
@@ -129,13 +129,13 @@ def test_connections_end_and_are_opened_again() -> None:
     assert kinds == {("closed", 1), ("reset", 2), ("closed", 4), ("reset", 4)}
 
 
-def test_silence_lets_the_capture_go_on() -> None:
+def test_silence_extends_the_capture() -> None:
     one = scenario(HEAD + "at 0ms 1 -> 2 AppendEntries term=1 prev=1/1\nat 9s silence")
     assert one.packets[-1].time_ns == START + 9000 * MILLISECOND
     assert len(said(one)) == 1
 
 
-def test_a_capture_can_begin_behind_the_handshakes() -> None:
+def test_a_capture_can_start_after_the_handshakes() -> None:
     one = scenario(HEAD.strip() + " midway\nat 0ms..500ms every 100ms 1 -> 2 AppendEntries term=1 prev=1/1")
     assert {(message.offset, message.stream.handshake) for message in said(one)} == {(None, None)}
 
@@ -205,13 +205,13 @@ MISTAKES = {
 
 
 @pytest.mark.parametrize("line", MISTAKES)
-def test_a_mistake_is_told_with_its_line(line: str) -> None:
+def test_an_error_names_its_line(line: str) -> None:
     with pytest.raises(ScenarioError) as error:
         scenario(f"{HEAD}\n# the third line:\n{line}\n", "mistake.txt")
     assert str(error.value).startswith(f"mistake.txt:4: {MISTAKES[line]}")
 
 
-def test_a_name_stands_for_one_line() -> None:
+def test_a_name_refers_to_one_line() -> None:
     line = "at 0ms 1 -> 2 TimeoutNow term=1 as it\n"
     with pytest.raises(ScenarioError, match="scenario:3: 'it' cannot be a name"):
         scenario(HEAD + line + line)
@@ -221,7 +221,7 @@ def test_a_name_stands_for_one_line() -> None:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_the_scenarios_of_files_are_whole(name: str) -> None:
+def test_the_scenario_files_are_complete(name: str) -> None:
     """Every message arrives, on connections that are opened before they are used; every expectation has its frame."""
     one = load(name)
     result = captures.run(one.packets)
@@ -245,12 +245,12 @@ LEADERS = {
 
 
 @pytest.mark.parametrize("name", LEADERS)
-def test_those_lead_that_the_scenario_is_about(name: str) -> None:
+def test_the_intended_servers_lead(name: str) -> None:
     (cluster,) = analyze(load(name).packets).clusters
     assert [(one.term, one.leader) for one in cluster.leaders] == LEADERS[name]
 
 
-def test_the_healthy_cluster_does_all_that_there_is() -> None:
+def test_the_healthy_scenario_uses_every_feature() -> None:
     (cluster,) = analyze(load("healthy").packets).clusters
     assert [(s.leader, s.follower, s.last_index) for s in cluster.snapshots] == [(2, 4, 8)]
     assert [(t.leader, t.target) for t in cluster.transfers] == [(1, 2)]
