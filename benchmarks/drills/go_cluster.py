@@ -10,7 +10,7 @@ from benchmarks.drills.cluster import Answer, Write
 from tests.support.rig.build import built_go
 from tests.support.rig.go_dqlite import CERTIFICATE
 from tests.support.rig.rig import PORT, Rig
-from tests.support.rig.servers import Server
+from tests.support.rig.servers import Server, ServerError
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -80,7 +80,10 @@ class GoDrillCluster(Rig[_Node]):
 
     def _last_members(self) -> list[dict]:
         """The latest list that member 1 got; a poll that timed out has none."""
-        return next(poll["members"] for poll in reversed(self.log(1, "poll")) if poll["members"])
+        members = next((poll["members"] for poll in reversed(self.log(1, "poll")) if poll["members"]), None)
+        if members is None:
+            raise ServerError("member 1 has not received a member list")
+        return members
 
     def identities(self) -> dict[int, tuple[int, str | None]]:
         members = self._last_members()
