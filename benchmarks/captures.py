@@ -1,10 +1,10 @@
-"""Make the captures of the benchmarks, byte for byte the same every time.
+"""Generate the benchmark captures, deterministically.
 
     python benchmarks/captures.py [--scale N] DIRECTORY [NAME...]
 
-Most captures are classic pcap with microseconds, Ethernet and IPv4: a leader, server 1, and two followers, each pair
-with one connection per direction from its SYN on. What each capture holds is printed as a line of JSON, so that a
-benchmark can say how many of the messages were found. No capture is ever in memory as a whole.
+Most captures are classic pcap with microseconds, Ethernet and IPv4: leader 1 and two followers, each pair with one
+connection per direction from its SYN on. The contents of each capture are printed as a line of JSON, so that a
+benchmark can check how many messages were found. Captures are streamed, and never held in memory.
 """
 
 from __future__ import annotations
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 _BEGIN = 1_700_000_000
 _STEP_MICROS = 50
 _CALM_MICROS = 12_500
-"""Between packets of a cluster that is not busy: each follower is sent something every 100 ms."""
+"""Time between packets of an idle cluster: each follower is sent something every 100 ms."""
 _ETHERNET = 1
 _RECORD = struct.Struct("<IIII")
 _OPENING = 20
-"""Packets at the begin of a capture that nothing happens to."""
+"""Packets at the start of a capture that are never disturbed."""
 _MEGABYTE = 1024 * 1024
 
 
@@ -54,9 +54,9 @@ class Made(NamedTuple):
 
 
 def appends(total: int, segment: int, acknowledged: int) -> Packets:
-    """AppendEntries of 4 to 64 KiB, `total` bytes in all, cut into segments, and their results.
+    """AppendEntries of 4 to 64 KiB, `total` bytes in all, split into segments, and their results.
 
-    Every so many segments, `acknowledged`, the receiver acknowledges them.
+    The receiver sends an ACK after every `acknowledged` segments.
     """
     sizes = random.Random(7)
     content = sizes.randbytes(64 * 1024)
@@ -110,7 +110,7 @@ def messy(packets: Packets) -> Packets:
 
 
 def _write(path: Path, packets: Packets, step: int = _STEP_MICROS) -> Made:
-    """`step` is how many microseconds one packet comes after the other."""
+    """`step` is the time between packets in microseconds."""
     return _write_timed(path, _timed(packets, step))
 
 
@@ -204,9 +204,9 @@ CAPTURES: dict[str, Callable[[Path, float], Made]] = {
     "process-days": lambda path, scale: _write_process(path, shapes.days(scale / 3)),
     **{name: partial(_write_hostile, kind) for name, kind in hostile.KINDS.items()},
 }
-"""Each capture by name; at scale 3 `small` and `appends` have 300,000 packets.
+"""The captures by name. At scale 3, `small` and `appends` have 300,000 packets.
 
-`few` is the same at every scale: what is slow can be measured there.
+`few` has the same size at every scale, so that slow readers can be measured on it.
 """
 
 

@@ -1,4 +1,4 @@
-"""Decode every message of a capture, header fields included, and print how many were whole: what is timed."""
+"""The timed program: decode every message of a capture, with its fields, and print how many were complete."""
 
 import sys
 

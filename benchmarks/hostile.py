@@ -1,4 +1,4 @@
-"""Hostile traffic beside a working cluster, which a reader must get through with bounded memory."""
+"""Hostile traffic beside a working cluster, which a reader must process in bounded memory."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 _STRANGER = 9
 """The server that the hostile traffic claims to be."""
 _SEGMENTS = 25_000
-"""Segments of each stream that never get completed."""
+"""Segments per stream that are never completed."""
 
 
 class Hostile(NamedTuple):
@@ -24,13 +24,13 @@ class Hostile(NamedTuple):
 
     summary: str
     packets: Callable[[float], Packets]
-    """What it sends at a scale."""
+    """Its packets at a given scale."""
     amount: int
-    """How many packets that are at scale 1, about."""
+    """The approximate number of packets at scale 1."""
 
 
 def half_open(scale: float) -> Packets:
-    """A thousand connections per scale that are never established or never say a whole handshake."""
+    """A thousand connections per unit of scale that are never established, or never finish their handshake."""
     opening = handshake(_STRANGER)
     for number in range(int(1000 * scale)):
         flow = Flow(bytes((10, 1, number >> 8 & 255, number & 255)), host_of(LEADER), 20_000 + number % 40_000, number)
@@ -42,10 +42,10 @@ def half_open(scale: float) -> Packets:
 
 
 def never_ending(scale: float) -> Packets:
-    """A hundred thousand segments per scale, of which each stands behind a hole that nobody fills.
+    """100,000 segments per unit of scale, each after a gap that is never filled.
 
-    There are four streams per scale, all at once, of three kinds: full segments behind one hole; tiny ones with a hole
-    before each; and small ones that come last first.
+    There are four concurrent streams per unit of scale, of three kinds: full segments after one gap, tiny ones with a
+    gap before each, and small ones in reverse order.
     """
     block = random.Random(3).randbytes(MSS)
     flows = []
@@ -85,7 +85,7 @@ KINDS = {
 
 
 def working_cluster(scale: float) -> Packets:
-    """The cluster that goes on working meanwhile."""
+    """The cluster that keeps working meanwhile."""
     return small_messages(int(10_000 * scale))
 
 

@@ -1,12 +1,12 @@
-"""Measure `raft-dissect live` under load: what it takes, what it misses, and how late it is.
+"""Measure `raft-dissect live` under load: its cost, its drops and its latency.
 
     python benchmarks/live.py [--rates] [--load] [--cluster] [--processes] [--calls] [--days] [--seconds N]
-        [--rate N|max ...] [--ours LABEL=PYTHON]...
+                              [--rate N|max ...] [--ours LABEL=PYTHON]...
 
-There are six parts, of which all are run unless some are named: the rate at which packets begin to be dropped; a
-long load at one rate; a real cluster whose leader applies entries as fast as it can; what it costs a server to be read
-from inside, and each system call; and days of capture time in fast motion. It takes root, Linux, gcc and iproute2, and
-the clusters what `tests/support/rig` needs. What is sent is sent in network namespaces of its own.
+All six parts run unless some are named: the rate at which drops begin; a long load at one rate; a real cluster whose
+leader applies entries as fast as it can; the cost of `--process` for a server; its cost per system call; and days of
+capture time in fast motion. It requires root, Linux, gcc and iproute2, and for clusters what `tests/support/rig` needs.
+All traffic stays in private network namespaces.
 """
 
 from __future__ import annotations
@@ -40,9 +40,9 @@ if TYPE_CHECKING:
 _PARTS = ("rates", "load", "cluster", "processes", "calls", "days")
 _MTU = 1500
 _FIRST_RATE = 10_000
-"""Messages a second with which the search for the rate at which drops begin begins."""
+"""The initial rate, in messages per second, of the search for the rate at which drops begin."""
 _HEARTBEATS = 40
-"""Messages a second of three servers that have nothing else to say."""
+"""Messages per second of three idle servers."""
 _IDLE_SECONDS = 60
 _HALVINGS = 2
 _LATE_SECONDS = 2.0
@@ -52,7 +52,7 @@ Row = tuple["Ours", str, "Run"]
 
 
 class _Bench:
-    """One run of the benchmarks, as its options say."""
+    """One run of the benchmarks, configured by its options."""
 
     def __init__(self, options: argparse.Namespace, forms: Sequence[Ours], directory: Path) -> None:
         self._options = options
@@ -89,7 +89,7 @@ class _Bench:
         return f"{seconds:g} seconds each.\n\n{_runs(rows)}"
 
     def processes(self) -> str:
-        """Rows written through a server that is read from inside."""
+        """Rows written through a server that is traced with `--process`."""
         options = self._options
         return "\n".join(
             _cost(form, list(statements(form, options.pairs, options.pair_seconds, options.statements)))
@@ -97,7 +97,7 @@ class _Bench:
         )
 
     def calls(self) -> str:
-        """System calls of a process that is read from inside, and of others."""
+        """System calls of a traced process, and of other processes."""
         head = ("form", "ns of a system call", "beside a process that is followed", "in such a process")
         return table(head, ((form.label, *(f"{ns:,.0f}" for ns in calls(form))) for form in self._forms))
 
@@ -120,7 +120,7 @@ class _Bench:
             if not _kept_up(run):
                 lost = rate
             elif run.sent < 0.95 * rate * run.seconds:
-                return  # the sender can do no more
+                return  # the sender is saturated
             else:
                 kept, rate = rate, rate * 2
         for _ in range(_HALVINGS):
@@ -141,7 +141,7 @@ class _Bench:
 
 
 def _kept_up(run: Run) -> bool:
-    """Whether nothing was missed, nor late."""
+    """Whether nothing was dropped or late."""
     return not run.dropped and run.reported == run.sent and not run.late and run.drained < _LATE_SECONDS
 
 
@@ -263,7 +263,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _command(options: argparse.Namespace, part: str) -> str:
-    """The command that makes one part again."""
+    """The command that reproduces one part."""
     words = ["python", "benchmarks/live.py", f"--{part}"]
     if part == "rates":
         words += ["--step", f"{options.step:g}"]

@@ -1,8 +1,8 @@
-"""Let the loop of live capture go through days of capture time, and print what it takes: a JSON object each few hours.
+"""Run the live loop through days of capture time, and print its resource use as a JSON object every few hours.
 
     python benchmarks/live_days.py DAYS
 
-The cluster is that of `tests/support/build/days.py`, in which there is an election each minute.
+The cluster is that of `tests/support/build/days.py`, which has an election every minute.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ _BEATS_A_MINUTE = 600
 
 
 class _Watcher(View):
-    """Says at each of some equal parts of the time what has been taken so far."""
+    """Prints the resources used so far, at regular intervals of capture time."""
 
     def __init__(self, beats: int) -> None:
         self._part = beats

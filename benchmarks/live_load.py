@@ -1,4 +1,4 @@
-"""Let `raft-dissect live` capture what is sent on the loopback device of a namespace, and say what it took."""
+"""Run `raft-dissect live` on generated loopback traffic in a namespace, and measure its resource use."""
 
 from __future__ import annotations
 
@@ -30,9 +30,9 @@ if TYPE_CHECKING:
 
 PORT = 9001
 HOSTS = ("10.9.0.1", "10.9.0.2", "10.9.0.3")
-"""Of the servers, the leader first; not of the loopback network, on which servers are not known by their hosts."""
+"""The servers' hosts, the leader first. They avoid 127.0.0.0/8, where hosts do not identify servers."""
 PROBE_SECONDS = 5
-"""Between two connections that are opened anew: when the line about one comes says how late the analysis is."""
+"""Interval between probe connections. The delay of each one's event shows how far the analysis lags."""
 _LAYOUT = "c-0.18.0"
 _SAMPLE_SECONDS = 0.5
 _TICKS = os.sysconf("SC_CLK_TCK")
@@ -43,50 +43,50 @@ _ONE, _OTHER = 0x1122334455667788, 0x2122334455667788
 
 
 class Kind(NamedTuple):
-    """What is sent."""
+    """A kind of load."""
 
     name: str
     data: int
     """Bytes of the entry in each AppendEntries."""
     batch: int
-    """Messages in a row that go into one write, as leaders send them that do not wait for answers."""
+    """Consecutive messages per write, as a pipelining leader sends them."""
 
 
 KINDS = {kind.name: kind for kind in (Kind("small", 8, 1), Kind("mtu", 1368, 1), Kind("batched", 8, 16))}
 
 
 class Sample(NamedTuple):
-    """The process at a time."""
+    """One sample of the process's resource use."""
 
     seconds: float
     """Since the load began."""
     cpu: float
     """Seconds of user and system time since then."""
     resident: int
-    """Bytes, with the ring that belongs to the kernel."""
+    """Resident bytes, including the kernel's ring."""
     own: int
-    """Bytes of memory that is not the ring, nor the program."""
+    """Resident bytes, excluding the ring and the program's code."""
 
 
 class Run(NamedTuple):
-    """What came of one load."""
+    """The result of one load."""
 
     rate: float
-    """Messages a second that were asked for; 0 for as many as the sender can."""
+    """The requested rate in messages per second; 0 for the sender's maximum."""
     sent: int
     """Messages."""
     bytes: int
-    """Of messages; of a real cluster, of packets."""
+    """Bytes of messages, or of packets for a real cluster."""
     seconds: float
     reported: int
     """Messages in the summary."""
     packets: int
-    """In the summary."""
+    """Packets in the summary."""
     received: int
     """Packets that the kernel put into the ring."""
     dropped: int
     told: tuple[float, ...]
-    """Seconds from the packets of each opened connection to the line about it."""
+    """Seconds from the packets of each probe connection to its event."""
     late: int
     """Lines that say that the analysis is behind."""
     drained: float
@@ -94,30 +94,30 @@ class Run(NamedTuple):
     gaps: int
     samples: tuple[Sample, ...]
     load: float
-    """The load average of the machine before."""
+    """The machine's load average before the run."""
 
     @property
     def share(self) -> float:
-        """Of one core, while the load lasted."""
+        """CPU use during the load, as a share of one core."""
         return self.samples[-1].cpu / self.samples[-1].seconds
 
     def own(self, quarter: int) -> int:
-        """The mean of the own memory in a quarter of the time, 0 to 3."""
+        """The mean of `Sample.own` during one quarter of the time, 0 to 3."""
         end = self.samples[-1].seconds
         found = [one.own for one in self.samples if quarter <= 4 * one.seconds / end <= quarter + 1]
         return sum(found) // len(found)
 
     @property
     def peak(self) -> int:
-        """The most memory, with the ring."""
+        """Peak memory, including the ring."""
         return max(one.resident for one in self.samples)
 
 
 class Live:
-    """A `raft-dissect live --json` that runs in a namespace: its lines, and what it takes."""
+    """A `raft-dissect live --json` in a namespace: its lines, and its resource use."""
 
     def __init__(self, form: Ours, command: Sequence[str], *options: str) -> None:
-        """`command` goes before it so that it runs in the namespace."""
+        """`command` is a prefix that runs it in the namespace."""
         self.records: list[tuple[float, dict[str, Any]]] = []
         """The lines with the times at which they came, in seconds since the epoch."""
         self._process = subprocess.Popen(
@@ -130,7 +130,7 @@ class Live:
         self._reader.start()
         if "--process" not in options:
             self._wait_for_ring()
-        self._wait_until_idle()  # it has begun
+        self._wait_until_idle()  # until it has started
         self._begun = time.monotonic()
         self._cpu = 0.0
         self._samples: list[Sample] = []
@@ -144,7 +144,7 @@ class Live:
         self._sampler.start()
 
     def end(self) -> tuple[tuple[Sample, ...], float]:
-        """The load is over: give the samples, and seconds until all of it was analyzed."""
+        """End the load. Return the samples, and the seconds until everything was analyzed."""
         self._stopped.set()
         self._sampler.join()
         if self._process.poll() is not None:
@@ -153,7 +153,7 @@ class Live:
         return samples, self._wait_until_idle()
 
     def finish(self) -> dict[str, Any]:
-        """End it, and give its summary."""
+        """Stop it, and return its summary."""
         self._process.send_signal(signal.SIGINT)
         try:
             code = self._process.wait(_PATIENCE)
@@ -166,7 +166,7 @@ class Live:
         return self.records[-1][1]
 
     def kill(self) -> None:
-        """End it whatever it does."""
+        """Kill it."""
         self._process.kill()
         self._process.wait()
         self._reader.join()
@@ -178,7 +178,7 @@ class Live:
         return (int(fields[11]) + int(fields[12])) / _TICKS
 
     def _wait_until_idle(self) -> float:
-        """Give the seconds until it had nothing left to do."""
+        """Wait until it is idle, and return the seconds that this took."""
         begun = time.monotonic()
         before = self.cpu()
         while time.monotonic() - begun < _PATIENCE:
@@ -208,7 +208,7 @@ class Live:
         table_of_sockets = Path(f"/proc/{self._process.pid}/net/packet")
         deadline = time.monotonic() + _PATIENCE
         while time.monotonic() < deadline and self._process.poll() is None:
-            # What is bound to a device has its number there. Before it is in its namespace, it sees other sockets.
+            # A bound socket lists its device's index. Until the process enters its namespace, it sees other sockets.
             rows = [row.split() for row in table_of_sockets.read_text().splitlines()[1:]]
             if any(int(row[4]) for row in rows) and b"raft_dissect" in self._command_line():
                 return
@@ -227,10 +227,10 @@ def _fields(status: str) -> Iterator[tuple[str, str]]:
 
 
 class Sender:
-    """The program that sends, compiled."""
+    """The compiled load generator."""
 
     def __init__(self, directory: Path) -> None:
-        """It is made in this directory; raises SystemExit when it cannot be compiled."""
+        """Build it in `directory`. Raises SystemExit if it cannot be compiled."""
         self._directory = directory
         self._program = directory / "live_sender"
         source = HERE / "live_sender.c"
@@ -241,7 +241,7 @@ class Sender:
 
     @contextmanager
     def sending(self, kind: Kind, rate: float, seconds: float, command: Sequence[str]) -> Iterator[dict[str, Any]]:
-        """Send, and give what was sent; the connections stay open for as long as the `with` block lasts."""
+        """Send the load, and yield its totals. The connections stay open during the `with` block."""
         templates = self._directory / kind.name
         templates.write_bytes(_templates(kind.data))
         arguments = [str(templates), str(rate), str(seconds), str(kind.batch), str(PROBE_SECONDS), HOSTS[0]]
@@ -259,7 +259,7 @@ class Sender:
 
 
 def _templates(size: int) -> bytes:
-    """What the sender puts its numbers into: see live_sender.c."""
+    """The message templates that the sender fills in. See live_sender.c."""
     fields = {"term": 2, "prev_log_index": _ONE, "prev_log_term": 2, "leader_commit": _OTHER}
     entries = [(2, table.COMMAND, b"c" * size)]
     append = wire.encode_message(table.APPEND_ENTRIES, fields, layout=_LAYOUT, entries=entries)
@@ -273,7 +273,7 @@ def _templates(size: int) -> bytes:
 
 
 def load(form: Ours, sender: Sender, kind: Kind, rate: float, seconds: float, command: Sequence[str]) -> Run:
-    """Send so much for so long while a form of ours captures it; `command` goes before what runs in the namespace."""
+    """Send a load while one of our builds captures it. `command` is the prefix for the namespace."""
     before = os.getloadavg()[0]
     live = Live(form, command, "-i", "lo", "--port", str(PORT))
     try:
@@ -287,7 +287,7 @@ def load(form: Ours, sender: Sender, kind: Kind, rate: float, seconds: float, co
 
 
 def real(form: Ours, seconds: float) -> Run:
-    """Let a cluster of libraft apply entries as fast as it can while a form of ours captures it on its bridge."""
+    """Saturate a libraft cluster while one of our builds captures on its bridge."""
     before = os.getloadavg()[0]
     with Cluster() as cluster:
         live = Live(form, cluster.network.command(0), "-i", BRIDGE)

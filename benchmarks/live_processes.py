@@ -1,4 +1,4 @@
-"""Say what `raft-dissect live --process` costs a server that it reads, and everything that runs beside it."""
+"""Measure the overhead of `raft-dissect live --process` on a traced server and on other processes."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
     from readers import Ours
 
 _MEMORY = "/dev/shm"
-"""Where the servers keep their data: a disk would add what changes from one minute to the next."""
+"""The servers keep their data in memory, because disk latency varies from minute to minute."""
 _WARM_UP_SECONDS = 5
-"""Before each run: `live` keeps the first messages of a cluster, which takes longer than what comes after them."""
+"""Warm-up before each run: `live` stores the first messages of a cluster, which is slower than later ones."""
 _CALLS, _REPEATS, _ROUNDS = 100, 10_000, 5
 
 
 class Work(NamedTuple):
-    """What a client did for some seconds."""
+    """A client's performance over some seconds."""
 
     rate: float
     """Statements a second."""
@@ -36,7 +36,7 @@ class Work(NamedTuple):
     late_ns: float
     """The 99th percentile."""
     share: float
-    """Of one core, what `live` took meanwhile."""
+    """CPU use of `live` meanwhile, as a share of one core."""
 
 
 class Calls(NamedTuple):
@@ -44,13 +44,13 @@ class Calls(NamedTuple):
 
     without: float
     beside: float
-    """While another process is followed."""
+    """While another process is traced."""
     followed: float
 
 
 def statements(form: Ours, pairs: int, seconds: int, rate: int) -> Iterator[tuple[Work, Work]]:
-    """Write rows through the leader of three nodes, without and with a `live` that follows it, in turn."""
-    built_go("go_node.go")  # which is kept with the other programs
+    """Write rows through the leader of three nodes, alternately without and with a `live` that traces it."""
+    built_go("go_node.go")  # cached with the other programs
     with _in_memory(), GoCluster(traced=False) as cluster:
         cluster.start()
         leader = cluster.servers[cluster.wait_for_leader()]
@@ -68,7 +68,7 @@ def statements(form: Ours, pairs: int, seconds: int, rate: int) -> Iterator[tupl
                 return work(live)
 
         for number in range(pairs):
-            if number % 2:  # whatever grows slower with the time must not do so in one half of the pairs
+            if number % 2:  # alternate the order, so that a gradual slowdown affects both halves equally
                 with_live = followed()
                 yield work(), with_live
             else:
@@ -76,7 +76,7 @@ def statements(form: Ours, pairs: int, seconds: int, rate: int) -> Iterator[tupl
 
 
 def calls(form: Ours) -> Calls:
-    """Call the kernel in this process, while nobody, another process or this one is followed."""
+    """Time a system call while no process, another process, or this one is traced."""
     rounds = []
     for _ in range(_ROUNDS):
         without = _fastest()
@@ -103,7 +103,7 @@ def _following(form: Ours, process: int) -> Iterator[Live]:
 
 @contextmanager
 def _in_memory() -> Iterator[None]:
-    """Let temporary folders be in memory."""
+    """Put temporary folders in memory."""
     before, tempfile.tempdir = tempfile.tempdir, _MEMORY
     try:
         yield

@@ -1,8 +1,8 @@
-"""Measure what a look of `events` and `live` costs while elections are remembered, and print a table of it.
+"""Measure the polling cost of `events` and `live` as elections accumulate, and print a table.
 
     python benchmarks/looks.py ELECTIONS...
 
-There is an election each 100 ms, and a look as often.
+There is one election and one poll every 100 ms.
 """
 
 from __future__ import annotations
@@ -20,11 +20,11 @@ from raft_dissect.events.watch import BEAT_NS
 from tests.support.build.storms import storm
 
 _LAST = 100
-"""Looks that are measured."""
+"""Number of polls that are measured."""
 
 
 def look_seconds(elections: int) -> float:
-    """CPU seconds of one of the last looks."""
+    """CPU seconds of one of the last polls."""
     dissection, clusters = Dissection(storm(elections).packets()), Clusters(Analysis)
     watch = Watch(clusters)
     looks = []

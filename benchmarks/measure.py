@@ -1,4 +1,4 @@
-"""Run readers on a capture as whole processes, and say what they took and what they found."""
+"""Run readers on a capture as separate processes, and measure their cost and their results."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Capture(NamedTuple):
-    """A capture that was made."""
+    """A generated capture."""
 
     name: str
     scale: float
@@ -41,21 +41,21 @@ class Measure(NamedTuple):
     cpu: float
     """Seconds of user and system time, of the process and those that it waited for."""
     peak: int
-    """Most bytes of memory of one process."""
+    """Peak memory of a single process, in bytes."""
     found: int | None
-    """Whole messages, if it tells them."""
+    """Number of complete messages, if the reader reports it."""
     finished: bool = True
-    """Whether it came to its end before its time was up."""
+    """Whether it finished within its time limit."""
 
 
 Measures = dict[str, Measure]
-"""By the name that a table calls the reader."""
+"""By the reader's name in the tables."""
 
 
 def make(name: str, scale: float, directory: Path) -> Capture:
-    """Make a capture.
+    """Generate a capture.
 
-    That is done by another process: what a child takes at most is never said to be less than what its parent took.
+    This runs in another process, because a child's reported peak memory is never less than its parent's.
     """
     command = [sys.executable, str(HERE / "captures.py"), "--scale", str(scale), str(directory), name]
     made = json.loads(subprocess.run(command, capture_output=True, text=True, check=True).stdout)
@@ -63,9 +63,9 @@ def make(name: str, scale: float, directory: Path) -> Capture:
 
 
 def measure(readers: Iterable[Reader], capture: Capture, rounds: int, patience: int) -> Measures:
-    """Run every reader once a round, one after the other; the round in which a reader took the least time counts.
+    """Run every reader once per round, in turn, and keep each reader's fastest round.
 
-    A reader that needs more seconds of CPU time than `patience` is stopped, and not run again.
+    A reader that needs more than `patience` CPU seconds is stopped, and not run again.
     """
     best: Measures = {}
     for _ in range(rounds):

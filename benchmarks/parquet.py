@@ -19,7 +19,7 @@ from typing import NamedTuple
 from measure import make
 
 _SCALES = {"small": 20.0, "days": 4.35}
-"""At which each capture has a million messages."""
+"""The scale at which each capture has a million messages."""
 _TINY = Path(__file__).resolve().parents[1] / "pcaps" / "s1-canon-0.18.1.pcap"
 _COUNT = "import sys, pyarrow.parquet as pq; print(pq.read_metadata(sys.argv[1]).num_rows)"
 
@@ -30,7 +30,7 @@ class Cost(NamedTuple):
 
 
 def cost(rounds: int, folder: Path, *arguments: object) -> Cost:
-    """The least CPU time of several runs of Python, and the most memory."""
+    """The lowest CPU time of several runs of Python, and the peak memory."""
     usages = []
     for _ in range(rounds):
         process = subprocess.Popen([sys.executable, *map(str, arguments)], stdout=subprocess.DEVNULL, cwd=folder)

@@ -38,7 +38,7 @@ def _record(size: int, kind: int = _APPLICATION_DATA) -> bytes:
 
 
 def _sealed(size: int) -> bytes:
-    """The records of TLS 1.3 for so many bytes of clear text."""
+    """The TLS 1.3 records for `size` bytes of plaintext."""
     return b"".join(_record(min(size - start, _LARGEST_RECORD) + _AEAD) for start in range(0, size, _LARGEST_RECORD))
 
 

@@ -1,4 +1,4 @@
-"""The programs that are measured: ours in each form that is installed, and others that read the same captures."""
+"""The programs that are measured: each installed build of ours, and other readers of the same captures."""
 
 from __future__ import annotations
 
@@ -25,18 +25,18 @@ _OPTIONS = {"audit": ("--fail-on", "never")}
 
 
 class Ours(NamedTuple):
-    """raft_dissect as one interpreter has it."""
+    """raft_dissect as installed for one interpreter."""
 
     label: str
     python: str
     checkout: bool
-    """Whether the interpreter finds it here, and not where it is installed."""
+    """Whether the interpreter imports it from this checkout instead of its installation."""
     compiled: bool
 
 
 def environment(form: Ours | None) -> dict[str, str]:
-    """The environment in which a form of ours is found, or where None is given this checkout."""
-    # A Python that may keep no bytecode, or writes line by line, is not what users have.
+    """The environment in which a build of ours is imported; this checkout if `form` is None."""
+    # Users have neither disabled bytecode nor unbuffered output, so drop such settings.
     kept = {name: value for name, value in os.environ.items() if not name.startswith("PYTHON")}
     return {**kept, "PYTHONPATH": str(HERE.parent)} if form is None or form.checkout else kept
 
@@ -47,11 +47,11 @@ class Reader(NamedTuple):
     name: str
     command: Callable[[Path], list[str]]
     found: Callable[[Path], int | None]
-    """How many whole messages its output has, if it tells them."""
+    """Counts the complete messages in its output, if that reports them."""
     needs: str = ""
     """A program, or a module if it begins with `import `."""
     ours: Ours | None = None
-    """Which of our forms it is."""
+    """The build of ours that it uses, if any."""
 
     @property
     def installed(self) -> bool:
@@ -62,12 +62,12 @@ class Reader(NamedTuple):
 
 
 def ours_of(argument: str) -> Ours:
-    """The form of ours that `LABEL=PYTHON` names; LABEL alone is this interpreter and this checkout.
+    """The build that `LABEL=PYTHON` names. LABEL alone means this interpreter and this checkout.
 
-    Raises ValueError when it does not run.
+    Raises ValueError if it does not run.
     """
     label, _, python = argument.partition("=")
-    # Readers run in another folder; links are left alone, for they make a virtual environment what it is.
+    # Readers run in another folder. Symlinks are not resolved, because they define a virtual environment.
     path = os.path.abspath(python) if os.sep in python else python
     form = Ours(label, path or sys.executable, not path, False)
     try:
@@ -94,7 +94,7 @@ def _nothing(_: Path) -> None:
 
 
 def _fields(output: Path) -> int:
-    """Tshark's lines: several messages of one frame stand in one line, with commas."""
+    """Count the messages in tshark's output, which has one line per frame, with commas between messages."""
     with output.open() as lines:
         return sum(line.split("\t")[2].count(",") + 1 for line in lines)
 
@@ -105,7 +105,7 @@ def _json(output: Path) -> int:
 
 
 def ours(forms: Sequence[Ours]) -> list[Reader]:
-    """Our commands, in each form."""
+    """Our commands, in each build."""
     return [our_command(form, command) for form in forms for command in COMMANDS]
 
 
@@ -124,7 +124,7 @@ def _count(form: Ours, path: Path) -> list[str]:
 
 
 def loops(forms: Sequence[Ours]) -> list[Reader]:
-    """A program of three lines that goes through all messages, in each form."""
+    """A three-line program that iterates over all messages, in each build."""
     return [Reader("in Python", partial(_count, form), _number, ours=form) for form in forms]
 
 
@@ -137,7 +137,7 @@ _FIELD_OPTIONS = [word for field in _FIELDS for word in ("-e", field)]
 
 
 def baseline() -> Reader:
-    """What everything is compared with."""
+    """The reader that everything is compared with."""
     return Reader(
         TSHARK, lambda path: ["tshark", "-r", str(path), *_LUA, "-T", "fields", *_FIELD_OPTIONS], _fields, "tshark"
     )
@@ -162,10 +162,10 @@ def others() -> list[Reader]:
 
 
 def our_name(what: str, label: str) -> str:
-    """What a table calls a reader of ours: what it does, and the form's label."""
+    """The table name of one of our readers: its command, and the build's label."""
     return f"raft_dissect {what}, {label}"
 
 
 def name_of(reader: Reader) -> str:
-    """What a table calls a reader."""
+    """The table name of a reader."""
     return reader.name if reader.ours is None else our_name(reader.name, reader.ours.label)

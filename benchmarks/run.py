@@ -1,10 +1,10 @@
-"""Measure raft_dissect beside other readers of captures, on the same files, as whole processes.
+"""Compare raft_dissect with other capture readers, on the same files, as whole processes.
 
     python benchmarks/run.py [--captures] [--readers] [--scale N] [--ours LABEL=PYTHON]... [CAPTURE...]
 
-There are two parts, of which both are run unless one is named: our commands on captures of every kind, each beside one
-that is a third as large; and other readers on a small one. Every reader runs once a round, the readers alternating; the
-least CPU time (user and system) of a reader's rounds counts. A reader that is not installed is left out.
+Both parts run unless one is named: our commands on every kind of capture, each also at a third of the size; and other
+readers on a small capture. The readers alternate, once per round, and each one's lowest CPU time (user and system)
+counts. Readers that are not installed are skipped.
 """
 
 from __future__ import annotations
@@ -38,7 +38,7 @@ _FEW = "few"
 
 
 class _Bench:
-    """One run of the benchmarks, as its options say."""
+    """One run of the benchmarks, configured by its options."""
 
     def __init__(self, options: argparse.Namespace, forms: Sequence[Ours], directory: Path) -> None:
         self._options = options
@@ -95,7 +95,7 @@ def _parser() -> argparse.ArgumentParser:
 
 
 def _command(options: argparse.Namespace, part: str) -> str:
-    """The command that makes one part again; an interpreter outside the checkout is not anybody else's."""
+    """The command that reproduces one part, without the paths of interpreters outside the checkout."""
     words = ["python", "benchmarks/run.py", f"--{part}", "--scale", f"{options.scale:g}"]
     words += ["--rounds", str(options.rounds), "--patience", str(options.patience)]
     for argument in options.ours:
@@ -113,7 +113,7 @@ def _first_line(*command: str) -> str:
 
 
 def machine(forms: Sequence[Ours]) -> str:
-    """What the numbers were measured on."""
+    """Describe the machine."""
     cpu = platform.processor() or platform.machine()
     information = Path("/proc/cpuinfo")
     if information.exists():
@@ -127,7 +127,7 @@ def machine(forms: Sequence[Ours]) -> str:
 
 
 def write(part: str, text: str) -> None:
-    """Put a part of the page where its markers are."""
+    """Write a part of the page between its markers."""
     begin, end = f"<!-- benchmark: {part} -->\n", "<!-- end -->"
     before, found, after = PAGE.read_text().partition(begin)
     if not found or end not in after:

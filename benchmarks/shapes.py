@@ -1,4 +1,4 @@
-"""Captures of clusters as they are in real life: at the pace of heartbeats, for days, and ill."""
+"""Captures of realistic clusters: paced by heartbeats, lasting for days, and with faults."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ _FIRST_PORT, _PORTS = 20_000, 40_000
 
 
 class _Peers:
-    """Servers of which each may lead; they connect when they have something to say."""
+    """Servers that can each become leader, and that connect on demand."""
 
     def __init__(self, servers: int = 3) -> None:
         self.servers = range(1, servers + 1)
@@ -38,7 +38,7 @@ class _Peers:
         """Type and data of the entries that are sent."""
 
     def say(self, sender: int, receiver: int, kind: int, fields: dict[str, int], entries: int = 0) -> Timed:
-        """One message, the next thing 20 microseconds later; AppendEntries may have entries."""
+        """Send one message, and advance the time by 20 microseconds."""
         flow = self._flows.get((sender, receiver))
         if flow is None:
             port = _FIRST_PORT + self._opened % _PORTS
@@ -55,7 +55,7 @@ class _Peers:
         self.now += 20
 
     def beat(self, entries: int = 0) -> Timed:
-        """The leader sends everybody the next entries, or a heartbeat, and they answer."""
+        """The leader sends every follower the next entries or a heartbeat, and they respond."""
         before = {"prev_log_index": self._index, "prev_log_term": self._last_term, "leader_commit": self._index}
         others = [server for server in self.servers if server != self._leader]
         for follower in others:
@@ -67,7 +67,7 @@ class _Peers:
             yield from self.say(follower, self._leader, table.APPEND_ENTRIES_RESULT, result)
 
     def elect(self, candidate: int) -> Timed:
-        """A server asks everybody for a vote, gets it, and leads."""
+        """A server requests votes from all others, wins, and leads."""
         self._term += 1
         self._leader = candidate
         others = [server for server in self.servers if server != candidate]
@@ -130,7 +130,7 @@ def flaps(count: int) -> Timed:
 
 
 def roles(count: int) -> Timed:
-    """The third server is demoted and promoted again and again, once a second."""
+    """The third server is demoted and promoted repeatedly, once a second."""
     peers = _Peers()
     yield from peers.elect(1)
     for number in range(count):
@@ -143,7 +143,7 @@ def roles(count: int) -> Timed:
 
 
 def entries(each: int) -> Timed:
-    """Twenty messages to each follower, with so many entries in each."""
+    """Twenty messages to each follower, with `each` entries per message."""
     peers = _Peers()
     yield from peers.elect(1)
     for _ in range(20):
@@ -152,7 +152,7 @@ def entries(each: int) -> Timed:
 
 
 def servers(count: int) -> Timed:
-    """So many voters, of which each leads once."""
+    """A cluster of `count` voters, each of which leads once."""
     peers = _Peers(count)
     for server in peers.servers:
         yield from peers.elect(server)

@@ -1,4 +1,4 @@
-"""What was measured, as tables in Markdown."""
+"""Format the measurements as Markdown tables."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 
 class Measured(NamedTuple):
-    """What every reader took for a capture, and ours for a smaller one of the same kind."""
+    """Every reader's cost for a capture, and ours for a smaller one of the same kind."""
 
     capture: Capture
     measures: Measures
@@ -37,12 +37,12 @@ def _seconds(measure: Measure) -> str:
 
 
 def _ratio(base: Measure, measure: Measure) -> str:
-    """How many times less time than the baseline's; at least so many when that was stopped."""
+    """The speedup over the baseline; a lower bound if the baseline was stopped."""
     return f"{'' if base.finished else '> '}{base.cpu / measure.cpu:.1f}" if measure.finished else "-"
 
 
 def of_captures(measured: Sequence[Measured], form: Ours) -> str:
-    """What the commands took for each capture, in one form of ours, and how that grows."""
+    """The cost of our commands for each capture in one build, and how it scales."""
     rows = []
     for one in measured:
         base, ours = one.measures[TSHARK], [one.measures[our_name(command, form.label)] for command in COMMANDS]
@@ -61,18 +61,18 @@ def of_captures(measured: Sequence[Measured], form: Ours) -> str:
 
 
 def _beside(base: Measure, measure: Measure) -> str:
-    """What a command took, and how many times less that is than the baseline."""
+    """A command's cost, and its speedup over the baseline."""
     return f"{_seconds(measure)} ({_ratio(base, measure)} x)" if measure.finished else _seconds(measure)
 
 
 def _growth(one: Measured, name: str) -> float:
-    """By how much a byte of the larger capture takes longer than one of the smaller."""
+    """The time per byte of the larger capture, relative to the smaller."""
     larger, smaller = one.measures[name], one.before[name]
     return (larger.cpu / one.capture.size) / (smaller.cpu / one.smaller.size)
 
 
 def of_readers(capture: Capture, measures: Measures) -> str:
-    """What every reader took for one capture, and how many of the messages it found whole."""
+    """Every reader's cost for one capture, and the number of complete messages that it found."""
     base = measures[TSHARK]
     rows = [
         (

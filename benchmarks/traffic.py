@@ -1,4 +1,4 @@
-"""The packets that captures of benchmarks are made of: Ethernet, IPv4 and TCP around a small cluster's messages."""
+"""Building blocks of the benchmark captures: a small cluster's messages in Ethernet, IPv4 and TCP."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class Flow:
         return self.packet(b"", SYN)
 
     def syn_ack(self) -> bytes:
-        """The receiver's answer to it."""
+        """The receiver's SYN-ACK."""
         return tcp_packet(*self._back, 0, self._sequence, SYN_ACK, b"")
 
     def packet(self, data: bytes, flags: int = PUSH_ACK) -> bytes:
@@ -58,7 +58,7 @@ class Flow:
         return tcp_packet(*self._out, sequence, 1, flags, data)
 
     def at(self, offset: int, data: bytes) -> bytes:
-        """A packet whose bytes stand this far behind the next ones of the stream, which stay the next ones."""
+        """A packet `offset` bytes ahead of the stream's position, which does not advance."""
         return tcp_packet(*self._out, (self._sequence + offset) & 0xFFFFFFFF, 1, PUSH_ACK, data)
 
     def acknowledgement(self) -> bytes:
@@ -69,14 +69,14 @@ class Flow:
 def tcp_packet(ends: bytes, source: int, destination: int, sequence: int, ack: int, flags: int, data: bytes) -> bytes:
     """One packet; `ends` are the source and destination address."""
     ethernet = b"\x02\0\0\0\0" + ends[7:8] + b"\x02\0\0\0\0" + ends[3:4] + b"\x08\0"
-    # A length of 0 is what a segment has that the network card will cut.
+    # With segmentation offload, the length field is 0.
     length = 40 + len(data) if len(data) < 65_000 else 0
     ip = _IP.pack(0x45, 0, length, 0, 0x4000, 64, 6, 0, ends[:4], ends[4:])
     return ethernet + ip + _TCP.pack(source, destination, sequence, ack, 0x50, flags, 65535, 0, 0) + data
 
 
 class Cluster:
-    """What a leader, server 1, and two followers say to each other."""
+    """The traffic between leader 1 and two followers."""
 
     def __init__(self) -> None:
         pairs = [(LEADER, f) for f in FOLLOWERS] + [(f, LEADER) for f in FOLLOWERS]
@@ -87,10 +87,10 @@ class Cluster:
             for number, (sender, receiver) in enumerate(pairs)
         }
         self.index = 1
-        """Of the last entry of the leader's log."""
+        """The leader's last log index."""
 
     def opening(self) -> Packets:
-        """The begin of all connections, up to their handshakes."""
+        """The start of all connections, up to their handshakes."""
         for (sender, _), flow in self.flows.items():
             yield flow.syn(), 0
             yield flow.packet(handshake(sender)), 0
@@ -114,14 +114,14 @@ def handshake(server: int) -> bytes:
 
 
 def snapshot(index: int, block: bytes, size: int, segment: int) -> Iterator[bytes]:
-    """The segments of an InstallSnapshot message whose payload is the block over and over, up to `size` bytes."""
+    """The segments of an InstallSnapshot whose payload repeats `block` up to `size` bytes."""
     servers = [wire.ConfigurationServer(id_, f"10.0.0.{id_}:{PORT}", table.VOTER) for id_ in (LEADER, *FOLLOWERS)]
     fields = {"term": TERM, "last_index": index, "last_term": TERM, "conf_index": 1}
     empty, short = (
         wire.encode_message(table.INSTALL_SNAPSHOT, fields, layout=LAYOUT, configuration=servers, data=data)
         for data in (b"", b"x")
     )
-    # The payload is never in memory as a whole; the word that says its size is the one in which these two differ.
+    # The payload is never built in memory. Its size field is the word in which these two messages differ.
     word = next(at for at, (one, other) in enumerate(zip(empty, short, strict=False)) if one != other)
     head = empty[:word] + struct.pack("<Q", size) + empty[word + 8 :]
     block += block[:segment]

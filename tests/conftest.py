@@ -1,4 +1,4 @@
-"""What holds for every test: what runs when, on which worker, and that nothing may be skipped in CI."""
+"""Suite-wide settings: test selection, distribution over workers, and no skips in CI."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ settings.load_profile("every" if EVERY else "sample")
 
 
 def pytest_configure() -> None:
-    """Give the programs that tests start what they have where people start them.
+    """Give subprocesses a normal environment.
 
-    A shell that runs the suite in the background has them ignore SIGINT. Without bytecode each would compile itself
-    again, which takes longer than most of what it does. An internal error shows its traceback.
+    A shell that runs the suite in the background makes them ignore SIGINT. Without cached bytecode, each would spend
+    most of its time compiling. Internal errors show their traceback.
     """
     os.environ["RAFT_DISSECT_TRACEBACK"] = "1"
     os.environ.pop("PYTHONDONTWRITEBYTECODE", None)
@@ -36,17 +36,17 @@ def pytest_configure() -> None:
 
 @pytest.fixture(scope="session")
 def browser() -> Iterator[Browser]:
-    """It takes seconds to start, so all tests have the same."""
+    """One browser for all tests, because it takes seconds to start."""
     opened = Browser()
     yield opened
     opened.close()
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
-    """Leave out thorough tests unless everything is tried, and let one worker run all tests of a capture.
+    """Deselect thorough tests unless every variant is requested, and group the tests of a capture on one worker.
 
-    So each capture is read and analysed once: what was found is kept (`tests/support/captures.py`). Those of the
-    browser are on one worker for the same reason.
+    Each capture is then read and analysed once, and cached by `tests/support/captures.py`. Browser tests share a worker
+    for the same reason.
     """
     if not EVERY:
         config.hook.pytest_deselected(items=[item for item in items if item.get_closest_marker("thorough")])
@@ -65,7 +65,7 @@ def _run_of(item: pytest.Item) -> str | None:
 
 
 def pytest_collection_finish() -> None:
-    """Leave the tests themselves out where Python looks for cycles: there are many, and they stay."""
+    """Exclude the collected tests from garbage collection: there are many, and they are never freed."""
     gc.freeze()
 
 

@@ -1,4 +1,4 @@
-"""Read every packet with dpkt, down to TCP, and print how many there are; it knows neither streams nor messages."""
+"""Parse every packet down to TCP with dpkt, and print their number. dpkt knows neither streams nor messages."""
 
 import sys
 from pathlib import Path

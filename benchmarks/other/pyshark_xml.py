@@ -1,4 +1,4 @@
-"""Count the messages that pyshark finds with the baseline's Lua dissector; in XML mode, the only one that has all."""
+"""Count the messages that pyshark finds with the baseline's Lua dissector. Only XML mode returns them all."""
 
 import sys
 from pathlib import Path

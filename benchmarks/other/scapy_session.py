@@ -14,7 +14,7 @@ count = 0
 
 
 def take(packet: Packet) -> None:
-    """Count the messages of one packet, which may follow one another."""
+    """Count the chained messages of one packet."""
     global count
     layer = packet.getlayer(RaftMessage)
     while layer:

@@ -1,10 +1,10 @@
-"""Random stories of real clusters, each held against what `raft-dissect live` tells of it: a long run, no test.
+"""Soak test: compare `raft-dissect live` with the logs of real clusters under random faults.
 
     python -m tests.soak.events --minutes N --seed S
 
-Each story has a seed of its own, S, S + 1 ...: `--minutes 0` plays that of S alone. The seed decides what befalls a
-cluster; when its servers answer is their own affair. Where `live` told anything but what the servers logged and TCP
-did, the difference is printed, and the capture, the lines and the logs are kept.
+The stories use the seeds S, S + 1 and so on; `--minutes 0` plays only S. A seed determines the faults, but not the
+servers' timing. If `live` disagrees with the servers' logs or with TCP, the difference is printed, and the capture, the
+output and the logs are kept.
 """
 
 from __future__ import annotations
@@ -36,17 +36,17 @@ if TYPE_CHECKING:
 
 HOSTS = range(1, 7)
 STRANGER = 7
-"""A host on which no server is."""
+"""A host without a server."""
 PORTS = (PORT, 9100, 9200)
 ROLES = ("voter", "voter", "standby", "spare")
 SECONDS = 25
-"""How long things befall a cluster."""
+"""Duration of the faults in one story."""
 FAILURES = (ServerError, DqliteError, OSError)
-"""What a cluster may answer that is in no state to do what it is told; a TimeoutError is an OSError."""
+"""Errors of a cluster that cannot carry out a command. TimeoutError is an OSError."""
 
 
 class Story:
-    """What befalls a cluster, as chance has it."""
+    """A random sequence of faults and operations on a cluster."""
 
     def __init__(self, cluster: Any, chances: random.Random) -> None:
         self._cluster = cluster
@@ -60,7 +60,7 @@ class Story:
         self._cluster.start(self._chances.randint(3, 5))
 
     def play(self) -> None:
-        """Let one thing after the other happen."""
+        """Run random steps, one after the other."""
         steps = [self.kill, self.stop, self.pause, self.restart, self.restart, self.part, self.cut, self.heal]
         steps += [self.transfer, self.add, self.assign, self.remove, self.move, self.work, self.work, self.rest]
         steps += [self.disturb] * 2 * (self._cluster.network.switch is not None)
@@ -71,7 +71,7 @@ class Story:
             time.sleep(self._chances.choice((0, 0.05, 0.3, 1, 2)))
 
     def end(self) -> None:
-        """Let everybody reach everybody again, and then end all of them, so that nothing stays open."""
+        """Heal the network and then stop all servers, so that no condition stays open."""
         self.heal()
         self.restart()
         self.rest()
@@ -79,7 +79,7 @@ class Story:
             self._cluster.kill(id_)
         time.sleep(2)  # some things are proven by silence
 
-    # What can happen
+    # The possible steps
 
     def kill(self) -> None:
         self._cluster.kill(self._victim())
@@ -124,7 +124,7 @@ class Story:
         self._cluster.remove(self._chances.choice(list(self._cluster.servers)))
 
     def move(self) -> None:
-        """A server gets another port, which the others learn, or do not."""
+        """Move a server to another port, which the others may or may not learn."""
         victim, port = self._victim(), self._chances.choice(PORTS)
         self._cluster.kill(victim)
         if self._is_dqlite:
@@ -135,7 +135,7 @@ class Story:
         self._cluster.add(victim)
 
     def work(self) -> None:
-        """Entries: many at once, or for a while."""
+        """Apply entries, in one burst or for a while."""
         if self._is_dqlite:
             self._cluster.execute("CREATE TABLE IF NOT EXISTS numbers (n INTEGER)")
             for _ in range(self._chances.choice((1, 30))):
@@ -146,13 +146,13 @@ class Story:
             self._cluster.load(self._chances.choice((10, 200)), self._chances.choice((64, 2000)))
 
     def rest(self) -> None:
-        """No load, and time in which nothing happens."""
+        """Stop the load, and wait."""
         if not self._is_dqlite:
             self._cluster.load_off()
         time.sleep(2)
 
     def do(self, step: Callable[[], None]) -> None:
-        """Do one thing, as far as the cluster can."""
+        """Run one step, ignoring failures of the cluster."""
         begun = time.time_ns()
         outcome = ""
         try:
@@ -162,7 +162,7 @@ class Story:
         self.steps.append((begun, step.__name__ + outcome))
 
     def _victim(self) -> int:
-        """A server that runs: often the leader."""
+        """Choose a running server, often the leader."""
         running = self._cluster.running()
         if not running:
             raise ServerError("nobody runs")
@@ -178,11 +178,11 @@ class Story:
 
 
 DISTURBANCES = ((0.02, 0.1), (0.002, 0.05), (0.004, 0.02), (0.02, 0.1))
-"""Little and much of loss, delay, jitter and reordering, as `Switch` has them."""
+"""Low and high values of loss, delay, jitter and reordering for `Switch`."""
 
 
 def cluster_of(chances: random.Random) -> Any:
-    """A cluster of some kind."""
+    """Create a cluster of a random kind."""
     switched = chances.random() < 0.5
     trailing = chances.choice((10, 100))
     common: dict[str, Any] = {
@@ -203,7 +203,7 @@ def cluster_of(chances: random.Random) -> Any:
 
 
 def play(seed: int) -> bool:
-    """Play one story, and say whether it was told as it was."""
+    """Play one story, and return whether `live` reported it correctly."""
     chances = random.Random(seed)
     with shared_folder() as folder, cluster_of(chances) as cluster:
         for host in (*HOSTS, STRANGER):
@@ -227,7 +227,7 @@ def play(seed: int) -> bool:
                 found.append(repr(error))
             knock(cluster)
             seen = watched(cluster, live, file, 2 * SECOND if is_midway else SECOND)
-        # What became of an attempt to connect has the time of the attempt, and losses may lie between the two.
+        # The outcome of a connection attempt has the time of the attempt, and losses may lie between the two.
         attempts = ("connection_opened", "connection_refused")
         seen = seen._replace(too_late=[late for late in seen.too_late if late[1]["event"] not in attempts])
         if any(source["dropped"] for source in seen.lines[-1]["sources"]):
@@ -241,14 +241,14 @@ def play(seed: int) -> bool:
 
 
 def knock(cluster: Any) -> None:
-    """Have a last packet in the capture, so that the file knows of the silence before it as well."""
+    """Send one last packet, so that the file also proves the silence before it."""
     with cluster.network.socket(STRANGER, socket.AF_INET, socket.SOCK_STREAM) as knocking, suppress(OSError):
         knocking.settimeout(1)
         knocking.connect((cluster.network.ip(1), 1))
 
 
 def keep(seed: int, seen: Watched, story: Story, live: Live, found: Iterable[str]) -> None:
-    """Keep what is needed to look into a difference, and print where."""
+    """Keep the files that are needed to investigate a difference, and print their location."""
     folder = Path(tempfile.mkdtemp(prefix=f"raft-soak-{seed}-"))
     shutil.copy(seen.file, folder)
     (folder / "told.json").write_text("".join(f"{told.text}\n" for told in live.told))

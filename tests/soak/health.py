@@ -1,10 +1,10 @@
-"""Lasting faults of real clusters, and what `health` says of each, held against what the servers say: no test.
+"""Soak test: compare `health` with the servers' own state, for lasting faults in real clusters.
 
     python -m tests.soak.health --minutes N --seed S
 
-Each story has a seed of its own, S, S + 1 ...: `--minutes 0` plays that of S alone. `health` gets the capture up to
-each time of rest, once from its beginning and once from some seconds before. Where it says anything else than the
-servers, that is printed, and the capture is kept.
+The stories use the seeds S, S + 1 and so on; `--minutes 0` plays only S. At each quiet point, `health` reads the
+capture once from its start and once for only the last seconds. If it disagrees with the servers, the difference is
+printed and the capture is kept.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ _NETWORK = bytes((10, 77, 0))
 
 
 class Rest(NamedTuple):
-    """What the servers said while nothing happened."""
+    """The servers' own state at a quiet point."""
 
     time_ns: int
     leader: int | None
@@ -44,7 +44,7 @@ class Rest(NamedTuple):
 
 
 def fault(cluster: Cluster, chances: random.Random) -> str:
-    """Let one thing happen that lasts, and say what."""
+    """Inject one lasting fault, and return its description."""
     hosts, running = list(cluster.servers), cluster.running()
     what = chances.choice(("kill", "kill", "pause", "part", "part", "cut", "restart", "heal", "transfer"))
     some = chances.sample(hosts, chances.randint(1, len(hosts) // 2))
@@ -71,7 +71,7 @@ def fault(cluster: Cluster, chances: random.Random) -> str:
 
 
 def rest(cluster: Cluster) -> Rest | None:
-    """Wait until all has shown; None if something still changes."""
+    """Wait until the cluster has settled; None if it is still changing."""
 
     def states() -> dict[int, tuple[Any, ...]]:
         found = ((id_, cluster.state(id_)) for id_ in cluster.running())
@@ -93,9 +93,9 @@ def number(name: int | str) -> int:
 
 
 def is_right(truth: Rest, said: dict[str, Any], around: set[int], *, is_whole: bool) -> bool:
-    """Whether `health` says what is so; of a part of the capture it may know less.
+    """Whether `health` is correct. For a partial capture it may know less.
 
-    `around` are the servers from or to which there are packets.
+    `around` are the servers that send or receive any packet.
     """
     leader = None if said["leader"] is None else number(said["leader"])
     up = [number(name) for name in said["up"] or ()]
@@ -109,14 +109,14 @@ def is_right(truth: Rest, said: dict[str, Any], around: set[int], *, is_whole: b
 
 
 def wrong(packets: Sequence[Packet], truth: Rest, since_ns: int, folder: Path) -> str:
-    """What `health` says of the packets from one time to that of the rest, if that is not so."""
+    """Return the output of `health` for the packets from `since_ns` to the quiet point, if it is wrong."""
     part = [one for one in packets if since_ns <= one.time_ns <= truth.time_ns]
     if not part:
         return ""
     around = {host[3] for one in part for host in (one.data[26:30], one.data[30:34]) if host[:3] == _NETWORK}
     (said,) = run("health", "--json", str(write(folder / "part.pcap", part))).records
     if "clusters" in said and since_ns:
-        return ""  # servers that do not speak to each other all this time seem to be several clusters
+        return ""  # servers that exchange nothing in this time look like several clusters
     if "clusters" not in said and is_right(truth, said, around, is_whole=not since_ns):
         return ""
     kept = Path(tempfile.mkdtemp(prefix="raft-health-")) / "part.pcap"
@@ -125,7 +125,7 @@ def wrong(packets: Sequence[Packet], truth: Rest, since_ns: int, folder: Path) -
 
 
 def play(seed: int) -> bool:
-    """Play one story, and say whether `health` was right at each rest."""
+    """Play one story, and return whether `health` was right at each quiet point."""
     chances = random.Random(seed)
     servers, options = chances.choice((3, 5, 5)), {"pre_vote": chances.random() < 0.7}
     steps, rests = [], []

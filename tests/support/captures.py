@@ -26,9 +26,9 @@ RUNS = sorted((path.name.removesuffix(".truth.json") for path in PCAPS.glob("*.t
 FILES = sorted(path.name for path in PCAPS.iterdir() if path.suffix in (".pcap", ".pcapng"))
 """Names of all capture files."""
 CLEAR = [file for file in FILES if file.partition("-")[0] != "tls13" or file.endswith("plain1.pcap")]
-"""Captures of clear text."""
+"""The unencrypted captures."""
 WHOLE = [file for file in CLEAR if "snaplen96" not in file]
-"""Those with whole packets."""
+"""Those without truncated packets."""
 _KINDS = [
     "odd100-canon-0.9.0.pcap",
     "s1-hostnames-cowsql-0.22.1.any1.pcap",
@@ -60,7 +60,7 @@ def packets(*files: str) -> list[Packet]:
 
 
 class Result:
-    """What the stream engine gave for some packets."""
+    """The stream engine's output for some packets."""
 
     def __init__(self, events: Sequence[Event], statistics: Statistics) -> None:
         self.events = events
@@ -78,9 +78,9 @@ class Result:
 
 
 def run(source: Iterable[Packet], ports: Iterable[int] | None = None, **options: Any) -> Result:
-    """Run the stream engine over packets; `options` are those of `Engine`.
+    """Run the stream engine over packets, with `options` for `Engine`.
 
-    They are fed one by one and in blocks of several sizes, which must give the same.
+    The packets are fed one by one and in blocks of several sizes, which must give the same result.
     """
     packets = list(source)
     in_blocks = run_blocks(packets, ports, **options)
@@ -133,7 +133,7 @@ def block(packets: Sequence[Packet]) -> PacketBlock:
 
 
 def told(event: Event) -> tuple[object, ...]:
-    """Everything that an event says."""
+    """All fields of an event, for comparison."""
     if isinstance(event, Message):
         return event.stream.number, *content(event), event.first, event.place, event.layout
     if isinstance(event, Diagnostic):
@@ -146,7 +146,7 @@ def told(event: Event) -> tuple[object, ...]:
 
 
 def carried(events: Iterable[Event]) -> list[tuple[object, ...]]:
-    """What is known in the end of how TCP carried each stream, in the order in which events first are of them."""
+    """The final transport statistics of each stream, in order of first appearance in the events."""
     of_streams = (event.stream for event in events if not isinstance(event, (HostNotice, MemberList, ProcessEvent)))
     streams = {id(stream): stream for stream in of_streams if stream is not None}
     return [
@@ -162,7 +162,7 @@ def run_file(*files: str) -> Result:
 
 
 def content(message: Message, *, offset: bool = True) -> tuple[object, ...]:
-    """Everything that a message says but when and in which packets: equal for the same message seen another time."""
+    """A message without its time and packets, so that two captures of it compare equal."""
     changes = [message.change(number) for number, entry in enumerate(message.entries) if entry.type == 3]
     return (
         message.stream.source,
@@ -180,7 +180,7 @@ def content(message: Message, *, offset: bool = True) -> tuple[object, ...]:
 
 
 def contents(messages: Iterable[Message], *, offset: bool = True) -> Counter[tuple[object, ...]]:
-    """The messages as a bag: two captures of the same traffic give the same."""
+    """The messages as a multiset, which is equal for two captures of the same traffic."""
     return Counter(content(message, offset=offset) for message in messages)
 
 
@@ -200,9 +200,9 @@ class ClientStream(NamedTuple):
 
 @lru_cache(maxsize=8)
 def client_streams(file: str) -> list[ClientStream]:
-    """The client's stream of every connection of an Ethernet and IPv4 capture that holds all of their packets.
+    """The client stream of every connection in a complete Ethernet and IPv4 capture.
 
-    A plain reassembly of its own: each payload is written at its place.
+    This is an independent reassembly, which writes each payload at its offset.
     """
     found: dict[bytes, tuple[int, bytearray, ClientStream]] = {}
     for packet in packets(file):

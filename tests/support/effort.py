@@ -1,4 +1,4 @@
-"""How much the tests try: each behaviour once on every change, and everything when there is time for it."""
+"""Test effort: each behaviour once on every change, and every variant in thorough runs."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ EVERY = bool(os.environ.get("RAFT_DISSECT_EVERY_VARIANT"))
 """Whether to try everything: every capture, every variant, many examples (see docs/CONTRIBUTING.md)."""
 
 thorough = pytest.mark.thorough
-"""Marks a test that tries again, in more ways, what a quicker one shows: it runs only when everything is tried."""
+"""Marks a test that repeats a quicker one in more variants. It runs only in thorough runs."""
 
 
 def few(examples: int) -> settings:
-    """Try so many examples of what takes long for each of them, unless there is time for everything."""
-    from hypothesis import settings  # here, because programs that tests start need no more than `EVERY`
+    """Limit a slow property test to `examples` examples, except in thorough runs."""
+    from hypothesis import settings  # imported lazily: test subprocesses need only `EVERY`
 
     return settings() if EVERY else settings(max_examples=examples)

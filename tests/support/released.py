@@ -20,9 +20,9 @@ if TYPE_CHECKING:
 FOLDER = TEST_DATA / "released"
 SHOWN_QUICKLY = FOLDER / "surface.txt"
 SHOWN_BY_ALL_CAPTURES = FOLDER / "surface_of_all_captures.txt"
-"""What no quick test shows: mostly words for what happens rarely."""
+"""The part of the surface that no quick test shows: mostly enum values for rare events."""
 KNOWN_COMMITS = SITUATIONS / "all-disks-slow.pcap"
-"""A capture that shows closely how long commits take."""
+"""A capture with precise commit latencies."""
 FINDINGS = FOLDER / "findings.txt"
 """The kinds of findings that a release has reported for a capture, once for each output."""
 WITH_FINDINGS = (
@@ -51,15 +51,15 @@ _KIND_OF_FINDING = re.compile(r"json report \.findings\[\](\.effects\[\])?\.kind
 
 
 def cluster() -> list[Packet]:
-    """The packets of a cluster to which much happens."""
+    """The packets of a cluster with many kinds of events."""
     return scenario((FOLDER / "cluster.txt").read_text()).packets
 
 
 def quick_surface(folder: Path) -> set[str]:
-    """Everything but what only some example captures show; a capture that is made for it goes into the folder."""
+    """The surface except for what only some example captures show. A generated capture is put into `folder`."""
     path = folder / "cluster.pcap"
     packets = cluster()
-    # One packet is left out, so that outputs also say what they say of a gap.
+    # Omit one packet, so that the outputs also have their keys for a gap.
     missing = max(place for place, packet in enumerate(packets) if packet.original_length > 1400)
     path.write_bytes(pcap(*packets[:missing], *packets[missing + 1 :]))
     shown = [of_output(name, str(path)) for name in OUTPUTS]
@@ -68,12 +68,12 @@ def quick_surface(folder: Path) -> set[str]:
 
 
 def surface_of_all_captures() -> set[str]:
-    """What the outputs have for the example captures; this takes minutes."""
+    """The output keys and values of all example captures. This takes minutes."""
     return _without_kinds({fact for name in OUTPUTS for file in FILES for fact in of_output(name, file)})
 
 
 def surface_of_findings(folder: Path) -> set[str]:
-    """The kinds of findings in real output; a capture that is made for it goes into the folder."""
+    """The kinds of findings in real output. A generated capture is put into `folder`."""
     refused = folder / "refused.pcap"
     refused.write_bytes(pcap(*_refused_by_a_running_server()))
     one_sided = folder / "one-sided.pcap"
@@ -102,12 +102,12 @@ def _refused_by_a_running_server() -> list[Packet]:
 
 
 def _without_kinds(facts: set[str]) -> set[str]:
-    """Leave kinds to `FINDINGS`: which capture has one, and under which cause, changes with each correction."""
+    """Remove finding kinds, which `FINDINGS` covers. Which capture has a kind changes with each correction."""
     return {fact for fact in facts if not _KIND_OF_FINDING.match(fact)}
 
 
 def gone(file: Path, now: set[str]) -> list[str]:
-    """The facts in this file that do not hold any more."""
+    """The facts in `file` that no longer hold."""
     return [fact for fact in file.read_text().splitlines() if fact not in now]
 
 

@@ -36,7 +36,7 @@ if TYPE_CHECKING:
     from types import ModuleType
 
 MODULES = ("raft_dissect", "raft_dissect.auditing", "raft_dissect.layers", "raft_dissect.wireshark")
-"""Those that the documentation tells users to import."""
+"""The modules that the documentation tells users to import."""
 OUTPUTS = {
     "report": ("report", "--json"),
     "report --trace": ("report", "--trace", "-"),
@@ -48,7 +48,7 @@ OUTPUTS = {
     "audit --rules": ("audit", "--rules", "--json"),
     "audit --junit": ("audit", "--junit", "-"),
 }
-"""All that is made for programs: the last one is XML, the others are JSON, one object or one for each line."""
+"""All machine-readable outputs. The last is XML; the others are JSON or JSON Lines."""
 _BASES = ("Message", "Raft", "RaftMessage", "WiresharkError")
 """Documented classes that others inherit from."""
 _WORDS = re.compile(
@@ -59,11 +59,11 @@ _WORDS = re.compile(
 _TYPES = {str: "string", bool: "boolean", int: "number", float: "number"}
 _OF_ANALYSIS = (abc, facts, findings, report, sealed, percentiles, values)
 _OF_AUDIT = (abc, audit, defects, rule, values, verdicts)
-"""What annotations of results refer to; their own modules import some of it for type checkers alone."""
+"""The modules that annotations of results refer to. Some of those imports exist only for type checkers."""
 
 
 def of_the_package() -> set[str]:
-    """What needs no capture."""
+    """The part of the surface that needs no capture."""
     return {
         *_options(cli._parser()),
         *_library(),
@@ -102,7 +102,7 @@ def of_findings(capture: str) -> set[str]:
 
 def _options(parser: argparse.ArgumentParser, command: str = "raft-dissect") -> Iterator[str]:
     needed = [action.option_strings[0] for action in parser._actions if action.required and action.option_strings]
-    # Of those of which one is needed the first is the one that there was before the others.
+    # Of a group of which one is required, the first is the one that existed originally.
     needed += [
         group._group_actions[0].option_strings[0] for group in parser._mutually_exclusive_groups if group.required
     ]
@@ -134,12 +134,12 @@ def _library() -> Iterator[str]:
 
 
 def _readable(thing: Any) -> Any:
-    """A class or function itself, or its uncompiled form: a compiled one may not tell its arguments."""
+    """A class or function, in its uncompiled form if needed, because a compiled one may hide its signature."""
     return getattr(uncompiled(thing.__module__), thing.__name__) if is_compiled(thing.__module__) else thing
 
 
 def _members(name: str, kind: type) -> Iterator[str]:
-    """A class with what it has beside what it inherits from somebody else's, or from a documented one."""
+    """A class and its members, except those inherited from a third-party or a documented class."""
     base = next(base for base in kind.__mro__[1:] if base.__name__ in _BASES or not _is_ours(base))
     yield f"python {name} inherits from {base.__name__}"
     for member in {*dir(kind)}.difference(dir(base)):
@@ -159,7 +159,7 @@ def _is_ours(kind: type) -> bool:
 
 
 def _calls(name: str, function: Callable[..., object]) -> Iterator[str]:
-    """What a call needs, and by itself each argument that may be left out: one more of them breaks no program."""
+    """A call's required arguments, and each optional one separately, since adding one breaks no program."""
     arguments = [each for each in inspect.signature(function).parameters.values() if each.name != "self"]
     yield f"python {name}({', '.join(_spelled(each) for each in arguments if each.default is each.empty)})"
     for place, argument in enumerate(arguments):
@@ -177,7 +177,7 @@ def _names(modules: Iterable[ModuleType]) -> dict[str, Any]:
 
 
 def _results(path: str, hint: Any, names: dict[str, Any]) -> Iterator[str]:
-    """The attributes of a result and of all that is in it, and the words that they can be."""
+    """The attributes of a result and of its nested values, and their possible enum values."""
     if typing.get_origin(hint) is typing.Literal:
         yield from (f"result {path} = {word}" for word in typing.get_args(hint))
     for inner in typing.get_args(hint):
@@ -192,7 +192,7 @@ def _results(path: str, hint: Any, names: dict[str, Any]) -> Iterator[str]:
 
 
 def _columns() -> Iterator[str]:
-    """Those of tables about several captures, which have one more."""
+    """The columns of tables for several captures, which have one extra."""
     empty = report.Report(CAPTURE._replace(files=("a.pcap", "b.pcap")), ())
     for table in TABLES:
         written = StringIO()

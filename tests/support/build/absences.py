@@ -18,20 +18,20 @@ if TYPE_CHECKING:
 
 Timed = tuple[int, bytes]
 TO_SERVER_2 = Connection(Address("10.0.0.1", 50000), Address("10.0.0.2", 9001))
-"""A connection of the leader beside those of the scripts."""
+"""An extra connection of the leader, beside those of the scripts."""
 RETRIES = (0, 200, 600, 1400, 3000, 6200, 12_600)
-"""Milliseconds after which Linux sends a segment that is not acknowledged (RFC 6298, section 5.5)."""
+"""Milliseconds after which Linux transmits an unacknowledged segment (RFC 6298, section 5.5)."""
 
 
 def facts(script: Script, *others: Timed) -> ClusterFacts:
-    """What is known from what servers say, and from other packets with the milliseconds at which they come."""
+    """The facts for a script plus other packets, which are given with their times in milliseconds."""
     packets: list[Packet] = in_order(by_time([*script.packets(), *sent_at(*others)]))
     (found,) = analyze(packets, ports=[9001]).clusters
     return found
 
 
 def missing(found: ClusterFacts) -> list[tuple[object, ...]]:
-    """Who was missing, how, from when to when, in milliseconds."""
+    """Each absence: server, kind, start and end in milliseconds."""
     return [
         (one.server, one.kind, ms(one.begun.time_ns), None if one.ended is None else ms(one.ended.time_ns))
         for one in found.absences
@@ -39,7 +39,7 @@ def missing(found: ClusterFacts) -> list[tuple[object, ...]]:
 
 
 def refused(*times: int, by: int = 2, to: int = 1) -> list[Timed]:
-    """A server asks for connections, and the machine of another one answers that nobody listens at port 9001."""
+    """Connection attempts to port 9001 that the other host refuses."""
     found = []
     for number, time in enumerate(times):
         attempt = Connection(Address(f"10.0.0.{to}", 50000 + number), Address(f"10.0.0.{by}", 9001))
@@ -48,7 +48,7 @@ def refused(*times: int, by: int = 2, to: int = 1) -> list[Timed]:
 
 
 def unacknowledged(begin: int, *, times: int = 6) -> list[Timed]:
-    """The leader sends a segment again and again."""
+    """The leader retransmits a segment repeatedly."""
     segment = TO_SERVER_2.data(0, bytes(100))
     return [(begin + wait, numbered(segment, 10 + number)) for number, wait in enumerate(RETRIES[:times])]
 
@@ -58,7 +58,7 @@ def opened(begin: int) -> list[Timed]:
 
 
 def without_server_2(script: Script, first: int, last: int) -> Script:
-    """The leader and server 3 go on, and nothing is sent to server 2."""
+    """The leader and server 3 continue, and nothing is sent to server 2."""
     for time in range(first, last, 100):
         script.at(time).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1)
     return script

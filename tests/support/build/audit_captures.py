@@ -1,4 +1,4 @@
-"""Captures of made-up clusters in which a rule does not hold, as files that the command line can read."""
+"""Capture files of synthetic clusters that violate a rule."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ def cluster() -> Script:
 
 
 def falling_term(times: int = 1) -> Script:
-    """Server 2 has reached term 5, and then answers with term 4, so many times: terms only grow (Raft 5.1)."""
+    """Server 2 reaches term 5, and then responds `times` times with term 4. Terms must not decrease (Raft 5.1)."""
     script = cluster().result(2, 1, 5, 2)
     for _ in range(times):
         script.result(2, 1, 4, 2)
@@ -28,7 +28,7 @@ def falling_term(times: int = 1) -> Script:
 
 
 def write(script: Script, folder: Path, name: str = "made.pcap") -> str:
-    """The name of a file with what a script says."""
+    """Write a script as a capture file, and return its path."""
     path = folder / name
     path.write_bytes(pcap(*script.packets()))
     return str(path)

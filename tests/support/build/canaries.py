@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 Secrecy = Literal["value", "name"]
 """A value appears in no output without `--values`. Names, addresses and Raft fields are secret only when anonymized."""
 WINDOW = 7
-"""Bytes of a secret that count as a leak. Random bytes never match so many."""
+"""This many bytes of a secret count as a leak. Random data never matches so many."""
 
 
 class Canary(NamedTuple):
@@ -109,7 +109,7 @@ class Canaries:
 
 
 def _windows(data: bytes) -> set[bytes]:
-    """Of a long secret, only the windows at both ends and some between them."""
+    """For a long secret, only the windows at both ends and a few in between."""
     last = max(len(data) - WINDOW, 0)
     return {data[at : at + WINDOW] for at in (*range(0, last, 1 + last // 32), last)}
 

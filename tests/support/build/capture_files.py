@@ -1,4 +1,4 @@
-"""Capture files written byte by byte as the format documents say, and what is read of them."""
+"""Capture files written byte by byte from the format specifications, and helpers for reading them."""
 
 from __future__ import annotations
 
@@ -116,7 +116,7 @@ def obsolete(data: bytes, ticks: int, order: str = "<") -> bytes:
 
 
 def packet(number: int, time_ns: int = FIRST, *, size: int = 60, file: int = 0) -> Packet:
-    """A packet whose bytes say which one it is."""
+    """A packet whose bytes contain its number."""
     data = bytes([file, number % 256]) * (size // 2)
     return Packet(data, time_ns, ETHERNET, len(data), number, file)
 
@@ -132,7 +132,7 @@ LZ4: Callable[[bytes], bytes] = importlib.import_module("lz4.frame").compress
 COMPRESS: dict[str, Callable[[bytes], bytes]] = {
     "gzip": gzip.compress,
     "xz": lzma.compress,
-    "bzip2": partial(bz2.compress, compresslevel=1),  # blocks of 100 kB, so that a cut one leaves others
+    "bzip2": partial(bz2.compress, compresslevel=1),  # blocks of 100 kB, so that truncation leaves complete ones
     "zstd": zstandard.ZstdCompressor(write_checksum=True).compress,
     "lz4": LZ4,
 }
@@ -167,7 +167,7 @@ def only_problem(items: Sequence[Item]) -> CaptureProblem:
 
 
 def chunks(data: bytes, sizes: Sequence[int]) -> Iterator[bytes]:
-    """`data` in pieces of these sizes, again and again."""
+    """Split `data` into pieces of these sizes, cyclically."""
     position = 0
     for size in itertools.cycle(sizes):
         if position >= len(data):
@@ -177,7 +177,7 @@ def chunks(data: bytes, sizes: Sequence[int]) -> Iterator[bytes]:
 
 
 def run_python(script: str, *arguments: str, stdin: bytes | None = None) -> str:
-    """What the script prints when another Python runs it."""
+    """Run a script in another Python, and return its output."""
     done = subprocess.run(
         [sys.executable, "-c", script, *arguments], cwd=ROOT, input=stdin, capture_output=True, check=False
     )
@@ -191,7 +191,7 @@ def check_every_cut(
     packets_in_piece: Sequence[int],
     packets: Sequence[Packet],
 ) -> None:
-    """Cut the file that `pieces`, its records, make at every byte and read what is left."""
+    """Truncate the file that consists of the records `pieces` at every byte, and read the remainder."""
     file = b"".join(pieces)
     ends = list(itertools.accumulate(map(len, pieces)))
     for cut in range(4, len(file)):

@@ -1,4 +1,4 @@
-"""Captures that hypothesis makes up, apart from `capture_files`, which programs import that tests start."""
+"""Hypothesis strategies for captures. They are kept out of `capture_files`, which test subprocesses import."""
 
 from __future__ import annotations
 

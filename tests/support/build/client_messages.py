@@ -62,5 +62,5 @@ MESSAGES: list[tuple[str, bytes, dict[str, Any]]] = [
     ("FILES", ONE + TEXT + ID + b"content\0", {"files": ({"filename": "main.db", "content": b"content"},)}),
     ("METADATA", ONE + ID, {"failure_domain": 1, "weight": 7}),
 ]
-"""Bodies put together as the protocol's documentation says, with their fields."""
+"""Bodies assembled from the protocol's documentation, with their fields."""
 BY_NAME = {message.name: message for message in (*REQUESTS, *RESPONSES)}

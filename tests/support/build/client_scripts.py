@@ -24,7 +24,7 @@ def timed(*frames: tuple[int, bytes]) -> list[Packet]:
 
 
 def says(ms: int, speaker: Address, listener: Address, *, begun: int = 0, **message: Any) -> list[tuple[int, bytes]]:
-    """A message between servers at a time, on a connection that was opened at another one."""
+    """A message between servers at `ms`, on a connection that was opened at `begun`."""
     connection = Connection(Address(speaker.host, 50000 + ms), listener)
     hello = wire.encode_handshake("raft", int(speaker.host[-1]), f"{speaker.host}:{speaker.port}")
     said = wire.encode_message(**message)

@@ -1,4 +1,4 @@
-"""Connections of dqlite's clients: made by hand, and those in captures of real clusters, read without the engine."""
+"""dqlite client connections: synthetic ones, and real ones that are parsed without the engine."""
 
 from __future__ import annotations
 
@@ -23,19 +23,19 @@ if TYPE_CHECKING:
 
 CLIENTS = TEST_DATA / "clients"
 LXD = str(CLIENTS / "lxd.pcap")
-"""An LXD at work, whose connections had begun before."""
+"""A running LXD whose connections predate the capture."""
 KINDS = str(CLIENTS / "kinds-of-statements.pcap")
-"""One statement of each kind, by hand, to a node of dqlite 1.18.6."""
+"""One statement of each kind, sent to a dqlite 1.18.6 node."""
 LOST = str(CLIENTS / "leadership-lost.pcap")
-"""A statement whose leader was cut off from the others while it waited."""
+"""A statement whose leader was partitioned while it waited."""
 LOCKED = str(CLIENTS / "locked.pcap")
-"""Two clients of three nodes of dqlite 1.11.1, one of which is kept from writing by the other."""
+"""Two clients of three dqlite 1.11.1 nodes. One holds the write lock and blocks the other."""
 DONE = 2**64 - 1
 MORE = 0xEEEEEEEEEEEEEEEE
 
 
 class Said(NamedTuple):
-    """A message as it stands in a stream."""
+    """A message as found in a stream."""
 
     type: int
     schema: int
@@ -43,7 +43,7 @@ class Said(NamedTuple):
 
 
 def said(file: str, port: int) -> list[tuple[list[Said], list[Said]]]:
-    """Requests and responses of each client connection to a port, which must lose nothing and keep its order."""
+    """The requests and responses of each client connection to a port. The capture must be complete and in order."""
     streams: dict[bytes, bytes] = defaultdict(bytes)
     with open_capture([file]) as opened:
         for packet in opened:
@@ -70,7 +70,7 @@ def _messages(data: bytes) -> list[Said]:
 
 
 def heard(packets: Iterable[Packet], **options: Any) -> list[ClientEvent]:
-    """What the stream engine gives of clients; the same one by one and in one block."""
+    """The engine's client events, which must be the same for single packets and for one block."""
     packets = list(packets)
     engine, in_block = Engine(clients=True, **options), Engine(clients=True, **options)
     for packet in packets:
@@ -117,7 +117,7 @@ class Talk:
         return self
 
     def answer(self, data: bytes, size: int = 1448) -> Talk:
-        """The server does."""
+        """The server sends bytes."""
         for start in range(0, len(data), size):
             piece = data[start : start + size]
             self.frames.append(self.connection.reply(self._received, piece, received=self._sent))

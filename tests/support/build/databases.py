@@ -1,4 +1,4 @@
-"""Databases that SQLite itself makes, what dqlite replicates of them, and what servers answer to DUMP."""
+"""Databases created by SQLite itself, the dqlite commands that replicate them, and responses to DUMP."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ class Step(NamedTuple):
 
 
 def steps(*statements: str, page_size: int = PAGE) -> list[Step]:
-    """What SQLite makes of some statements, each of them a transaction."""
+    """Run statements in SQLite, each as its own transaction."""
     found: list[Step] = []
     with TemporaryDirectory() as folder:
         file = Path(folder, "db")
@@ -58,7 +58,7 @@ def pages_of(image: bytes, size: int = PAGE) -> dict[int, bytes]:
 
 
 def checkpointed(main: bytes, wal: bytes) -> bytes:
-    """A database with what its WAL holds, as SQLite puts them together."""
+    """A database with its WAL applied by SQLite."""
     with TemporaryDirectory() as folder:
         file = Path(folder, "db")
         file.write_bytes(main)
@@ -70,7 +70,7 @@ def checkpointed(main: bytes, wal: bytes) -> bytes:
 
 
 def replicated(commands: Sequence[bytes], *, first: int = 1, commit: int | None = None) -> Script:
-    """Server 1 leads in term 1 and sends commands to server 2, one message for each, and at last what is committed."""
+    """Leader 1 of term 1 sends each command to server 2 in its own message, and finally the commit index."""
     script = Script()
     for index, data in enumerate(commands, first):
         append(script, 2, index, data, commit=index - 1)
@@ -87,11 +87,11 @@ def append(
 
 
 def dumps(packets: Iterable[Packet], port: int) -> list[dict[str, bytes]]:
-    """What servers on a port answered to DUMP, file by file (dqlite's documentation, "Wire protocol")."""
+    """The files in the DUMP responses of the servers on a port (dqlite's documentation, "Wire protocol")."""
     streams: defaultdict[bytes, bytearray] = defaultdict(bytearray)
     for segment in segments(packets):
         if int.from_bytes(segment.header[:2], "big") == port:
-            streams[segment.key] += segment.data  # nothing is lost nor sent again in these captures
+            streams[segment.key] += segment.data  # these captures have no loss or retransmission
     return [_files(bytes(answer)) for stream in streams.values() for answer in _answers(stream) if answer[4] == _FILES]
 
 

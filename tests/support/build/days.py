@@ -1,6 +1,6 @@
-"""Days of a restless cluster, as packets: every minute an election, connections that end and begin, and a snapshot.
+"""Days of an unstable cluster: every minute has an election, reconnects and a snapshot.
 
-In the first minutes so much is replicated that what is remembered of the latest entries is as much as it will ever be.
+The first minutes replicate enough entries to fill the analysis's history of recent entries.
 """
 
 from __future__ import annotations
@@ -21,11 +21,11 @@ VOTERS = dict.fromkeys(SERVERS, VOTER)
 MINUTE_MS = 60_000
 MINUTE_NS = MINUTE_MS * MILLISECOND
 _TURN_MS = 700
-"""Between two heartbeats."""
+"""Time between two heartbeats."""
 _BUSY_MESSAGES = 1100
-"""With entries, of each leader in its first minute."""
+"""Messages with entries that each leader sends in its first minute."""
 _BUSY_ENTRIES = 60
-"""In each of those of the very first minute; later there is one."""
+"""Entries per message in the very first minute. Later messages have one."""
 _SNAPSHOT = bytes(20_000)
 _FIRST_PORT = 10_000
 _PORTS = 50_000
@@ -33,7 +33,7 @@ _STRANGERS = 15
 
 
 class _Days(Script):
-    """A cluster whose next minute can be had again and again."""
+    """A cluster that generates one minute after another."""
 
     def __init__(self, busy: bool) -> None:
         super().__init__()
@@ -75,7 +75,7 @@ class _Days(Script):
             yield Packet(data, START + round(milliseconds * MILLISECOND), 1, len(data), self._frame)
 
     def _elect(self, at: float, leader: int, term: int) -> None:
-        """The candidate is refused by one, and by nobody a term later."""
+        """One voter refuses the candidate, and none does in the next term."""
         others = [server for server in SERVERS if server != leader]
         for other, granted in zip(others, (1, self._minute % 2), strict=True):
             self.at(at).ask(leader, other, term, (self._last_term, self._last))
@@ -83,7 +83,7 @@ class _Days(Script):
 
     def _replicate(self, leader: int, others: list[int], term: int, *entries: EntryData) -> None:
         fields = {"term": term, "prev_log_term": self._last_term, "prev_log_index": self._last}
-        # Of an earlier term nothing is committed by counting: Raft 5.4.2.
+        # Entries of an earlier term are not committed by counting replicas (Raft 5.4.2).
         self._committed = self._last if self._last_term == term else self._committed
         fields["leader_commit"] = self._committed
         if entries:
@@ -99,7 +99,7 @@ class _Days(Script):
             self._replicate(leader, others, term, *entries)
 
     def _refuse(self, leader: int, follower: int, term: int) -> None:
-        """A follower lacks what comes before."""
+        """A follower rejects entries because it lacks the previous one."""
         fields = {"term": term, "prev_log_term": term, "prev_log_index": self._last + 5}
         self.say(leader, follower, "AppendEntries", {**fields, "leader_commit": self._committed})
         self.result(follower, leader, term, self._last, rejected=self._last + 5)
@@ -110,7 +110,7 @@ class _Days(Script):
         self.result(follower, leader, term, self._last)
 
     def _strangers(self, at: float) -> None:
-        """Somebody tries every server, each time from another port; the last of the servers refuses."""
+        """A scanner connects to every server, each time from another port. The last server refuses."""
         for number in range(_STRANGERS):
             server = SERVERS[number % len(SERVERS)]
             port = _FIRST_PORT + (self._minute * _STRANGERS + number) % _PORTS
@@ -125,7 +125,7 @@ class _Days(Script):
 
 
 def days(minutes: int, *, busy: bool = True) -> Iterator[Packet]:
-    """So many minutes of it; if not `busy`, the first ones are like all others."""
+    """Generate `minutes` minutes. Unless `busy`, the first ones are like all others."""
     cluster = _Days(busy)
     for _ in range(minutes):
         yield from cluster.minute()

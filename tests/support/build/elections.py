@@ -19,7 +19,7 @@ def milliseconds(place: Place) -> float:
 def elect(
     script: Script, leader: int, term: int, last: tuple[int, int] = (1, 1), voters: tuple[int, ...] = (1, 2, 3)
 ) -> Script:
-    """All others vote for one server, which then sends its first heartbeats and is answered."""
+    """All others vote for one server, which then sends its first heartbeats and gets their results."""
     others = [voter for voter in voters if voter != leader]
     for voter in others:
         script.ask(leader, voter, term, last)
@@ -31,7 +31,7 @@ def elect(
 def beat(
     script: Script, leader: int, term: int, last: tuple[int, int] = (1, 1), voters: tuple[int, ...] = (1, 2, 3)
 ) -> Script:
-    """A heartbeat to everybody, and the answers."""
+    """A heartbeat to every follower, and the results."""
     others = [voter for voter in voters if voter != leader]
     for voter in others:
         script.append(leader, voter, term, last)
@@ -55,6 +55,6 @@ def led() -> Script:
 
 
 def handed_over(script: Script, last: int = 1) -> Script:
-    """Server 1 asks 2 at one second to take over, with a log up to an index."""
+    """At one second, server 1 asks server 2 to take over, with a log up to index `last`."""
     fields = {"term": 2, "last_log_index": last, "last_log_term": 1 if last == 1 else 2}
     return script.at(1000).say(1, 2, "TimeoutNow", fields)

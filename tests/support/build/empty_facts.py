@@ -13,5 +13,5 @@ NOTHING = ClusterFacts(SEEN, (), (), (), (), (), (), (), (), ())
 
 
 def at(seconds: float) -> Place:
-    """A packet so many seconds after the first one."""
+    """A place `seconds` after the first packet."""
     return Place(round(seconds * 1e9), round(seconds * 1000))

@@ -1,4 +1,4 @@
-"""Facts that are made by hand, for what no short real capture holds."""
+"""Hand-written facts, for situations that no short real capture has."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ SECOND = 10**9
 
 
 def at(seconds: float, frame: int = 1, file: int = 0) -> Place:
-    """A place so many seconds after 1970 began."""
+    """A place `seconds` after the epoch."""
     return Place(round(seconds * SECOND), frame, file)
 
 

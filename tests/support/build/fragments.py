@@ -23,7 +23,7 @@ fragment6: Any = inet6.fragment6
 
 
 def cut(frame: bytes, number: int, size: int) -> list[bytes]:
-    """The fragments that a router makes of a packet; `number` identifies it, `size` is in bytes."""
+    """Fragment a packet as a router would. `number` is the identification, and `size` is in bytes."""
     packet = Ether(frame)
     if IP in packet:
         packet[IP].id = number

@@ -1,4 +1,4 @@
-"""Raft streams made of golden vectors: a handshake and any messages, with the place of each; and how to draw them."""
+"""Raft streams assembled from golden vectors, with the offset of each message, and strategies that draw them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 HANDSHAKES = vectors.load("uv_tcp_handshake", "dqlite_connect")
 MESSAGES = vectors.load("raft_message")
 USUAL = [vector for vector in MESSAGES if "max" not in vector.name]
-"""Messages as servers send them; the others hold the largest values that the encoders can write."""
+"""Realistic messages. The other vectors hold the largest values that the encoders can write."""
 
 
 class Part(NamedTuple):
@@ -54,6 +54,6 @@ def golden_streams(
 
 
 def sizes(largest: int = 3000) -> st.SearchStrategy[list[int]]:
-    """Sizes of segments, to be used over and over: often tiny, sometimes large."""
+    """Segment sizes to use cyclically: often tiny, sometimes large."""
     size = st.one_of(st.integers(1, 20), st.integers(1, largest))
     return st.lists(size, min_size=1, max_size=12)

@@ -17,7 +17,7 @@ SERVERS = 3
 
 
 def storm(elections: int) -> Script:
-    """Leaders that fall silent at once, each followed by the next server two seconds later."""
+    """Leaders that fall silent immediately, each followed by the next server two seconds later."""
     script = Script()
     for number in range(elections):
         script.at(2000 * number)
@@ -26,7 +26,7 @@ def storm(elections: int) -> Script:
 
 
 def steps(work: Callable[[], object]) -> int:
-    """How many instructions of Python some work takes, which is the same on every machine."""
+    """Count the Python instructions of some work, which is the same on every machine."""
     count = 0
 
     def step(frame: FrameType, event: str, _: object) -> object:

@@ -7,7 +7,7 @@ from tests.support.build.scripts import Script
 
 
 def beat(script: Script, first: int, last: int, *followers: int) -> Script:
-    """From one millisecond to another the leader, server 1, sends heartbeats to 2 and 3; these followers answer."""
+    """Leader 1 sends heartbeats to 2 and 3 from `first` to `last` ms, and only `followers` respond."""
     for time in range(first, last, 100):
         script.at(time).append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1))
         for follower in followers:
@@ -16,7 +16,7 @@ def beat(script: Script, first: int, last: int, *followers: int) -> Script:
 
 
 def ms(time_ns: int) -> int:
-    """Milliseconds from the begin of a script."""
+    """Milliseconds since the start of a script."""
     return (time_ns - START) // 1_000_000
 
 

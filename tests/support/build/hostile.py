@@ -1,4 +1,4 @@
-"""A capture whose servers have addresses that were chosen to harm whoever reads them."""
+"""A capture whose servers have addresses that are designed to attack the output."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ LONG = "a" * 5000 + ":9001"
 ALIKE = "p\u0430ypal"  # with a Cyrillic letter
 ACCENTS = "a" + "\u0301" * 20
 ADDRESSES = {2: FORMULA, 3: TERMINAL, 4: BIDI, 5: MARKUP, 6: CELL, 7: LONG, 8: ALIKE, 9: ACCENTS}
-"""By id; server 1 is the leader and behaves."""
+"""By server id. Server 1 is the leader, and has a harmless address."""
 
 
 def write(path: Path) -> str:

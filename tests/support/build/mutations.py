@@ -1,12 +1,12 @@
-"""What servers said in a capture as a transcript that can be edited, and written as packets again.
+"""An editable transcript of the messages in a capture, which can be written back as packets.
 
     talk = transcript("s1-canon-0.18.1.pcap")
     second = talk.find("AppendEntries", 1, sender=3, entries=1)
     second.set(prev_log_term=9)
     analyze(talk.packets()), talk.frame(second)
 
-A transcript keeps every byte that was said, and when each message was complete; how TCP carried it is made anew: each
-connection is opened, its bytes are acknowledged, and it ends as it did. Retransmissions and other traffic are gone.
+A transcript keeps every payload byte, and the time at which each message was completed. The TCP layer is regenerated:
+each connection is opened, acknowledged and closed as in the original. Retransmissions and other traffic are dropped.
 """
 
 from __future__ import annotations
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 SEGMENT = 1448
 """Bytes in a full segment: an MTU of 1500 without the headers and the timestamps of TCP."""
 DELAY = 50_000
-"""Nanoseconds from a packet to its answer by TCP."""
+"""Nanoseconds from a packet to its TCP reply."""
 _ENTRY = struct.Struct("<QB3sI")
 
 
@@ -56,7 +56,7 @@ class Ending(NamedTuple):
 
 
 class Channel:
-    """A TCP connection of a transcript, of which `client` is the side that speaks Raft."""
+    """A TCP connection of a transcript. `client` is the side that sends Raft messages."""
 
     __slots__ = ("client", "ending", "number", "opened_ns", "receiver", "sender", "server")
 
@@ -64,14 +64,14 @@ class Channel:
         self.client = client
         self.server = server
         self.number = number
-        """Different for each connection of the transcript."""
+        """Unique within the transcript."""
         self.opened_ns = opened_ns
         """When the client sent its SYN; None when the connection begins before the capture."""
         self.ending: Ending | None = None
         self.sender: int | None = None
-        """Id of the client; None when nothing says it."""
+        """The client's server id; None if unknown."""
         self.receiver: int | None = None
-        """Id of the server on the other side; None when nothing says it."""
+        """The server id of the other side; None if unknown."""
 
     def copy(self) -> Channel:
         other = Channel(self.client, self.server, self.number, self.opened_ns)
@@ -80,7 +80,7 @@ class Channel:
 
 
 class Utterance:
-    """The opening bytes of a connection, or a message: `data` is all of it, and may be anything."""
+    """The opening bytes of a connection, or one message. `data` holds all its bytes, which need not be valid."""
 
     __slots__ = ("backwards", "captured", "channel", "data", "opening", "time_ns")
 
@@ -92,9 +92,9 @@ class Utterance:
         """When its last byte was captured."""
         self.data = data
         self.opening = opening
-        """Whether it is what stands before the first message: a handshake, perhaps behind the head of HTTP."""
+        """Whether it precedes the first message: a handshake, possibly after an HTTP header."""
         self.backwards = backwards
-        """Whether the connection's server side says it."""
+        """Whether the connection's server side sends it."""
         self.captured = True
         """Whether the capture has its packets."""
 
@@ -105,16 +105,16 @@ class Utterance:
             what = f"{self.name} of {len(self.data)} bytes"
         return f"<{what} {self.sender} -> {self.receiver}>"
 
-    # What it says.
+    # Reading
 
     @property
     def sender(self) -> int | None:
-        """Id of the server that says it; None when nothing tells."""
+        """The sender's id; None if unknown."""
         return self.channel.receiver if self.backwards else self.channel.sender
 
     @property
     def receiver(self) -> int | None:
-        """Id of the server that it is said to; None when nothing tells."""
+        """The receiver's id; None if unknown."""
         return self.channel.sender if self.backwards else self.channel.receiver
 
     @property
@@ -168,13 +168,13 @@ class Utterance:
 
     @property
     def handshake(self) -> wire.Handshake:
-        """What an opening says; raises ValueError when it is none."""
+        """The handshake of an opening. Raises ValueError if it has none."""
         return _handshake(self.data)[1]
 
-    # Changing it: each of these gives the utterance itself.
+    # Editing: each method returns the utterance itself.
 
     def patch(self, offset: int, data: bytes) -> Utterance:
-        """Write raw bytes over the message, of which byte 0 is its type; from its end with a negative offset."""
+        """Overwrite raw bytes. Offset 0 is the message type, and negative offsets count from the end."""
         start = offset if offset >= 0 else len(self.data) + offset
         if not 0 <= start <= len(self.data) - len(data):
             raise IndexError(f"{len(data)} bytes at {offset} are not within the {len(self.data)} of {self!r}")
@@ -182,10 +182,10 @@ class Utterance:
         return self
 
     def set(self, **fields: int) -> Utterance:
-        """Write fields by their documented names; all other bytes stay, with them layout and version.
+        """Set fields by their documented names. All other bytes stay, including layout and version.
 
-        Raises KeyError for a field that this form of the message does not have. A length or a count changes alone: what
-        it counts stays.
+        Raises KeyError for a field that this form does not have. Setting a length or a count does not change the data
+        that it describes.
         """
         for name, value in fields.items():
             offset, field = self._field(name)
@@ -197,7 +197,7 @@ class Utterance:
         return self
 
     def set_entries(self, entries: Iterable[EntryBytes]) -> Utterance:
-        """Let AppendEntries carry these entries; the trailer stays."""
+        """Replace the entries of an AppendEntries, keeping the trailer."""
         entries = list(entries)
         start, end = self._middle("entries")
         packed = b"".join(_ENTRY.pack(each.term, each.type, each.unused, len(each.data)) for each in entries)
@@ -219,14 +219,14 @@ class Utterance:
         return self.set_entries(entries)
 
     def set_configuration(self, configuration: Iterable[wire.ConfigurationServer] | bytes) -> Utterance:
-        """Let InstallSnapshot carry this configuration, or these bytes in place of one."""
+        """Replace the configuration of an InstallSnapshot, with servers or raw bytes."""
         start, end = self._middle("configuration")
         packed = configuration if isinstance(configuration, bytes) else wire.encode_configuration(configuration)
         self._put(start, end, packed, self.payload)
         return self.set(conf_length=len(packed))
 
     def set_snapshot(self, data: bytes) -> Utterance:
-        """Let InstallSnapshot carry this snapshot."""
+        """Replace the data of an InstallSnapshot."""
         self.data = self.data[: 16 + self.header_length] + data
         return self.set(data_length=len(data))
 
@@ -249,7 +249,7 @@ class Utterance:
         raise KeyError(f"{self.name} has no {kind}")
 
     def _field(self, name: str) -> tuple[int, table.Field]:
-        """Where a field of this name begins, or the one that has this bit."""
+        """The offset of the field with this name, or of the field that has this bit."""
         for start, _, field in self._spans():
             if name == field.name or name in field.bits:
                 return start, field
@@ -302,7 +302,7 @@ class Written(NamedTuple):
 
 
 class Transcript:
-    """All that was said, in the order of time."""
+    """All utterances in time order."""
 
     def __init__(self, channels: Sequence[Channel] = (), utterances: Sequence[Utterance] = ()) -> None:
         self.channels = list(channels)
@@ -311,7 +311,7 @@ class Transcript:
         """Frames that carry no Raft, with their times; none when it was read from a capture."""
 
     def copy(self) -> Transcript:
-        """A transcript of its own that says the same."""
+        """An independent copy."""
         channels = {channel: channel.copy() for channel in self.channels}
         utterances = [
             Utterance(channels[each.channel], each.time_ns, each.data, opening=each.opening, backwards=each.backwards)
@@ -325,7 +325,7 @@ class Transcript:
 
     @property
     def messages(self) -> list[Utterance]:
-        """What is no opening."""
+        """The utterances other than openings."""
         return [each for each in self.utterances if not each.opening]
 
     @property
@@ -343,7 +343,7 @@ class Transcript:
         where: Callable[[Utterance], bool] | None = None,
         **fields: int,
     ) -> list[Utterance]:
-        """The messages of this name, between these servers, with so many entries and these values of fields."""
+        """The messages that match a name, a sender and receiver, a number of entries and field values."""
         if entries is not None:
             name, fields["n_entries"] = "AppendEntries", entries
         start = 0 if after is None else self.utterances.index(after) + 1
@@ -370,9 +370,9 @@ class Transcript:
         where: Callable[[Utterance], bool] | None = None,
         **fields: int,
     ) -> Utterance:
-        """One of the messages that `all` gives, counted from 0, or from the last one with a negative number.
+        """The nth message that `all` returns, from 0, or from the end if negative.
 
-        Raises LookupError when there are fewer.
+        Raises LookupError if there are too few.
         """
         found = self.all(name, sender=sender, receiver=receiver, entries=entries, after=after, where=where, **fields)
         if not -len(found) <= nth < len(found):
@@ -396,11 +396,11 @@ class Transcript:
         opening: bool = False,
         backwards: bool = False,
     ) -> Utterance:
-        """Let one server say something more to another, at this time, or else right after another utterance.
+        """Insert a message from one server to another, at a given time or right after another utterance.
 
-        `data` may come from `wire.encode_message`. It goes over the connection from `sender` to `receiver` that is open
-        then, `backwards` over the one from `receiver` to `sender`; the dissector takes bytes that come backwards for
-        Raft when they begin with a handshake, an `opening`. Raises LookupError when there is no such connection.
+        `data` can come from `wire.encode_message`. It uses the connection from `sender` to `receiver` that is open
+        then, or with `backwards` the one from `receiver` to `sender`. The dissector treats backward bytes as Raft only
+        if they start with a handshake, an `opening`. Raises LookupError if there is no such connection.
         """
         if time_ns is None:
             if after is None:
@@ -410,15 +410,15 @@ class Transcript:
         return self._add(Utterance(channel, time_ns, data, opening=opening, backwards=backwards), after)
 
     def say(self, channel: Channel, data: bytes, time_ns: int) -> Utterance:
-        """Let the client of a connection say something."""
+        """Add bytes from the client of a connection."""
         return self._add(Utterance(channel, time_ns, data), None)
 
     def connect(
         self, sender: int, receiver: int, client: Endpoint, server: Endpoint, time_ns: int, handshake: bytes | None
     ) -> Channel:
-        """Open another connection, complete with its handshake at this time; without one it begins before the capture.
+        """Open another connection, with its handshake at this time. Without a handshake it predates the capture.
 
-        The transcript knows the two servers by these ids from now on.
+        The transcript identifies the two servers by these ids from now on.
         """
         number = 1 + max((channel.number for channel in self.channels), default=-1)
         channel = Channel(client, server, number, None if handshake is None else time_ns - 2 * DELAY)
@@ -429,17 +429,17 @@ class Transcript:
         return channel
 
     def drop(self, utterance: Utterance) -> None:
-        """Let it never have been said."""
+        """Remove an utterance, as if it had never been sent."""
         self.utterances.remove(utterance)
 
     def lose(self, utterance: Utterance) -> None:
-        """Let it have been said, but not captured: it has no frame."""
+        """Mark an utterance as sent but not captured, so that it has no frame."""
         utterance.captured = False
 
     def duplicate(
         self, utterance: Utterance, *, delay_ns: int = 0, sender: int | None = None, receiver: int | None = None
     ) -> Utterance:
-        """Let it be said again, by the same server or another, to the same or another."""
+        """Repeat an utterance, optionally with another sender or receiver."""
         time_ns = utterance.time_ns + delay_ns
         if sender is None and receiver is None:
             copy = Utterance(utterance.channel, time_ns, utterance.data, backwards=utterance.backwards)
@@ -451,12 +451,12 @@ class Transcript:
         return self.insert(utterance.data, sender, receiver, after=utterance, time_ns=time_ns)
 
     def move(self, utterance: Utterance, time_ns: int) -> None:
-        """Let it be said at another time, and so before or after other messages of its connection."""
+        """Move an utterance to another time, which can reorder it within its connection."""
         utterance.time_ns = time_ns
         self._sort()
 
     def keep(self, begin_ns: int, end_ns: int) -> None:
-        """Let only what was said in this time have been said, on connections that were opened just before."""
+        """Keep only the utterances in this period, on connections that are opened just before it."""
         self.utterances = [
             each for each in self.utterances if each.time_ns <= end_ns and (each.opening or each.time_ns >= begin_ns)
         ]
@@ -471,7 +471,7 @@ class Transcript:
             opening.time_ns = max(opening.time_ns, begin_ns)
 
     def written(self) -> Written:
-        """The packets, and which of them complete what."""
+        """The packets, and the frame that completes each utterance."""
         return _written(self)
 
     def packets(self) -> list[Packet]:
@@ -517,12 +517,12 @@ def _read(file: str, seconds: float | None) -> Transcript:
 
 
 def transcript(file: str, seconds: float | None = None) -> Transcript:
-    """What was said in a capture of `pcaps/`, or in its first seconds, to be changed at will."""
+    """An editable transcript of a capture in `pcaps/`, or of its first seconds."""
     return _read(file, seconds).copy()
 
 
 def transcript_of(packets: Sequence[Packet]) -> Transcript:
-    """What was said in a capture in clear text; messages of which bytes are missing are left out."""
+    """The transcript of an unencrypted capture. Incomplete messages are omitted."""
     packets = numbered(packet._replace(file=0) for packet in packets)
     reader = _Reader(packets)
     for event in Dissection(packets, keep_payload=True):
@@ -543,7 +543,7 @@ class _Reader:
         self._flows = Flows(packets)
         self._channels: dict[int, Channel] = {}
         self._clients: dict[Channel, bytes] = {}
-        """How packets of the client are known."""
+        """The direction key of each connection's client."""
         self._handshakes: dict[Channel, wire.Handshake] = {}
         self._utterances: list[Utterance] = []
         self._last: dict[Stream, int] = {}
@@ -580,7 +580,7 @@ class _Reader:
         return Transcript(channels, sorted(self._utterances, key=lambda each: each.time_ns))
 
     def _ids(self) -> dict[str, int]:
-        """Who listens at an advertised address, and who is alone on a host."""
+        """Server ids by advertised address, and by host for servers that are alone on theirs."""
         found: dict[str, set[int]] = {}
         for channel, handshake in self._handshakes.items():
             for name in (handshake.address, channel.client.host):
@@ -598,7 +598,7 @@ class _Reader:
         return channel
 
     def _add(self, stream: Stream, time_ns: int, data: bytes, *, opening: bool = False) -> None:
-        """Order within a stream is the order of its bytes, whatever clocks say."""
+        """Add an utterance. Within a stream, byte order takes precedence over timestamps."""
         time_ns = self._last[stream] = max(time_ns, self._last.get(stream, time_ns))
         channel = self._channels[stream.number // 2]
         backwards = stream.source != channel.client
@@ -629,7 +629,7 @@ class _Reader:
 class _Frame(NamedTuple):
     time_ns: int
     rank: int
-    """The order of what is at the same time."""
+    """The order of frames with the same time."""
     data: bytes
     completes: Utterance | None = None
 
@@ -649,7 +649,7 @@ def _written(talk: Transcript) -> Written:
 
 
 def _carried(channel: Channel, ranked: Sequence[tuple[int, Utterance]]) -> Iterator[_Frame]:
-    """The packets of one connection; those at the same time in the order in which they are given."""
+    """The packets of one connection. Those with the same time stay in the given order."""
     # Connections between the same ports need other sequence numbers, or they would be the same connection.
     isn = (channel.number + 1) * 10_000_019
     connection = Connection(Address(*channel.client), Address(*channel.server), client_isn=isn, server_isn=isn + 5000)
@@ -682,7 +682,7 @@ def _carried(channel: Channel, ranked: Sequence[tuple[int, Utterance]]) -> Itera
 def _ended(
     connection: Connection, ending: Ending, end_ns: int, rank: int, by_client: int, by_server: int
 ) -> Iterator[_Frame]:
-    """FIN of both sides, or RST, behind so many bytes of each."""
+    """The FINs of both sides, or a RST, after the given number of bytes from each."""
     if ending.kind == "rst":
         reset = connection.rst(by_client) if ending.by_client else connection.reply(by_server, b"", RST)
         yield _Frame(end_ns, rank, reset)

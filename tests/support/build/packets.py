@@ -1,4 +1,4 @@
-"""Packets made by hand, as the RFCs say: link, IP and TCP headers, and one TCP connection cut into segments."""
+"""Synthetic packets built from the RFCs: link, IP and TCP headers, and a TCP connection split into segments."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ FIN, SYN, RST, PSH, ACK = 1, 2, 4, 8, 16
 MILLISECOND = 1_000_000
 SECOND = 1_000_000_000
 START = 1_700_000_000 * SECOND
-"""Nanoseconds since the epoch: when captures made here begin."""
+"""The start time of synthetic captures, in nanoseconds since the epoch."""
 
 
 class Address(NamedTuple):
@@ -118,7 +118,7 @@ LINKS: dict[int, Callable[[bytes], bytes]] = {
 
 
 def pieces(data: bytes, sizes: Iterable[int]) -> Iterator[tuple[int, bytes]]:
-    """Cut `data` into pieces of these sizes, over and over; each with its offset."""
+    """Split `data` into pieces of these sizes, cyclically, each with its offset."""
     offset = 0
     for size in cycle(sizes):
         if offset >= len(data):
@@ -128,7 +128,7 @@ def pieces(data: bytes, sizes: Iterable[int]) -> Iterator[tuple[int, bytes]]:
 
 
 class Connection:
-    """One TCP connection; its methods give packets as bytes, from the link layer on, in no order but the caller's.
+    """One TCP connection. Its methods return link-layer frames, which the caller can use in any order.
 
     Offsets count the bytes of a stream from 0, the byte after the SYN.
     """
@@ -175,7 +175,7 @@ class Connection:
         return self.data(offset, b"", RST)
 
     def segments(self, data: bytes, sizes: Iterable[int] = (1448,), start: int = 0) -> list[bytes]:
-        """The client's bytes from offset `start` on, cut into segments of these sizes, over and over."""
+        """The client's bytes from offset `start`, split into segments of these sizes, cyclically."""
         return [self.data(start + offset, piece) for offset, piece in pieces(data, sizes)]
 
     def whole(self, data: bytes, sizes: Iterable[int] = (1448,)) -> list[bytes]:
@@ -205,7 +205,7 @@ def capture(
     snaplen: int = 262144,
     start_ns: int = START,
 ) -> list[Packet]:
-    """What a capture of these frames holds, one every `step_ns`: their first `snaplen` bytes, numbered from 1."""
+    """A capture of these frames: one every `step_ns`, truncated to `snaplen`, and numbered from 1."""
     return [
         Packet(frame[:snaplen], start_ns + number * step_ns, link, len(frame), number)
         for number, frame in enumerate(frames, 1)

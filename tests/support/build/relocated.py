@@ -15,7 +15,7 @@ Captured = list[Packet]
 
 
 def moved(capture: Sequence[Packet], hosts: tuple[str, str], ports: dict[int, int] | None = None) -> Captured:
-    """The same cluster elsewhere: on other hosts, by the begin of their addresses (equally long), or other ports."""
+    """The same cluster on other hosts, by replacing an address prefix of equal length, or on other ports."""
     old, new = hosts
     names = {old.encode(): new.encode()}
     raw = {_start(old): _start(new)}

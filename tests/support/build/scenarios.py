@@ -1,4 +1,4 @@
-"""Scenarios written as text: what servers say to each other line by line, and what an audit must say of it.
+"""Scenarios written as text: the servers' messages, one per line, and the expected audit results.
 
     cluster 1 2 3 release canonical-0.18.1
     at 0ms    1 -> 2,3  RequestVote term=2 last=5/1
@@ -7,18 +7,18 @@
     at 3ms    3 -> 2    RequestVoteResult term=2 granted    as second-vote
     expect violation EL-02 by 3 term 2 at second-vote
 
-One statement stands on each line; `#` begins a comment. Server K has the id K and the address 10.0.0.K:9001.
+Each line has one statement; `#` begins a comment. Server K has the id K and the address 10.0.0.K:9001.
 
 cluster ID... release RELEASE [midway]
     The servers. A release is a lineage and a version (canonical-0.18.1, cowsql-0.22, dqlite-1.18.6) or the label of a
     layout of the wire table; it says how messages are laid out and how handshakes are made. With `midway` the capture
-    begins behind the handshakes.
+    starts after the handshakes.
 server ID release RELEASE
     This server runs another release.
 include NAME
     The `at` statements of parts/NAME.txt.
 at TIME ID,... -> ID,... MESSAGE [FIELD=VALUE | FLAG]... [as NAME]
-    Every sender sends the message to every receiver. Times are 5ms, 1.5s or 20us from the begin of the capture, or
+    Every sender sends the message to every receiver. Times are 5ms, 1.5s or 20us from the start of the capture, or
     `0ms..900ms every 100ms`, the last time included. The connection from one server to another is opened, with SYN and
     handshake, when it is first needed.
 at TIME close ID -> ID, at TIME reset ID -> ID
@@ -26,7 +26,7 @@ at TIME close ID -> ID, at TIME reset ID -> ID
 at TIME kill ID
     A process ends: its connections are closed, those of others to it are reset.
 at TIME silence
-    The capture still runs: a packet that is not of Raft.
+    The capture still runs: a packet that is not Raft.
 expect violation|suspect|warning|note RULE [by ID] [term N] [at PLACE [to ID] [round N]], or expect none
     A place is the NAME that a statement has, or N for the N-th `at` statement of this file. Of a statement that sends
     several messages it is the first one, the first one to a receiver, of the N-th time.
@@ -42,7 +42,7 @@ candidate_id is the sender, and cowsql-0.22.1 says features=1 and capacity=4096 
     InstallSnapshot            last=INDEX/TERM conf=INDEX(ID ROLE, ...), size=BYTES or data="TEXT"
 
 An entry is command, command:BYTES, command:"TEXT" (padded with zeros to a multiple of 8 bytes), barrier, or
-change(ID ROLE, ...). Right behind the word may stand @TERM, by default the message's term, and at the end *COUNT.
+change(ID ROLE, ...). The word can be followed by @TERM, by default the message's term, and at the end *COUNT.
 """
 
 from __future__ import annotations
@@ -68,7 +68,7 @@ if TYPE_CHECKING:
 
 FOLDER = TEST_DATA / "scenarios"
 SCENARIOS = sorted(path.stem for path in FOLDER.glob("*.txt"))
-"""The names of the scenarios that are files."""
+"""The names of the scenario files."""
 
 Verdict = Literal["violation", "suspect", "warning", "note", "none"]
 VERDICTS: dict[str, Verdict] = {
@@ -81,11 +81,11 @@ VERDICTS: dict[str, Verdict] = {
 
 
 class ScenarioError(ValueError):
-    """A scenario that cannot be understood; the message begins with its name and the line."""
+    """An invalid scenario. The message starts with its name and line."""
 
 
 class Expectation(NamedTuple):
-    """What an audit must say; None for what does not matter. `none` means that there is no violation at all."""
+    """An expected audit result. None matches anything, and `none` means no violation at all."""
 
     kind: Verdict
     rule: str | None
@@ -93,11 +93,11 @@ class Expectation(NamedTuple):
     term: int | None
     frame: int | None
     line: int
-    """Of the scenario."""
+    """The line number in the scenario."""
 
 
 class Scenario(NamedTuple):
-    """A scenario as what was said in it, and what is expected."""
+    """The transcript of a scenario, and its expectations."""
 
     name: str
     transcript: Transcript
@@ -126,7 +126,7 @@ def scenario(text: str, name: str = "scenario") -> Scenario:
 
 
 class _Statement:
-    """The words of one line, taken one after the other."""
+    """The words of one line, consumed in order."""
 
     def __init__(self, where: str, line: int, words: list[str]) -> None:
         self.where, self.line, self._words = where, line, words
@@ -140,7 +140,7 @@ class _Statement:
 
     @property
     def next(self) -> str:
-        """The next word, which stays; empty at the end."""
+        """Peek at the next word; empty at the end."""
         return self._words[0] if self._words else ""
 
     def word(self, what: str) -> str:
@@ -269,7 +269,7 @@ def _entries(text: str, term: int, statement: _Statement) -> list[EntryData]:
 
 
 class Release(NamedTuple):
-    """How a server speaks."""
+    """The wire layout and handshake that a server uses."""
 
     layout: str
     handshake: wire.handshake.HandshakeKind
@@ -303,7 +303,7 @@ def _release(text: str, statement: _Statement) -> Release:
 
 
 class _Content(NamedTuple):
-    """What a message says, whoever sends it."""
+    """The content of a message, independent of its sender."""
 
     type: int
     fields: dict[str, int]
@@ -338,7 +338,7 @@ class _Content(NamedTuple):
 
 
 def _field_names(type_: int, layout: str) -> set[str]:
-    """The fields with a meaning of their own that a message of this layout has; none if it has no such message."""
+    """The meaningful fields of a message in this layout; empty if the layout lacks the message."""
     forms = next(message.forms for message in table.MESSAGES if message.number == type_)
     fields = next((form.fields for form in forms if layout in form.layouts), ())
     names = {field.name for field in fields if field.kind in ("uint", "boolean")}
@@ -362,7 +362,7 @@ _CONFIGURATION = re.compile(r"(\d+)\(([^()]*)\)")
 
 
 class _Speech:
-    """Reads the words behind the name of a message."""
+    """Parses the words after a message name."""
 
     def __init__(self, type_: int, statement: _Statement) -> None:
         self._type, self._statement = type_, statement
@@ -432,13 +432,13 @@ class _Act(NamedTuple):
 
 
 class _Said(NamedTuple):
-    """What an `at` statement became: for each of its times the utterances, by receiver."""
+    """The result of an `at` statement: for each of its times, the utterances by receiver."""
 
     rounds: list[list[tuple[int, Utterance]]]
 
 
 class _Reader:
-    """Understands statements, then lets everything happen in the order of time."""
+    """Parses the statements, and then runs them in time order."""
 
     def __init__(self, name: str) -> None:
         self._name = name
@@ -597,7 +597,7 @@ class _Reader:
         self._expected.append((expected, self._place(statement) if statement.skip("at") else lambda _: None))
 
     def _place(self, statement: _Statement) -> Callable[[Written], int]:
-        """What finds the frame, once everything was said: statements may come later than what is expected of them."""
+        """Return a function that finds the frame later, since an expectation can precede its statement."""
         place = statement.word("a place")
         receiver = self._server(statement.word("a server"), statement) if statement.skip("to") else None
         number = statement.number("round") if statement.skip("round") else 1
@@ -614,4 +614,4 @@ class _Reader:
 
 
 _ARP = bytes.fromhex("ffffffffffff 0200000000fe 0806 0001 0800 0604 0001 0200000000fe 0a0000fe 000000000000 0a0000fd")
-"""Somebody who is no server asks for an address."""
+"""An ARP request from a host that is not a server."""

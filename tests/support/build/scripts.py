@@ -1,4 +1,4 @@
-"""Short scripts of what servers say to each other, made into packets: scenarios whose outcome a reader can work out."""
+"""Short scripts of server messages, turned into packets. Their outcome can be worked out by hand."""
 
 from __future__ import annotations
 
@@ -28,7 +28,7 @@ def address(server: int) -> str:
 
 
 _PADDING = table.PREAMBLE_LENGTH + 49
-"""Where in AppendEntries the unused bytes of the first entry begin: behind five words, its term and its type."""
+"""Offset of the first entry's unused bytes in AppendEntries: after five words, its term and its type."""
 
 
 def configuration(roles: Mapping[int, int], moved: Mapping[int, str] | None = None) -> list[wire.ConfigurationServer]:
@@ -48,16 +48,16 @@ def command(term: int, size: int = 8) -> EntryData:
 
 
 class Script:
-    """What servers say, one after the other; a connection is opened when a server first speaks to another.
+    """A sequence of server messages. A connection is opened when a server first sends to another.
 
     Servers are numbered from 1: server K has the id K and the address 10.0.0.K:9001. Times are milliseconds from the
-    begin of the capture.
+    start of the capture.
     """
 
     def __init__(self, layout: str = "w-0.22.1", *, handshakes: bool = True, host: str | None = None) -> None:
-        """`layout` is how messages are laid out from here on. Without `handshakes` the capture begins after them.
+        """`layout` is the wire layout of the messages. Without `handshakes`, the capture starts after them.
 
-        `host` is one machine that all servers are on, at ports 9001, 9002 ...
+        With `host`, all servers run on that host, at ports 9001, 9002 and so on.
         """
         self.layout = layout
         self._handshakes = handshakes
@@ -69,7 +69,7 @@ class Script:
         self._now = 0.0
 
     def at(self, milliseconds: float) -> Script:
-        """Go on at this time."""
+        """Continue at this time."""
         self._now = milliseconds
         return self
 
@@ -93,11 +93,11 @@ class Script:
         trailer: int = 0,
         padding: bytes = b"",
     ) -> Script:
-        """One server sends a message to another; the next thing happens a millisecond later.
+        """Send a message from one server to another, and advance the time by a millisecond.
 
-        `fields` that are not given are 0, `roles`, `moved` and `data` are the configuration and the bytes of a
-        snapshot. `cut` is how many bytes of the message are never sent. `trailer` is the unused last word of an
-        AppendEntries header, `padding` what stands in the three unused bytes behind the type of its first entry.
+        Omitted `fields` are 0. `roles`, `moved` and `data` are the configuration and the bytes of a snapshot. `cut` is
+        the number of bytes that are never sent. `trailer` is the unused last word of an AppendEntries header, and
+        `padding` the three unused bytes after the type of its first entry.
         """
         encoded = wire.encode_message(
             table.MESSAGE_NUMBERS[name],
@@ -146,7 +146,7 @@ class Script:
         return self
 
     def reconnect(self, sender: int, receiver: int) -> Script:
-        """What one server sends another next comes on a new connection; nothing is seen to end the one before."""
+        """Send the next message between two servers on a new connection, without visibly closing the old one."""
         del self._connections[sender, receiver]
         return self
 
@@ -156,7 +156,7 @@ class Script:
         return self
 
     def opens_anew(self) -> Script:
-        """From now on connections begin in the capture."""
+        """From now on, the handshakes of new connections are captured."""
         self._handshakes = True
         return self
 
@@ -188,7 +188,7 @@ class Script:
         self._frames.append((self._now, packet))
 
     def packets(self) -> list[Packet]:
-        """The capture of it all."""
+        """The capture of the script."""
         ordered = sorted(self._frames, key=lambda frame: frame[0])
         return [
             Packet(data, START + round(ms * MILLISECOND), 1, len(data), number)
@@ -196,6 +196,6 @@ class Script:
         ]
 
     def facts(self) -> ClusterFacts:
-        """What the analysis makes of it."""
+        """The facts that the analysis derives from the script."""
         (facts,) = analyze(self.packets(), ports=[PORT, *range(9001, 9010)]).clusters
         return facts

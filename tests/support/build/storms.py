@@ -1,4 +1,4 @@
-"""A cluster without peace, as packets: one server after the other asks for votes, wins, and leads for a moment."""
+"""An election storm: one server after another requests votes, wins, and leads briefly."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ BETWEEN_MS = 100
 
 
 def storm(elections: int) -> Script:
-    """So many elections, one each 100 ms."""
+    """A storm of `elections` elections, one every 100 ms."""
     script = Script()
     for number in range(1, elections + 1):
         leader, voter, term = number % 3 + 1, (number + 1) % 3 + 1, number + 1

@@ -1,4 +1,4 @@
-"""Captures in clear made into captures of TLS: OpenSSL encrypts each connection, and logs its secrets."""
+"""Convert plaintext captures to TLS. OpenSSL encrypts each connection, and logs its secrets."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ UPGRADE = (
     b"GET /internal/database HTTP/1.1\r\nHost: 10.0.0.2:8443\r\nUpgrade: dqlite\r\nConnection: Upgrade\r\n\r\n",
     b"HTTP/1.1 101 Switching Protocols\r\nUpgrade: dqlite\r\nConnection: Upgrade\r\n\r\n",
 )
-"""What go-dqlite's client asks before its handshake, and what the server answers."""
+"""The HTTP upgrade request that go-dqlite's client sends before its handshake, and the server's response."""
 
 
 class Exchange:
-    """One TLS connection without a network: what each side writes is bytes for the other."""
+    """One in-memory TLS connection."""
 
     def __init__(self, version: ssl.TLSVersion, key_log: Path | None, protocols: Sequence[str] = ()) -> None:
         client = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
@@ -59,7 +59,7 @@ class Exchange:
                     yield side, data
 
     def write(self, side: int, data: bytes) -> bytes:
-        """What a side sends for these bytes."""
+        """Encrypt bytes as sent by one side."""
         self.sides[side].write(data)
         sealed = self._take(side)
         self.sides[1 - side].read(len(data))
@@ -76,16 +76,16 @@ class Sealing(NamedTuple):
 
     version: ssl.TLSVersion = TLS_1_3
     upgrade: bool = False
-    """Whether HTTP asks for the protocol first, as go-dqlite's client does."""
+    """Whether the connection starts with an HTTP upgrade, as go-dqlite's client does."""
     most: int = 60_000
-    """Bytes of payload in a segment, at most."""
+    """Maximum payload bytes per segment."""
 
 
 AS_USUAL = Sealing()
 
 
 class _Sealed:
-    """A connection of the clear capture, and how far its streams are."""
+    """A connection of the plaintext capture, and the positions of its streams."""
 
     def __init__(self, first: Segment, exchange: Exchange, sealing: Sealing) -> None:
         self.keys = first.key, reverse_key(first.key)
@@ -96,10 +96,9 @@ class _Sealed:
 
 
 def sealed(packets: Iterable[Packet], key_log: Path | None, *sealings: Sealing) -> list[Packet]:
-    """The packets of a capture in which nothing is lost or out of order, each connection inside TLS.
+    """Encrypt each connection of a capture that has no loss or reordering.
 
-    Connections take turns with the ways in which they are encrypted. The packets of the handshake come just before the
-    first data of a connection.
+    The connections use the `sealings` in rotation. Each handshake comes just before the connection's first data.
     """
     return list(_Sealer(key_log, sealings or (AS_USUAL,)).seal(packets))
 

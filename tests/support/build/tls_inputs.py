@@ -15,7 +15,7 @@ NOWHERE = {"PATH": "/nonexistent"}
 
 
 def nflog(packet: Packet) -> Packet:
-    """As Linux's nflog gives it (LINKTYPE_NFLOG): the packet is one of several options."""
+    """Wrap a packet as LINKTYPE_NFLOG, in which it is one of several attributes."""
     payload = packet.data[14:]
     option = (len(payload) + 4).to_bytes(2, sys.byteorder) + (9).to_bytes(2, sys.byteorder) + payload
     return _wrapped(packet, b"\x02\x00\x00\x00" + option, 239)

@@ -1,7 +1,7 @@
-"""Captures changed in ways of which it is known what becomes of their messages; TCP read by a plain reader of its own.
+"""Capture transformations with a known effect on the messages, built on an independent TCP parser.
 
-Nothing here asks the engine: packets are read and written as the RFCs say, and what is in a stream is worked out from
-sequence numbers.
+Nothing here uses the engine: packets are parsed and built from the RFCs, and stream contents are derived from sequence
+numbers.
 """
 
 from __future__ import annotations
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
 
 WRAP = 2**32
 HANDSHAKE = 24
-"""Bytes of a handshake before the address that it names."""
+"""Size of a handshake before its address."""
 OFFLOAD = 256 * 1024
-"""Bytes that are joined into one segment at most: more than an IP header can say."""
+"""Maximum bytes merged into one segment, which is more than an IP length field can hold."""
 
 
 class Tcp(NamedTuple):
@@ -94,7 +94,7 @@ class Tcp(NamedTuple):
 
     @property
     def ip(self) -> bytes:
-        """The IP packet; its length is 0 where it cannot be said."""
+        """The IP packet. Its length field is 0 if the length does not fit."""
         carried = self.header + self.data
         if self.network[0] >> 4 == 4:
             length = len(self.network) + len(carried)
@@ -135,12 +135,12 @@ def segments(packets: Iterable[Packet]) -> list[Tcp]:
 
 
 def numbered(packets: Iterable[Packet]) -> list[Packet]:
-    """The packets as one file has them in this order."""
+    """The packets, renumbered in this order."""
     return [packet._replace(frame=number) for number, packet in enumerate(packets, 1)]
 
 
 def by_time(packets: Iterable[Packet]) -> list[Packet]:
-    """The packets as a capture has them that sees each at its time."""
+    """The packets sorted by time and renumbered."""
     return numbered(sorted(packets, key=lambda packet: packet.time_ns))
 
 
@@ -148,7 +148,7 @@ def by_time(packets: Iterable[Packet]) -> list[Packet]:
 
 
 def renamed(packets: Sequence[Packet], address: str, id_: int, other: int) -> list[Packet]:
-    """The same where the server at an address has another id in its handshakes and in configurations."""
+    """Give the server at an address another id in its handshakes and in configurations."""
     text = address.encode() + b"\0"
     length = (len(text) + 7) // 8 * 8
 
@@ -167,7 +167,7 @@ def twice(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def seen_at_two_points(packets: Sequence[Packet]) -> list[Packet]:
-    """Each packet again, up to 8 ms later, behind a router: other MAC addresses and one hop less to live."""
+    """Duplicate each packet up to 8 ms later, as seen behind a router: other MAC addresses and a lower TTL."""
     chance = Random(1)
     copies = []
     for packet in packets:
@@ -187,7 +187,7 @@ def seen_at_two_points(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def late(packets: Sequence[Packet], most_ms: int = 400) -> list[Packet]:
-    """Each packet is captured late by some time of its own: the order is another."""
+    """Delay each packet by a random time, which reorders them."""
     chance = Random(2)
     return by_time(
         packet._replace(time_ns=packet.time_ns + chance.randrange(most_ms * MILLISECOND)) for packet in packets
@@ -195,14 +195,14 @@ def late(packets: Sequence[Packet], most_ms: int = 400) -> list[Packet]:
 
 
 def late_with_its_time(packets: Sequence[Packet]) -> list[Packet]:
-    """The same order, but each packet says when it was seen, so that times go forth and back by up to 400 ms."""
+    """Reorder like `late`, but keep the original times, so that they jump back and forth by up to 400 ms."""
     chance = Random(3)
     order = sorted(packets, key=lambda packet: packet.time_ns + chance.randrange(400 * MILLISECOND))
     return numbered(order)
 
 
 def begun_midway(packets: Sequence[Packet]) -> list[Packet]:
-    """The capture as if it had begun behind the handshakes, which are in the first bytes of the connections."""
+    """Drop the start of each connection, as if the capture had begun after the handshakes."""
     origins: dict[bytes, int] = {}
     found = []
     for packet in packets:
@@ -217,7 +217,7 @@ def begun_midway(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def backwards(packets: Sequence[Packet]) -> list[Packet]:
-    """Every packet says that it is older than the one before."""
+    """Give every packet an earlier time than its predecessor."""
     last = packets[-1].time_ns
     return [packet._replace(time_ns=2 * last - packet.time_ns) for packet in packets]
 
@@ -230,7 +230,7 @@ def clock_set_back(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def cut(packets: Sequence[Packet], size: int) -> list[Packet]:
-    """Every segment with data as several of at most `size` bytes; the last of them has what ends the connection."""
+    """Split every data segment into pieces of at most `size` bytes. The last piece keeps any FIN or RST."""
     found = []
     for packet in packets:
         segment = tcp_of(packet)
@@ -246,7 +246,7 @@ def cut(packets: Sequence[Packet], size: int) -> list[Packet]:
 
 
 def joined(packets: Sequence[Packet]) -> list[Packet]:
-    """Segments of one direction that follow one another are one, up to OFFLOAD bytes, where the first of them was."""
+    """Merge consecutive segments of one direction, up to OFFLOAD bytes, at the place of the first."""
     found: list[Packet | Tcp] = []
     growing: dict[bytes, int] = {}
     for packet in packets:
@@ -290,9 +290,9 @@ def wrapping(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def _histories(packets: Sequence[Packet]) -> Iterator[tuple[Packet, Tcp | None, bytes]]:
-    """Each packet, its segment, and the last bytes of its direction if the segment follows right behind them.
+    """Each packet, its segment, and the preceding bytes of its direction if the segment directly follows them.
 
-    Bytes are only there as long as every byte of the direction was captured in order, so that the receiver has them.
+    The bytes are available only while the whole direction was captured in order, so that the receiver has them.
     """
     ends: dict[bytes, int | None] = {}
     history: dict[bytes, bytes] = {}
@@ -315,7 +315,7 @@ def _histories(packets: Sequence[Packet]) -> Iterator[tuple[Packet, Tcp | None, 
 
 
 def retransmitted(packets: Sequence[Packet]) -> list[Packet]:
-    """Between the segments the last bytes of their direction again in other cuts; some begin before new bytes."""
+    """Insert differently segmented retransmissions of recent bytes. Some overlap with new bytes."""
     chance = Random(4)
     found = []
     for packet, segment, history in _histories(packets):
@@ -335,7 +335,7 @@ def retransmitted(packets: Sequence[Packet]) -> list[Packet]:
 
 
 def kept_alive(packets: Sequence[Packet]) -> list[Packet]:
-    """Before every segment of a direction that has sent data: keep-alives without data, with a zero, with its byte."""
+    """Insert keep-alives before each segment: without data, with a zero, and with the last byte."""
     found = []
     for packet, segment, history in _histories(packets):
         if segment is not None and history:
@@ -391,7 +391,7 @@ KINDS: dict[str, tuple[int, Callable[[bytes], bytes]]] = {
     "GRE with a key": (made.ETHERNET, lambda ip: _outer(47, b"\x20\0" + _protocol(ip) + bytes([0, 0, 0, 5]) + ip)),
     "IP in IP": (made.ETHERNET, lambda ip: _outer(4 if ip[0] >> 4 == 4 else 41, ip)),
 }
-"""Each with its link type: from an IP packet to a captured packet (the RFCs' and the link-layer registry's headers)."""
+"""By name: the link type, and a function that wraps an IP packet in those headers."""
 
 
 def wrapped(packets: Sequence[Packet], kind: str) -> list[Packet]:
@@ -405,9 +405,9 @@ def wrapped(packets: Sequence[Packet], kind: str) -> list[Packet]:
 
 
 def fragmented(packets: Sequence[Packet], size: int = 400) -> list[Packet]:
-    """Each IPv4 packet with more than `size` bytes behind its header in fragments, all of them in any order.
+    """Fragment each IPv4 packet with more than `size` payload bytes.
 
-    Fragments come late by up to 50 ms each.
+    Each fragment is delayed by up to 50 ms, which reorders them.
     """
     chance = Random(5)
     found = []
@@ -436,13 +436,13 @@ def fragmented(packets: Sequence[Packet], size: int = 400) -> list[Packet]:
     return by_time(found)
 
 
-# --- What of a stream was captured ---
+# --- The captured ranges of a stream ---
 
 Range = tuple[int, int]
 
 
 class Flow:
-    """One direction of one connection: which of its bytes are in which packets, counted from 0 behind its SYN."""
+    """One direction of a connection: which packets hold which bytes, counted from 0 after the SYN."""
 
     def __init__(self, first: Tcp, number: int) -> None:
         self.key = first.key
@@ -509,7 +509,7 @@ def union(ranges: Iterable[Range]) -> list[Range]:
 
 
 def holes(there: Sequence[Range], end: int) -> list[Range]:
-    """The ranges from 0 to `end` that are not there."""
+    """The ranges from 0 to `end` that are missing."""
     found = []
     last = 0
     for start, after in union(there):

@@ -1,4 +1,4 @@
-"""Real captures made worse in the ways in which captures are bad: an audit must accuse nobody because of them."""
+"""Real captures degraded in realistic ways. None of them may cause a false audit finding."""
 
 from __future__ import annotations
 
@@ -22,15 +22,15 @@ if TYPE_CHECKING:
 FILES = CLEAR
 
 PLACES = 50
-"""At which captures are cut."""
+"""Number of places at which captures are cut."""
 SNAPLENS = (60, 80, 96, 128, 200, 500)
-"""Bytes: of Ethernet, IPv4 and TCP with timestamps there are 66, so the first leaves no payload at all."""
+"""Snaplens in bytes. Ethernet, IPv4 and TCP with timestamps take 66, so the first leaves no payload."""
 CLOCKS_MS = (1, 30, 400)
 """How far the clocks of neighbouring capture points differ."""
 
 
 class Variant(NamedTuple):
-    """A capture made worse, which costs nothing until it is asked for."""
+    """A degraded capture, built lazily."""
 
     name: str
     make: Callable[[], list[Packet]]
@@ -47,7 +47,7 @@ def called(file: str, name: str) -> list[Packet]:
 
 
 def cuts(file: str) -> list[Variant]:
-    """The capture up to each of the places, and from there on; and without the begin of each connection."""
+    """The capture before and after each cut, and without the start of each connection."""
 
     def part(place: int, *, until: bool) -> list[Packet]:
         packets = captures.packets(file)
@@ -87,7 +87,7 @@ def repeated(file: str) -> list[Variant]:
 
 @cache
 def _cut(file: str) -> bool:
-    """Whether the capture has packets that are not whole, of which no others can be made."""
+    """Whether the capture has truncated packets, from which no new ones can be built."""
     return any(len(packet.data) < packet.original_length for packet in captures.packets(file))
 
 
@@ -112,7 +112,7 @@ def truncated(file: str) -> list[Variant]:
 
 
 def merged(file: str) -> list[Variant]:
-    """Captured at each server, and merged; their clocks differ."""
+    """Captured at each server with skewed clocks, and merged."""
     parts = [[packet for packet in captures.packets(file) if _hosts(packet) & {host}] for host in hosts(file)]
     if len(parts) < 2:
         return []
@@ -120,7 +120,7 @@ def merged(file: str) -> list[Variant]:
 
 
 def _merged_files(file: str) -> list[Variant]:
-    """Where a run was captured at each server: those captures."""
+    """The real per-server captures of a run, if it has any."""
     if file != f"{captures.run_of(file)}.pcap":
         return []
     nodes = sorted(path.name for path in PCAPS.glob(f"{captures.run_of(file)}.node*.pcap"))
@@ -132,7 +132,7 @@ def _merged(word: str, parts: Sequence[Sequence[Packet]]) -> list[Variant]:
 
 
 def points(parts: Sequence[Sequence[Packet]], apart_ns: int) -> list[Packet]:
-    """Captures as one, in the order of their own times, of which each is so much later than the one before."""
+    """Merge captures by their own times, with each clock `apart_ns` ahead of the previous one."""
     all_of_them = [
         packet._replace(file=number, time_ns=packet.time_ns + number * apart_ns)
         for number, part in enumerate(parts)
@@ -153,7 +153,7 @@ def hosts(file: str) -> list[bytes]:
 
 
 def one_sided(file: str) -> list[Variant]:
-    """What one host sends, all but that, and what it sends and receives."""
+    """Only the packets from one host, all except those, and all from or to it."""
 
     def of(host: bytes, what: str) -> list[Packet]:
         found = []

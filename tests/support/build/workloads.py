@@ -1,4 +1,4 @@
-"""A cluster of three in clear text with steady heartbeats, and clients whose requests have times."""
+"""An unencrypted cluster of three with steady heartbeats, and clients with timed requests."""
 
 from __future__ import annotations
 

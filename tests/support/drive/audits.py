@@ -1,4 +1,4 @@
-"""What an audit says of captures and scenarios, in the few words that a test compares."""
+"""Audit results for captures and scenarios, reduced to the values that tests compare."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ THREE = "cluster 1 2 3 release canonical-0.18.1\ninclude start-of-three\n"
 
 @cache
 def of_file(name: str) -> Verdicts:
-    """The verdicts on a file in `pcaps/`, which many tests ask for."""
+    """The cached verdicts on a file in `pcaps/`."""
     return audit(str(PCAPS / name))
 
 
@@ -67,13 +67,13 @@ def said(finding: AuditFinding) -> Said:
 
 
 def findings(capture: Capture, *rules: str) -> list[AuditFinding]:
-    """What is found in a capture, of these rules or of all; figures of a healthy cluster are left out."""
+    """The findings in a capture for these rules, or for all. Measurements of a healthy cluster are omitted."""
     found = (finding for finding in verdicts(capture).findings if finding.severity != "chat")
     return [finding for finding in found if not rules or finding.rule.id in rules]
 
 
 def of_scenario(text: str, *rules: str) -> list[AuditFinding]:
-    """What is found in a scenario, of these rules or of all."""
+    """The findings in a scenario for these rules, or for all."""
     return findings(scenario(text).packets, *rules)
 
 
@@ -88,7 +88,7 @@ def accused(talk: Transcript) -> list[Said]:
 
 
 def violation(rule: str, talk: Transcript, utterance: Utterance) -> Said:
-    """That an utterance of a transcript violates a rule for sure."""
+    """The expected result if an utterance definitely violates a rule."""
     return Said(rule, "violation", "error", talk.frame(utterance))
 
 
@@ -103,7 +103,7 @@ def errors_at(packets: Sequence[Packet]) -> list[ErrorAt]:
 
 
 def one(packets: Sequence[Packet], rule: str) -> AuditFinding:
-    """The only finding of a rule, in which there is no error of another one."""
+    """The only finding of a rule. No other rule may have an error."""
     found = audit(packets).findings
     assert {finding.rule.id for finding in found if finding.verdict != "observation"} <= {rule}
     (finding,) = [finding for finding in found if finding.rule.id == rule]
@@ -115,12 +115,12 @@ def tally(capture: Capture, rule: str) -> Tally:
 
 
 def skipped(capture: Capture, rule: str) -> set[Reason]:
-    """Why the rule was not evaluated somewhere."""
+    """The reasons for which a rule was skipped."""
     return set(tally(capture, rule).not_evaluated)
 
 
 def only(talk: Transcript, target: Utterance, rule: str, verdict: str = "violation") -> AuditFinding:
-    """The finding of a rule at an utterance, which must be all that is found beside observations."""
+    """The finding of a rule at an utterance. Apart from observations, it must be the only one."""
     written = talk.written()
     finding = one(written.packets, rule)
     assert (finding.verdict, finding.place.frame) == (verdict, written.frames[target])
@@ -128,7 +128,7 @@ def only(talk: Transcript, target: Utterance, rule: str, verdict: str = "violati
 
 
 def after_start(text: str, release: str = "canonical-0.18.1") -> list[Packet]:
-    """The packets of a scenario that goes on behind the start of three servers."""
+    """The packets of a scenario that continues after the start of three servers."""
     return scenario(THREE.replace("canonical-0.18.1", release) + text).packets
 
 
@@ -143,7 +143,7 @@ class Audited(NamedTuple):
         return [finding for finding in self.verdicts.findings if finding.rule.id == rule]
 
     def one(self, rule: str) -> AuditFinding:
-        """The only thing that a rule found."""
+        """The only finding of a rule."""
         (finding,) = self.of(rule)
         return finding
 
@@ -159,7 +159,7 @@ class Audited(NamedTuple):
 
 
 def audited(text: str) -> Audited:
-    """The audit of a scenario; lines that end with `expect ... at NAME` make the frames of names known."""
+    """Audit a scenario. Lines that end with `expect ... at NAME` make the frames of those names available."""
     names = [word for line in text.splitlines() for word in line.partition(" as ")[2].split()[:1]]
     one = scenario(text + "".join(f"\nexpect violation AA-00 at {name}" for name in names))
     frames = {name: expected.frame or 0 for name, expected in zip(names, one.expectations, strict=True)}
@@ -167,7 +167,7 @@ def audited(text: str) -> Audited:
 
 
 def of_packets(packets: Capture, *, digested: bool = True) -> Audited:
-    """The audit of packets, as of a dissection that was not asked to look at what messages carry if not `digested`."""
+    """Audit packets. Unless `digested`, the dissection computes no payload digests."""
     if digested:
         return Audited(verdicts(packets), {})
     dissection = Dissection(list(packets))

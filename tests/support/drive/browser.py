@@ -1,4 +1,4 @@
-"""Pages opened in Chromium without a window, and what it says about them."""
+"""Open pages in headless Chromium, and inspect them."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ WIDTH = 1280
 
 
 class Box(NamedTuple):
-    """Where an element is drawn, in pixels of the page, and what it says."""
+    """An element's bounding box in page pixels, and its text."""
 
     left: float
     top: float
@@ -29,7 +29,7 @@ class Box(NamedTuple):
         return (self.left + self.right) / 2
 
     def overlaps(self, other: Box) -> bool:
-        """Whether they share more than their edges; letters do not fill the line that they stand on."""
+        """Whether the boxes overlap by more than their edges, since letters do not fill their line."""
         across = min(self.right, other.right) - max(self.left, other.left)
         return across > 1 and min(self.bottom, other.bottom) - max(self.top, other.top) > 3
 
@@ -68,7 +68,7 @@ class Browser:
         ):
             options.add_argument(argument)
         if os.geteuid() == 0:
-            options.add_argument("--no-sandbox")  # in a container there is often nobody but root
+            options.add_argument("--no-sandbox")  # containers often have only root
         options.set_capability("goog:loggingPrefs", {"browser": "ALL", "performance": "ALL"})
         self.driver: Any = webdriver.Chrome(options=options, service=webdriver.ChromeService(chromedriver))
         self.driver.set_window_size(WIDTH, 1000)
@@ -77,7 +77,7 @@ class Browser:
         self.driver.quit()
 
     def open(self, page: Path, *, scripts: bool = True) -> None:
-        """Open a page, and forget what was said about the one before; its scripts may be forbidden."""
+        """Open a page, optionally without scripts, and clear the logs of the previous one."""
         self.driver.get("about:blank")
         self.driver.execute_cdp_cmd("Emulation.setScriptExecutionDisabled", {"value": not scripts})
         self.complaints()
@@ -88,7 +88,7 @@ class Browser:
         return self.driver.execute_script(script, *arguments)
 
     def boxes(self, selector: str) -> list[Box]:
-        """Where all elements that a CSS selector names are drawn."""
+        """The boxes of all elements that match a CSS selector."""
         return [Box(*found) for found in self.run(_BOXES, selector)]
 
     def box(self, selector: str) -> Box:
@@ -96,10 +96,10 @@ class Browser:
         return found
 
     def complaints(self) -> list[str]:
-        """What stands on the console."""
+        """The console messages."""
         return [entry["message"] for entry in self.driver.get_log("browser")]
 
     def requests(self) -> list[str]:
-        """What was asked for, by the page or for it."""
+        """The network requests for the page and its resources."""
         said = (json.loads(entry["message"])["message"] for entry in self.driver.get_log("performance"))
         return [one["params"]["request"]["url"] for one in said if one["method"] == "Network.requestWillBeSent"]

@@ -37,7 +37,7 @@ SHOWN = (
         "tls13-cowsql-0.22.1.pcap",
     ]
 )
-"""Captures of which much, little or nothing can be shown, for what holds of every output."""
+"""Captures with much, little or nothing to show, for properties that every output must have."""
 
 
 class Outcome(NamedTuple):
@@ -64,10 +64,10 @@ def environment(extra: Mapping[str, str] | None = None) -> dict[str, str]:
 
 
 def run(*arguments: str, stdin: bytes | None = None, env: Mapping[str, str] | None = None) -> Outcome:
-    """Run a command with its output in a pipe, in the folder of the captures.
+    """Run a command in the folder of the captures, with its output in a pipe.
 
-    It runs in the process of the test, which spares the start of Python and all imports: most of what a short run
-    takes. `live` gives up privileges, which a process does not get back.
+    It runs in the test's process, which saves Python's start-up and the imports: most of the time of a short run. Do
+    not use it for `live`, which drops privileges permanently.
     """
     if arguments[:1] == ("live",):
         return run_process(*arguments, stdin=stdin, env=env)
@@ -75,7 +75,7 @@ def run(*arguments: str, stdin: bytes | None = None, env: Mapping[str, str] | No
 
 
 def run_on_terminal(*arguments: str, columns: int = 80, env: Mapping[str, str] | None = None) -> Outcome:
-    """Run a command with its output on a terminal; what it says on standard error still goes into a pipe."""
+    """Run a command with standard output on a terminal, and standard error in a pipe."""
     ours, terminal = pty.openpty()
     fcntl.ioctl(terminal, termios.TIOCSWINSZ, struct.pack("HHHH", 24, columns, 0, 0))
     done = _run(arguments, (ours, terminal), None, environment({"TERM": "xterm", **(env or {})}))
@@ -83,7 +83,7 @@ def run_on_terminal(*arguments: str, columns: int = 80, env: Mapping[str, str] |
 
 
 def run_process(*arguments: str, stdin: bytes | None = None, env: Mapping[str, str] | None = None) -> Outcome:
-    """The same as `run` in a process of its own, for tests of what only a process does."""
+    """Like `run`, in a separate process."""
     source: dict[str, Any] = {"stdin": subprocess.DEVNULL} if stdin is None else {"input": stdin}
     done = subprocess.run(
         [*COMMAND, *arguments], capture_output=True, cwd=PCAPS, env=environment(env), timeout=60, check=False, **source
@@ -92,7 +92,7 @@ def run_process(*arguments: str, stdin: bytes | None = None, env: Mapping[str, s
 
 
 def _run(arguments: Sequence[str], output: tuple[int, int], stdin: bytes | None, env: Mapping[str, str]) -> Outcome:
-    """Run a command in this process; `output` has the end of the test and that of the command."""
+    """Run a command in this process. `output` holds the reading and the writing end of its output."""
     encoding = env.get("PYTHONIOENCODING", "utf-8")
     (ours, theirs), (errors, complaints), (source, feed) = output, os.pipe(), os.pipe()
     with ThreadPoolExecutor() as others:
@@ -103,7 +103,7 @@ def _run(arguments: Sequence[str], output: tuple[int, int], stdin: bytes | None,
             open(theirs, "w", encoding=encoding) as stdout,
             open(complaints, "w", encoding=encoding, errors="backslashreplace") as stderr,
             patch.multiple(sys, stdin=stdin_file, stdout=stdout, stderr=stderr, __stdout__=stdout),
-            patch.object(sys, "unraisablehook", sys.__unraisablehook__),  # a file that is left open is complained of
+            patch.object(sys, "unraisablehook", sys.__unraisablehook__),  # so that an unclosed file is reported
             patch.dict(os.environ, env, clear=True),
             chdir(PCAPS),
             warnings.catch_warnings(),
@@ -128,20 +128,20 @@ def _write(pipe: int, data: bytes) -> None:
 
 
 def _read(pipe: int) -> bytes:
-    """All that comes from a pipe or a terminal until nobody has it open any more."""
+    """Read a pipe or a terminal until all writers have closed it."""
     out = b""
     with open(pipe, "rb", buffering=0) as file:
         try:
             while data := file.read(65536):
                 out += data
         except OSError as error:
-            if error.errno != errno.EIO:  # that is how Linux says it of a terminal
+            if error.errno != errno.EIO:  # Linux's end of file for a terminal
                 raise
     return out
 
 
 def one_line(text: str) -> str:
-    """The only line of what was said on standard error."""
+    """The only line of a text, such as standard error."""
     (line,) = text.splitlines()
     assert line.startswith("raft-dissect: ")
     return line

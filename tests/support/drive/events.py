@@ -19,7 +19,7 @@ SECOND = 1_000_000_000
 
 
 def told(source: Source) -> list[tuple[ClusterEvent, int]]:
-    """The events in a capture, with the time until which packets had come when each was told."""
+    """The events of a capture, each with the capture time at which it was emitted."""
     dissection, clusters = Dissection(source), Clusters(Analysis)
     watch = Watch(clusters)
     found = []

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def following(*arguments: str) -> Iterator[subprocess.Popen[str]]:
-    """A command that runs until a test ends it; if the test waits in vain it is killed."""
+    """A command that runs until the test ends it. It is killed if the test times out."""
     with subprocess.Popen(
         [*COMMAND, *arguments],
         stdin=subprocess.DEVNULL,

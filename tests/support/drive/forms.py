@@ -1,4 +1,4 @@
-"""The uncompiled form of any module, beside the form that is in use."""
+"""Import the uncompiled form of a module beside the form that is in use."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ _UNCOMPILED: dict[str, ModuleType] = {}
 
 
 class _SourceFinder:
-    """Finds modules of the package by their .py alone."""
+    """Finds the package's modules only by their .py files."""
 
     @staticmethod
     def find_spec(name: str, path: Sequence[str] | None = None, target: ModuleType | None = None) -> ModuleSpec | None:
@@ -28,14 +28,14 @@ class _SourceFinder:
 
 
 def uncompiled(name: str) -> Any:
-    """A module as its .py has it, and so every module of the package that it imports."""
+    """Import a module from source, along with every package module that it imports."""
     with importing_uncompiled():
         return import_module(name)
 
 
 @contextmanager
 def importing_uncompiled() -> Iterator[None]:
-    """Have such modules also where they are imported only when they are needed."""
+    """Also use the uncompiled modules for lazy imports."""
     in_use = _taken()
     sys.modules.update(_UNCOMPILED)
     sys.meta_path.insert(0, _SourceFinder)
@@ -48,7 +48,7 @@ def importing_uncompiled() -> Iterator[None]:
 
 
 def _taken() -> dict[str, ModuleType]:
-    """The modules of the package, which are imported no more."""
+    """Remove the package's modules from `sys.modules`, and return them."""
     return {name: sys.modules.pop(name) for name in [*sys.modules] if _is_ours(name)}
 
 

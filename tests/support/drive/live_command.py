@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def live(*arguments: str) -> Iterator[subprocess.Popen[str]]:
-    """A `live` that captures, with its lines as text; it ends by itself when a line does not come."""
+    """A running `live` with text output. It ends by itself if an expected line never comes."""
     command = [*COMMAND, "live", "--for", "120", *arguments]
     with subprocess.Popen(
         command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True, env=environment()
@@ -28,6 +28,6 @@ def live(*arguments: str) -> Iterator[subprocess.Popen[str]]:
 
 
 def line_with(process: subprocess.Popen[str], word: str) -> str:
-    """The next line that has a word, while the command goes on."""
+    """The next line of a running command that contains `word`."""
     assert process.stdout is not None
     return next(line for line in process.stdout if word in line)

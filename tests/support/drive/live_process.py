@@ -1,4 +1,4 @@
-"""A `live` that runs in the namespace of a network: its lines, when each came, and how late that may be."""
+"""A `live` process in a test network: its lines, their arrival times, and the delay that is tolerated."""
 
 from __future__ import annotations
 
@@ -25,11 +25,11 @@ if TYPE_CHECKING:
 Line = dict[str, Any]
 _SAMPLE_SECONDS = 0.02
 STOP_SECONDS = 60
-"""How long its end may take on a busy machine; the tests of its end have bounds of their own."""
+"""Timeout for its exit on a busy machine. The tests of termination have their own bounds."""
 
 
 class Told(NamedTuple):
-    """A line, and when it was there."""
+    """A line and its arrival time."""
 
     text: str
     came_ns: int
@@ -37,7 +37,7 @@ class Told(NamedTuple):
 
 
 class _Waited:
-    """For how long a thread had work and no processor was free, as Linux counts it, by the time."""
+    """A thread's run-queue wait time as Linux counts it, sampled over time."""
 
     def __init__(self, task: Path) -> None:
         self._file = task / "schedstat"
@@ -45,32 +45,32 @@ class _Waited:
         self._waited = [0]
 
     def sample(self) -> None:
-        """Ask once."""
-        with suppress(OSError, ValueError):  # it has ended
+        """Take one sample."""
+        with suppress(OSError, ValueError):  # it has exited
             self._waited.append(int(self._file.read_text().split()[1]))
             self._times.append(time.time_ns())
 
     def between(self, begin_ns: int, end_ns: int) -> int:
-        """Nanoseconds of waiting between two times; some more, as samples have distances."""
+        """The wait in nanoseconds between two times, rounded up to the surrounding samples."""
         begin = max(bisect_right(self._times, begin_ns) - 1, 0)
         end = min(bisect_right(self._times, end_ns), len(self._waited) - 1)
         return self._waited[end] - self._waited[begin]
 
 
 class Live:
-    """A `live` process; within the `with` block it captures, and at its end it is ended if it still runs.
+    """A `live` process that captures during the `with` block, and is stopped at its end.
 
-    `allowed_ns` is the time by which a line may be late: the machine may have other things to do, so the time counts
-    for which the process, or the thread that takes its lines, was ready to run and got no processor.
+    `allowed_ns` is the extra delay that a line is allowed on a busy machine: the time for which the process, or the
+    thread that reads its lines, was runnable but had no CPU.
     """
 
     def __init__(
         self, network: Network, *arguments: str, host: int = 0, json_lines: bool = True, code: Path = ROOT
     ) -> None:
-        """`host` is where it runs, 0 for the hub; `code` is the folder in which the package is."""
+        """`host` is where it runs, 0 for the hub. `code` is the folder that contains the package."""
         self.told: list[Told] = []
         self.code: int | None = None
-        # What nohup started, as perhaps these tests, ignores SIGHUP, and so would all that it starts.
+        # If the tests run under nohup, they ignore SIGHUP, and their children would inherit that.
         before = [*network.command(host), "env", "--default-signal=HUP"]
         command = [*before, *COMMAND, "live", *arguments, *(["--json"] if json_lines else [])]
         self._command = command
@@ -103,22 +103,22 @@ class Live:
 
     @property
     def pid(self) -> int:
-        """Of the process; `ip netns exec` becomes it."""
+        """The process id. `ip netns exec` execs the command, so it is that of `live`."""
         return self._process.pid
 
     @property
     def status(self) -> dict[str, str]:
-        """What Linux says of the process."""
+        """The fields of /proc/PID/status."""
         text = Path(f"/proc/{self.pid}/status").read_text()
         return {key: value.strip() for key, _, value in (line.partition(":") for line in text.splitlines())}
 
     @property
     def lines(self) -> list[Line]:
-        """What it has said, of `--json`."""
+        """Its `--json` lines so far."""
         return [json.loads(told.text) for told in self.told]
 
     def wait_for(self, what: str, ask: Callable[[list[Line]], Any], timeout: float = TIMEOUT) -> Any:
-        """Wait until its lines are as they should be, or until there are such lines."""
+        """Wait until `ask` returns a true value for its lines."""
         return wait_for(what, lambda: ask(self.lines) or None, timeout)
 
     def end(self, number: signal.Signals = signal.SIGTERM) -> None:
@@ -127,11 +127,11 @@ class Live:
         self.wait()
 
     def pause(self) -> None:
-        """Stop it, so that the kernel has to keep what comes."""
+        """Stop it with SIGSTOP, so that the kernel has to buffer the packets."""
         self._process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it go on."""
+        """Resume it."""
         self._process.send_signal(signal.SIGCONT)
 
     def wait(self, timeout: float = STOP_SECONDS) -> None:
@@ -140,17 +140,17 @@ class Live:
         self._collect()
 
     def allowed_ns(self, begin_ns: int, end_ns: int) -> int:
-        """By how much more something may be late that it should say at one time and that was there at another."""
+        """The extra delay allowed for a line that was due at `begin_ns` and arrived at `end_ns`."""
         return sum(wait.between(begin_ns, end_ns) for wait in self._waits)
 
     def _begun(self) -> bool:
-        """Whether it captures: its sockets are open, and the privileges that they need were given up."""
+        """Whether it is capturing: its sockets are open, and it has dropped its privileges."""
         if self._process.poll() is not None:
             self._collect()
             raise OSError(f"live did not begin: {self.errors}")
         with suppress(OSError):
             rows = [line.split() for line in Path(f"/proc/{self.pid}/net/packet").read_text().splitlines()[1:]]
-            sockets = {f"socket:[{row[8]}]" for row in rows if row[3] == "0003"}  # of the whole namespace
+            sockets = {f"socket:[{row[8]}]" for row in rows if row[3] == "0003"}  # all sockets of the namespace
             own = {str(link.readlink()) for link in Path(f"/proc/{self.pid}/fd").iterdir()}
             is_open = bool(sockets & own) or "--process" in self._command
             return is_open and (self.status["NoNewPrivs"] == "1" or self._stays_root)

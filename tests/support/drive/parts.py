@@ -43,7 +43,7 @@ def until_the_middle(capture: Sequence[Packet]) -> Iterator[Sequence[Packet]]:
 
 
 def of_one_direction(capture: Sequence[Packet]) -> Iterator[Sequence[Packet]]:
-    """The packets from one host to any other; and those of which one host sends none."""
+    """The packets that one host sends, and all packets except those."""
     sources = {packet: packet.data[26:30] for packet in capture if tcp_of(packet) is not None}
     for host in sorted(set(sources.values())):
         yield [packet for packet, source in sources.items() if source == host]
@@ -66,12 +66,12 @@ def packets_of(capture: str) -> Sequence[Packet]:
 
 @cache
 def whole_of(capture: str) -> ClusterFacts:
-    """What is told of the whole capture."""
+    """The facts of the whole capture."""
     (facts,) = analyze(InBlocks(packets_of(capture))).clusters
     return facts
 
 
 @cache
 def parts_of(capture: str, parts: Parts) -> list[tuple[ClusterFacts, ...]]:
-    """What is told of the clusters in each of its parts."""
+    """The clusters' facts for each part of the capture."""
     return [analyze(InBlocks(part)).clusters for part in parts(packets_of(capture))]

@@ -1,4 +1,4 @@
-"""What the tests of pyshark share: where they run, what a process holds, and a capture of so many heartbeats."""
+"""Helpers for the pyshark tests: skip conditions, process resources, and captures of heartbeats."""
 
 from __future__ import annotations
 
@@ -26,13 +26,13 @@ needs_pyshark = pytest.mark.skipif(
 
 
 def skip_where_pyshark_cannot_be() -> None:
-    """Skip a whole module, which is no failure in CI, on a Python for which the extra does not install pyshark."""
+    """Skip a module on a Python for which the extra does not install pyshark. This is not a failure in CI."""
     if sys.version_info >= (3, 14):
         pytest.skip("pyshark 0.6, its last release, was made for Python up to 3.13", allow_module_level=True)
 
 
 prepared_once = cache(pyshark_setup._prepare)
-"""In the place of the check that precedes each capture: tshark takes a second to say that it loads the dissector."""
+"""Replaces the check before each capture, because tshark takes a second to confirm the dissector."""
 
 
 def children() -> set[int]:
@@ -57,9 +57,9 @@ def heartbeat(index: int) -> bytes:
 
 
 def heartbeats(connections: int) -> tuple[list[bytes], int]:
-    """So many connections of 100 packets and 60 heartbeats each, and how many heartbeats these are.
+    """Connections of 100 packets and 60 heartbeats each, and the total number of heartbeats.
 
-    Some packets hold two and some only one half of one; each is acknowledged. Their prev_log_index counts from 1.
+    Some packets hold two heartbeats and some only half of one; each is acknowledged. prev_log_index counts from 1.
     """
     frames: list[bytes] = []
     sent = 0
@@ -88,7 +88,7 @@ def _pieces(sent: int) -> list[bytes]:
 
 
 def write_heartbeats(path: Path, connections: int) -> int:
-    """Write a capture of them; returns how many there are."""
+    """Write such a capture, and return the number of heartbeats."""
     frames, sent = heartbeats(connections)
     assert len(frames) == 100 * connections
     write(path, capture(frames))
@@ -96,9 +96,9 @@ def write_heartbeats(path: Path, connections: int) -> int:
 
 
 class Votes(threading.Thread):
-    """Opens a connection to port 9001 every now and then, on which it asks for a vote; each in a term of its own.
+    """Periodically opens a connection to port 9001 and requests a vote, each time for a new term.
 
-    Wireshark gives connections from some ports that Linux could choose, such as 44818, to other protocols.
+    Wireshark assigns some ephemeral ports, such as 44818, to other protocols.
     """
 
     def __init__(self) -> None:

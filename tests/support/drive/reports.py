@@ -1,4 +1,4 @@
-"""A report as programs read it."""
+"""A report in its machine-readable form."""
 
 import json
 

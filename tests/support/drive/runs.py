@@ -1,4 +1,4 @@
-"""The report of each real run, made once, beside what its servers logged while the packets were captured."""
+"""The cached report of each real run, together with the servers' logs from that run."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 COMPLETE = sorted(
     run for run in RUNS if (PCAPS / f"{run}.pcap").exists() and not run.startswith("tls") and "snaplen" not in run
 )
-"""Runs whose main capture has all packets, whole and in clear text."""
+"""Runs whose main capture is complete, untruncated and unencrypted."""
 
 Log = dict[str, Any]
 
@@ -71,7 +71,7 @@ class Run:
 
     @cached_property
     def carried(self) -> dict[tuple[ServerName, int], Place]:
-        """The first packet in which each server itself shows a term: in anything but a pre-vote."""
+        """The first packet in which each server sends each term, excluding pre-votes."""
         first: dict[tuple[ServerName, int], Place] = {}
         for message in self.messages:
             assert message.stream.handshake is not None
@@ -97,17 +97,17 @@ class Run:
 
 @cache
 def load(*files: str) -> Run:
-    """The run that these files are of, as they show it."""
+    """The run to which these files belong, as they show it."""
     return Run(run_of(files[0]), files)
 
 
 def facts_of(file: str) -> ClusterFacts:
-    """What the report says of the only cluster in a capture."""
+    """The facts of the only cluster in a capture."""
     return load(file).facts
 
 
 class InBlocks:
-    """Packets as they come from a capture file, which takes a third of the time that they take one by one."""
+    """Packets in blocks, as from a capture file, which is three times as fast as one by one."""
 
     def __init__(self, packets: Sequence[Packet]) -> None:
         self._packets = packets

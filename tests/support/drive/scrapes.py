@@ -1,4 +1,4 @@
-"""Metrics as Prometheus reads them, of captures and of states made by hand."""
+"""Metrics as Prometheus reads them, for captures and for hand-written states."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ Series = tuple[str, frozenset[tuple[str, str]]]
 
 
 class Scrape:
-    """What one request to the endpoint gave."""
+    """The response to one request to the endpoint."""
 
     def __init__(self, view: MetricsView, parameters: str = "", accept: str = "text/plain") -> None:
         with urlopen(Request(view.url + parameters, headers={"Accept": accept})) as answer:
@@ -63,7 +63,7 @@ class Scrape:
 
 
 class Scraper(View):
-    """Asks for the metrics at every so many beats."""
+    """Scrapes the metrics at a fixed interval of ticks."""
 
     def __init__(self, metrics: MetricsView, every: int) -> None:
         self._metrics, self._every, self._beats = metrics, every, 0

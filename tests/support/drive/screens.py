@@ -1,6 +1,6 @@
-"""The full-screen view run over captures: in Textual's pilot, or as a program in a terminal.
+"""Run the full-screen view over captures: in Textual's pilot, or as a program in a terminal.
 
-As a program it takes a capture and for how many of its seconds packets come; without a number they come to their end.
+As a program it takes a capture and, optionally, the number of its seconds to play.
 """
 
 from __future__ import annotations
@@ -37,10 +37,10 @@ _WIDTH, _HEIGHT = 12.2, 24.4
 
 
 class Tap:
-    """Packets that come until a place, and then only when somebody lets them."""
+    """A packet source that pauses at a given packet until it is opened."""
 
     def __init__(self, packets: Sequence[Packet], first: int | None = None) -> None:
-        """The `first` packets come at once, all of them without a number."""
+        """The `first` packets are delivered immediately; all of them if it is None."""
         self._packets = packets
         self._first = len(packets) if first is None else first
         self._open = threading.Event()
@@ -56,11 +56,11 @@ class Tap:
             yield from islice(self._packets, self._first, None)
 
     def open(self) -> None:
-        """Let the others come."""
+        """Deliver the remaining packets."""
         self._open.set()
 
     def stop(self) -> None:
-        """End it where it is."""
+        """End the source at its current position."""
         self._stopped = True
         self._open.set()
 
@@ -71,7 +71,7 @@ def within(packets: Sequence[Packet], seconds: float) -> int:
 
 
 class Shown:
-    """A view in a terminal that exists in memory only."""
+    """A view in an in-memory terminal."""
 
     def __init__(self, app: ScreenApp, pilot: Pilot[None], tap: Tap, thread: threading.Thread) -> None:
         self.app = app
@@ -122,15 +122,15 @@ class Shown:
         await self.press(*(names.get(character, character) for character in text), "enter")
 
     async def drawn(self) -> None:
-        """Wait until the latest picture is drawn, unless the view is paused, and all parts have their places."""
+        """Wait until the latest state is drawn (unless the view is paused) and the layout has settled."""
         app = vars(self.app)
         while app["_drawn"] is not app["_view"].picture and app["_paused"] is None:
             await asyncio.sleep(0.02)
-        for _ in range(3):  # what one part does can give another one something to do
+        for _ in range(3):  # one widget's update can trigger another's
             await self.pilot.pause()
 
     async def end(self) -> None:
-        """Let all other packets come, and wait until the last picture is drawn."""
+        """Deliver the remaining packets, and wait until the final state is drawn."""
         self.tap.open()
         await asyncio.to_thread(self.thread.join)
         await self.drawn()
@@ -140,7 +140,7 @@ Running = tuple[ScreenView, Tap, threading.Thread]
 
 
 def _begun(packets: Sequence[Packet], first: int | None, sources: Sequence[SourceStatistics]) -> Running:
-    """A view that was told of the first of these packets, or of all of them."""
+    """A view that has processed the first of these packets, or all of them."""
     tap = Tap(packets, first)
     view = ScreenView()
     loop = Loop(
@@ -157,7 +157,7 @@ def _begun(packets: Sequence[Packet], first: int | None, sources: Sequence[Sourc
 
 @lru_cache
 def _ended(file: str) -> Running:
-    """A view at the end of a capture: who looks at it changes nothing of it."""
+    """A view at the end of a capture. It can be shared, because reading it changes nothing."""
     return _begun(captures.packets(file), None, ())
 
 

@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 def stand_in(folder: Path) -> str:
-    """A program that answers as tshark does which loads the only script of a folder, in a hundredth of the time."""
+    """A fast stand-in for a tshark that loads the only script in a folder."""
     path = folder.parent / "tshark"
     path.write_text(
         f"""#!/bin/sh
@@ -27,7 +27,7 @@ true
 
 
 def program(folder: Path, output: str) -> str:
-    """A program that prints something, whatever it is asked."""
+    """A program that prints a fixed output for any arguments."""
     path = folder / "tshark"
     path.write_text(f"#!/bin/sh\ncat <<'END'\n{output}\nEND\n")
     path.chmod(0o755)

@@ -1,4 +1,4 @@
-"""What tshark says of a capture with the dissector that is shipped, as values that can be compared with ours."""
+"""tshark's output with our dissector, as values that can be compared with the engine's."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ class Node(NamedTuple):
     children: list[Node]
 
     def all(self, name: str) -> list[Node]:
-        """The items of this name, wherever they are below this one."""
+        """All descendants with this name."""
         found = []
         for child in self.children:
             if child.name == name:
@@ -59,13 +59,13 @@ class Node(NamedTuple):
         return int(child.show, 0)
 
     def text(self, name: str) -> str | None:
-        """The same of a text; None when there is no such item."""
+        """Like `number`, for a text; None if there is no such item."""
         texts = [child.show for child in self.children if child.name == name]
         return texts[0] if texts else None
 
 
 class Shown(NamedTuple):
-    """One thing that the dissector shows of a packet."""
+    """One item that the dissector shows for a packet."""
 
     frame: int
     stream: int
@@ -74,7 +74,7 @@ class Shown(NamedTuple):
 
 
 def tshark(*arguments: str) -> str:
-    """What tshark prints; it must not complain about anything."""
+    """Run tshark and return its output. It must print no warnings."""
     run = subprocess.run(["tshark", *arguments], capture_output=True, text=True, check=False)
     complaints = [line for line in run.stderr.splitlines() if not line.startswith("Running as user")]
     assert (run.returncode, complaints) == (0, [])
@@ -110,7 +110,7 @@ def _read(output: str) -> Iterator[Shown]:
 
 
 class _Packet:
-    """Takes the lines of one packet."""
+    """Parses the lines of one packet."""
 
     def __init__(self) -> None:
         self._frame = self._stream = -1
@@ -156,7 +156,7 @@ _NOT_OWN = {
     "configuration", "trailer", "flags", "reserved", "reserved1", "reserved2", "preamble.reserved1",
     "preamble.reserved2",
 }  # fmt: skip
-"""Fields that have a place of their own in a record, or none."""
+"""Fields that have their own key in a record, or are omitted."""
 
 
 def _number(shown: str) -> int:
@@ -165,7 +165,7 @@ def _number(shown: str) -> int:
 
 
 def record(shown: Shown) -> dict[str, Any]:
-    """A message as tshark shows it, in the words of our own."""
+    """A message as tshark shows it, with our field names."""
     item = shown.item
     own = {child.name.removeprefix("craft."): _number(child.show) for child in item.children
            if child.name.startswith("craft.") and child.name.removeprefix("craft.") not in _NOT_OWN}  # fmt: skip
@@ -214,10 +214,10 @@ def _servers(configuration: Node) -> list[tuple[int, str, int]] | None:
 
 
 def ours(packets: Sequence[Packet], *, in_order: bool = False) -> list[dict[str, Any]]:
-    """The messages of a capture as the stream engine gives them, as such records, but with the frames of Wireshark.
+    """The engine's messages for a capture as such records, with the frames in which Wireshark shows them.
 
-    Wireshark hands bytes over in their order: a message that was captured before bytes that precede it is shown in the
-    frame that brings the last of those, unless all packets are `in_order`.
+    Wireshark delivers bytes in stream order. Unless all packets are `in_order`, a message that was captured before
+    earlier bytes appears in the frame that completes those.
     """
     found = [our_record(event) for event in Dissection(packets, keep_payload=True) if isinstance(event, Message)]
     if not in_order:
@@ -230,7 +230,7 @@ def ours(packets: Sequence[Packet], *, in_order: bool = False) -> list[dict[str,
 
 
 class Arrivals:
-    """In which frame all bytes of a direction up to some place were there, by sequence numbers alone."""
+    """The frame by which all bytes of a direction up to some offset had arrived, from sequence numbers alone."""
 
     def __init__(self, packets: Sequence[Packet]) -> None:
         self._flows = Flows(packets)
@@ -250,7 +250,7 @@ class Arrivals:
 
 
 def _advances(flow: Flow) -> tuple[list[int], list[int]]:
-    """How far the bytes of a direction are there without a hole, and since which frames."""
+    """The offsets up to which a direction is contiguous, and the frames that reached them."""
     ends: list[int] = []
     frames: list[int] = []
     reached = 0
@@ -302,7 +302,7 @@ def our_record(message: Message) -> dict[str, Any]:
 
 
 def write(path: Path, packets: Sequence[Packet]) -> Path:
-    """A pcap file with nanoseconds of these packets, which are of one link type."""
+    """Write packets of one link type as a pcap file with nanosecond timestamps."""
     nanoseconds = PCAP_KINDS["nano-little"]
     records = [pcap_record(packet, nanoseconds) for packet in packets]
     path.write_bytes(pcap_header(nanoseconds, link=packets[0].link_type) + b"".join(records))
@@ -315,7 +315,7 @@ def ordered(records: Sequence[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def assert_same(path: Path, packets: Sequence[Packet], *options: str, in_order: bool = False) -> list[Shown]:
-    """See that tshark shows the messages that the stream engine finds, field by field; returns all that it shows."""
+    """Check field by field that tshark shows the engine's messages, and return everything that it shows."""
     shown = dissected(path, *OUT_OF_ORDER, *options)
     theirs, expected = ordered(messages(shown)), ordered(ours(packets, in_order=in_order))
     for found, wanted in zip(theirs, expected, strict=False):

@@ -29,7 +29,7 @@ def tshark(path: Path, *fields: str) -> list[list[str]]:
 
 
 def statistics(data: bytes) -> dict[int, tuple[int, int]]:
-    """What the Interface Statistics Blocks say: packets received, and those of them that were dropped."""
+    """The received and dropped packet counts from the Interface Statistics Blocks."""
     found = {}
     position = 0
     while position < len(data):

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 HERE = Path(__file__).parent
 FLAGS = ("-std=gnu11", "-D_GNU_SOURCE", "-O2", "-g", "-Wall", "-Wextra")
 GO_ENVIRONMENT = ("GO111MODULE=off", "GOPATH=/usr/share/gocode", "CGO_LDFLAGS_ALLOW=-Wl,-z,now")
-"""For packages of Debian."""
+"""Settings for building against Debian's Go packages."""
 
 
 class BuildError(Exception):
@@ -25,9 +25,9 @@ class BuildError(Exception):
 
 @cache
 def built(source: str, *libraries: str) -> Path:
-    """The program made of a C file of this folder and of libraries that pkg-config knows.
+    """Build a C file of this folder against pkg-config libraries, and return the program.
 
-    Raises BuildError with what the compiler said.
+    Raises BuildError with the compiler's output.
     """
     headers = [path.read_bytes() for path in sorted(HERE.glob("*.h"))]
     libraries_flags = _output("pkg-config", "--cflags", "--libs", *libraries).split()
@@ -38,16 +38,16 @@ def built(source: str, *libraries: str) -> Path:
 
 @cache
 def built_go(source: str) -> Path:
-    """The program made of a Go file of this folder and of Debian's packages; raises BuildError."""
+    """Build a Go file of this folder against Debian's packages, and return the program. Raises BuildError."""
     return _program(source, ["env", *GO_ENVIRONMENT, "go", "build", "-o"], [], _output("go", "version"))
 
 
 def _program(source: str, compiler: Sequence[str], libraries: Sequence[str], *versions: object) -> Path:
-    """Compile a file, unless that was done before with the same versions of all that it depends on."""
+    """Compile a file, unless it is cached for the same versions of all its dependencies."""
     key = hashlib.sha256(repr(((HERE / source).read_bytes(), compiler, libraries, versions)).encode()).hexdigest()[:16]
     program = _folder() / f"{Path(source).stem}-{key}"
     if not program.exists():
-        # Under a name of its own first: another process may build the same at this moment.
+        # Build under a temporary name, because another process may be building the same program.
         with tempfile.TemporaryDirectory(dir=program.parent) as folder:
             made = Path(folder) / "program"
             _output(*compiler, str(made), str(HERE / source), *libraries)
@@ -56,7 +56,7 @@ def _program(source: str, compiler: Sequence[str], libraries: Sequence[str], *ve
 
 
 def _folder() -> Path:
-    """Where programs are kept: a folder that belongs to this user, since they are run."""
+    """The cache folder for programs. It must belong to this user, since they are executed."""
     folder = Path(tempfile.gettempdir()) / f"raft_dissect-clusters-{os.getuid()}"
     folder.mkdir(mode=0o700, exist_ok=True)
     status = folder.lstat()

@@ -1,4 +1,4 @@
-"""What tcpdump captures in a namespace while something happens there."""
+"""Capture with tcpdump in a network namespace."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ BUFFER_KIB = 32768
 
 
 class Capture:
-    """A tcpdump that has every packet from the beginning of the `with` block to its end.
+    """A tcpdump that captures every packet during the `with` block.
 
-    The file ends with frames of an EtherType for experiments: when the first of them is in it, so is everything before.
-    Raises OSError at the end when the kernel dropped packets, and at the beginning when tcpdump does not run.
+    The file ends with marker frames of an experimental EtherType: once the first is in the file, so is everything
+    before it. Raises OSError on entry if tcpdump does not run, and on exit if the kernel dropped packets.
     """
 
     def __init__(
         self, path: Path, command: Sequence[str], interface: str, socket_there: Callable[..., socket.socket]
     ) -> None:
-        """`command` goes before tcpdump, and `socket_there` makes sockets, in the namespace of the interface."""
+        """`command` is the prefix for tcpdump, and `socket_there` creates sockets, in the interface's namespace."""
         self.path = path
         self._command = command
         self._interface = interface
@@ -75,7 +75,7 @@ class Capture:
         return "listening on" in self._said
 
     def _catch_up(self) -> None:
-        """Wait until all packets that were captured are in the file: tcpdump gets them from the kernel in blocks."""
+        """Wait until all captured packets are in the file. tcpdump gets them from the kernel in blocks."""
         mark = os.urandom(24)
         interface = "lo" if self._interface == "any" else self._interface
         start = self.path.stat().st_size

@@ -25,11 +25,11 @@ class Node(Program):
     """The program of dqlite_node.c."""
 
     def forget(self) -> None:
-        """Only what it logs from now on says that it listens."""
+        """Ignore earlier log lines when checking that it listens."""
         self._before = len(self._listening()) if (self.folder / "log").exists() else 0
 
     def ready(self) -> bool:
-        """Whether it takes connections."""
+        """Whether it accepts connections."""
         return (self.folder / "log").exists() and len(self._listening()) > self._before
 
     def _listening(self) -> list[int]:
@@ -49,10 +49,11 @@ class DqliteCluster(Rig[Node]):
         switched: bool = False,
         seed: int = 0,
     ) -> None:
-        """`latency_ms` is what dqlite computes its timeouts from: an election after 15 times that, at least.
+        """The election timeout that dqlite derives from `latency_ms` is at least 15 times that.
 
-        `threshold` and `trailing` are entries: between snapshots, and kept behind one, which dqlite wants to be as many
-        at least. After `install_timeout_ms` a leader sends a snapshot again. The rest is `Network`'s.
+        `threshold` is the number of entries between snapshots, and `trailing` the number kept after one, which dqlite
+        requires to be at least as large. A leader resends a snapshot after `install_timeout_ms`. The other arguments
+        are as for `Network`.
         """
         super().__init__(switched=switched, seed=seed)
         self._options = {
@@ -63,7 +64,7 @@ class DqliteCluster(Rig[Node]):
         }
 
     def start(self, nodes: int = 3) -> int:
-        """Start a cluster of so many voters, and give the id of its leader, which is 1: it makes the cluster."""
+        """Start a cluster of `nodes` voters, and return its leader, which is the bootstrap node 1."""
         for id_ in range(1, nodes + 1):
             self.spawn(id_)
         leader = self.wait_for_leader()
@@ -72,7 +73,7 @@ class DqliteCluster(Rig[Node]):
         return leader
 
     def spawn(self, id_: int) -> None:
-        """Start a node; all but the node 1 wait to be added."""
+        """Start a node. All except node 1 wait to be added."""
         folder = self.folder / str(id_)
         command = [
             *self.network.command(id_),
@@ -84,11 +85,11 @@ class DqliteCluster(Rig[Node]):
         self._start_in_namespace(id_, Node(command, folder))
 
     def restart(self, id_: int) -> None:
-        """Start a node again that was killed or stopped, with its data."""
+        """Restart a killed or stopped node with its data."""
         self.servers[id_].start()
 
     def connect(self, id_: int, host: int | None = None) -> Client:
-        """A client of a node: in the hub, or in the namespace of a host; a switch has only the latter."""
+        """A client of a node, in the hub or in a host's namespace. With a switch, only the latter works."""
         if host is None:
             host = id_ if self.network.switch is not None else 0
         connection = self.network.socket(host, socket.AF_INET, socket.SOCK_STREAM)
@@ -101,23 +102,23 @@ class DqliteCluster(Rig[Node]):
             raise
 
     def leader(self, among: Collection[int] | None = None) -> int | None:
-        """The node that takes itself for the leader, among some or all that can answer, if exactly one does."""
+        """The node that considers itself the leader, among the given or all responsive nodes, if exactly one does."""
         leaders = [id_ for id_ in self.running() if (among is None or id_ in among) and self._leader_of(id_) == id_]
         return leaders[0] if len(leaders) == 1 else None
 
     def execute(self, sql: str) -> int:
-        """Have the leader run a statement; gives the number of rows that it changed."""
+        """Run a statement on the leader, and return the number of changed rows."""
         with self.connect(self.wait_for_leader()) as client:
             client.open(DATABASE)
             return client.execute(sql)
 
     def transfer(self, id_: int) -> None:
-        """Have the leader make another voter the leader. Raises DqliteError when that fails."""
+        """Transfer leadership to another voter. Raises DqliteError on failure."""
         with self.connect(self.wait_for_leader()) as client:
             client.transfer(id_)
 
     def add(self, id_: int, role: str = "voter") -> None:
-        """Add a node, which is started if it was never, and give it a role."""
+        """Add a node with a role, starting it if needed."""
         if id_ not in self.servers:
             self.spawn(id_)
         with self.connect(self.wait_for_leader()) as client:
@@ -131,12 +132,12 @@ class DqliteCluster(Rig[Node]):
             client.assign(id_, role)
 
     def remove(self, id_: int) -> None:
-        """Remove a node from the configuration; its process goes on."""
+        """Remove a node from the configuration. Its process keeps running."""
         with self.connect(self.wait_for_leader()) as client:
             client.remove(id_)
 
     def rows(self, id_: int, sql: str) -> list[tuple[object, ...]]:
-        """What a SELECT gives on the data of one node, which need not lead: it is run on a copy, by SQLite."""
+        """Run a SELECT with SQLite on a copy of one node's data. The node need not be the leader."""
         with self.connect(id_) as client:
             files = client.dump(DATABASE)
         with TemporaryDirectory(dir=self.folder) as folder:
@@ -145,16 +146,16 @@ class DqliteCluster(Rig[Node]):
             return _select(self.folder / folder / DATABASE, sql)
 
     def wait_until_applied(self, timeout: float = TIMEOUT, among: Collection[int] | None = None) -> int:
-        """Wait until some nodes, or all that can answer, have applied what any of them has now; gives that index."""
+        """Wait until the given or all responsive nodes have applied the highest current index, and return it."""
         nodes = among or self.running()
         for id_ in nodes:
-            self._leader_of(id_)  # behind a node's answer, its log has all that it did before
+            self._leader_of(id_)  # once a node has answered, its log is up to date
         index = max(self._applied(id_) for id_ in nodes)
         wait_for(f"index {index} everywhere", lambda: all(self._applied(id_) >= index for id_ in nodes), timeout)
         return index
 
     def _applied(self, id_: int) -> int:
-        """The index up to which a node has applied entries since it was started last."""
+        """The index up to which a node has applied entries since its last start."""
         index = 0
         for record in self.log(id_, "started", "applied"):
             index = record.get("index", 0)

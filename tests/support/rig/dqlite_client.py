@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 
 VERSION = 1
 ROLES = ("voter", "standby", "spare")
-"""By their numbers in this protocol, which are not those of Raft's configurations."""
+"""Ordered by their numbers in this protocol, which differ from those in Raft configurations."""
 
 LEADER, CLIENT, OPEN, EXECUTE, QUERY, ADD, ASSIGN, REMOVE, DUMP, CLUSTER, TRANSFER = (
     0,
@@ -44,7 +44,7 @@ class Client:
     """A connection to one node, for one database at a time. Raises DqliteError when the node refuses something."""
 
     def __init__(self, connected: socket.socket, id_: int = 1) -> None:
-        """Takes the socket over; `id_` is what the client calls itself."""
+        """Take ownership of the socket. `id_` is the client's id."""
         self._socket = connected
         self._input = connected.makefile("rb")
         self._database = 0
@@ -65,7 +65,7 @@ class Client:
         self._socket.close()
 
     def leader(self) -> tuple[int, str]:
-        """The id and the address of the leader that this node knows; 0 and nothing when it knows none."""
+        """The id and address of the leader that this node knows; 0 and an empty address if it knows none."""
         answer = self._ask(LEADER, _u64(0), NODE)
         return answer.u64(), answer.text()
 
@@ -75,17 +75,17 @@ class Client:
         return [(answer.u64(), answer.text(), ROLES[answer.u64()]) for _ in range(answer.u64())]
 
     def open(self, database: str) -> None:
-        """Use a database of this name from now on, which is made if there is none."""
+        """Open or create a database, and use it from now on."""
         self._database = self._ask(OPEN, _text(database) + _u64(0) + _text(""), DATABASE).u32()
 
     def execute(self, sql: str, *values: Value) -> int:
-        """Run a statement, with values for its question marks; gives the number of rows that it changed."""
+        """Run a statement with parameters, and return the number of changed rows."""
         answer = self._ask(EXECUTE, _u64(self._database) + _text(sql) + _parameters(values), RESULT)
         answer.u64()
         return answer.u64()
 
     def query(self, sql: str, *values: Value) -> list[tuple[Value, ...]]:
-        """The rows of a SELECT, with values for its question marks."""
+        """Run a SELECT with parameters, and return its rows."""
         rows: list[tuple[Value, ...]] = []
         answer = self._ask(QUERY, _u64(self._database) + _text(sql) + _parameters(values), ROWS)
         while not self._take_rows(answer, rows):
@@ -98,19 +98,19 @@ class Client:
         return {answer.text(): answer.take(answer.u64()) for _ in range(answer.u64())}
 
     def add(self, id_: int, address: str) -> None:
-        """Have this node, which leads, add another one as a spare."""
+        """Ask this node, the leader, to add another as a spare."""
         self._ask(ADD, _u64(id_) + _text(address), EMPTY)
 
     def assign(self, id_: int, role: str) -> None:
-        """Have this node, which leads, make another one a `voter`, a `standby` or a `spare`."""
+        """Ask this node, the leader, to make another a `voter`, a `standby` or a `spare`."""
         self._ask(ASSIGN, _u64(id_) + _u64(ROLES.index(role)), EMPTY)
 
     def remove(self, id_: int) -> None:
-        """Have this node, which leads, remove another one."""
+        """Ask this node, the leader, to remove another."""
         self._ask(REMOVE, _u64(id_), EMPTY)
 
     def transfer(self, id_: int) -> None:
-        """Have this node, which leads, make another voter the leader."""
+        """Ask this node, the leader, to transfer leadership to another voter."""
         self._ask(TRANSFER, _u64(id_), EMPTY)
 
     def _ask(self, kind: int, body: bytes, expected: int) -> _Body:
@@ -134,7 +134,7 @@ class Client:
 
     @staticmethod
     def _take_rows(answer: _Body, rows: list[tuple[Value, ...]]) -> bool:
-        """Whether these were the last ones."""
+        """Append the rows of a response, and return whether they were the last."""
         columns = answer.u64()
         for _ in range(columns):
             answer.text()

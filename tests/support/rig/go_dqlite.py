@@ -1,4 +1,4 @@
-"""A cluster as MicroK8s and Juju run it: nodes of go-dqlite, which encrypt what they say to one another."""
+"""A cluster as MicroK8s and Juju run it: go-dqlite nodes with encrypted traffic."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 _VOTER = 0
 _ELECTED = re.compile(r"^LIBRAFT +(\d+) .* new_state:3$", re.MULTILINE)
-"""What libraft says when a server becomes leader, with the nanoseconds since the epoch."""
+"""Matches libraft's log line for becoming leader, and its time in nanoseconds since the epoch."""
 
 
 class GoCluster(Rig[Server]):
-    """Nodes of go_node.go, of which the first makes the cluster. Their clients are in the nodes themselves."""
+    """Nodes of go_node.go. The first bootstraps the cluster, and the clients run inside the nodes."""
 
     def __init__(self, *, traced: bool = True) -> None:
         """`traced`: let libraft log what it does, which `elected` reads."""
@@ -34,7 +34,7 @@ class GoCluster(Rig[Server]):
     def __enter__(self) -> Self:
         super().__enter__()
         self.program = f"go{os.getpid()}"
-        """The name of its processes, which no others have."""
+        """The unique name of its processes."""
         (self.folder / self.program).symlink_to(built_go("go_node.go"))
         return self
 
@@ -48,7 +48,7 @@ class GoCluster(Rig[Server]):
         wait_for("three voters", lambda: list(self.members().values()) == [_VOTER] * 3)
 
     def leader(self, among: Collection[int] | None = None) -> int | None:
-        """The leader that one of some nodes finds, or of all that can answer."""
+        """The leader according to one of the given or all responsive nodes."""
         for id_ in among or self.running():
             try:
                 return self._host(self.servers[id_].do("members")["leader"])
@@ -57,12 +57,12 @@ class GoCluster(Rig[Server]):
         return None
 
     def members(self) -> dict[int, int]:
-        """The nodes that the leader knows, and what they do: 0 stands for voters."""
+        """The role of each node according to the leader; 0 means voter."""
         answer = self.servers[self.wait_for_leader()].do("members")
         return {self._host(each["Address"]): each["Role"] for each in answer["members"]}
 
     def elected(self) -> list[int]:
-        """Who has become leader by the nodes' own logs, in order."""
+        """The successive leaders, according to the nodes' own logs."""
         times = {int(at): id_ for id_, node in self.servers.items() for at in _ELECTED.findall(node.output)}
         return [times[at] for at in sorted(times)]
 

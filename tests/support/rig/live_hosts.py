@@ -1,4 +1,4 @@
-"""What `live` told of the servers of a network, by their hosts."""
+"""The events of `live` for the servers of a test network, by host."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 
 def host_of(lines: list[Line], server: int | str) -> int:
-    """The host of a server, by what was told of it."""
+    """The host of a server, according to the events."""
     addresses = [line["addresses"] for line in lines if line["event"] == "server" and line["name"] == server]
     return int(addresses[-1][-1].split(":")[0].split(".")[-1])
 

@@ -1,4 +1,4 @@
-"""What servers logged and what TCP did, compared with what `live` told of it: nothing missing, nothing invented."""
+"""Compare the events of `live` with the servers' logs and with TCP: nothing may be missing or invented."""
 
 from __future__ import annotations
 
@@ -25,8 +25,11 @@ BEYOND_EVENTS = ("finding", "snapshot_progress", "late", "on_time", "summary")
 FINDINGS = ("finding_begun", "finding_ended")
 """Events that wait until their explanation is certain, and have the time of their first or last evidence."""
 BROKEN = ("CM-03", "REPL-05")
-"""Rules that libraft 0.15 breaks: its leaders commit entries of former terms by counting who has them (known defect
-B5), and its followers acknowledge entries that were never compared (B1)."""
+"""Rules that libraft 0.15 breaks.
+
+Its leaders commit entries of earlier terms by counting replicas (known defect B5), and its followers acknowledge
+entries that were never compared (B1).
+"""
 Key = tuple[Any, ...]
 Hosts = Mapping[int, Iterable[str]]
 """By server: its addresses without ports."""
@@ -39,16 +42,16 @@ def events(lines: Iterable[Line]) -> list[Line]:
 
 
 def violations(lines: Iterable[Line]) -> list[Line]:
-    """What the audit accuses servers of, but for what libraft 0.15 is known to do."""
+    """The audit's violations, except for the known defects of libraft 0.15."""
     found = [line for line in lines if line["event"] == "finding" and line["verdict"] == "violation"]
     return [line for line in found if line["rule"] not in BROKEN]
 
 
 def late(live: Live, bound_ns: int = SECOND) -> list[tuple[float, Line]]:
-    """The lines that came more than `bound_ns` nanoseconds after the packet that proves them, with the seconds.
+    """The lines that came more than `bound_ns` after the packet that proves them, with their delay in seconds.
 
-    For as long as the machine had no processor for `live`, or for the test that takes its lines, they may be later.
-    What silence proves has no such packet, and that the id of a server was learnt is told with its first packet.
+    Time in which `live` or the reading thread had no CPU is not counted. Events that silence proves have no such
+    packet, and a learned server id is reported with the server's first packet.
     """
     found = []
     unnamed: set[int] = set()
@@ -65,7 +68,7 @@ def late(live: Live, bound_ns: int = SECOND) -> list[tuple[float, Line]]:
 
 
 def proven_by_packet(line: Line) -> bool:
-    """Whether a packet proves it, and not that none came."""
+    """Whether a packet proves the event, as opposed to silence."""
     kind = line["event"]
     if kind == "election_ended":
         return bool(line["outcome"] == "won")
@@ -76,19 +79,19 @@ def proven_by_packet(line: Line) -> bool:
     if kind == "transfer_ended":
         return bool(line["outcome"] == "done")
     if kind == "server_back":
-        return bool(line["kind"] != "cut_off")  # that ends as well when nobody tries in vain any more
+        return bool(line["kind"] != "cut_off")  # that also ends when the failed attempts stop
     return kind not in ("server_missing", "quorum_lost", "connection_unanswered", "diagnostic", *FINDINGS)
 
 
 def is_settled(lines: Sequence[Line]) -> bool:
-    """Whether it was told how every election ended, and that each leader but the last leads no more."""
+    """Whether the end of every election was reported, and the end of every leadership except the last."""
     kinds = Counter(line["event"] for line in lines)
     over = kinds["leader_ended"] - kinds["leader_returned"] >= kinds["leader"] - 1
     return over and kinds["election_begun"] == kinds["election_ended"] > 0
 
 
 def is_committed(lines: Sequence[Line], index: int) -> bool:
-    """Whether the configuration at an index was told to be committed."""
+    """Whether the configuration at `index` was reported as committed."""
     return any(line["index"] == index for line in of(lines, "configuration_committed"))
 
 
@@ -96,7 +99,7 @@ class Truth:
     """What servers logged, as far as packets show it."""
 
     def __init__(self, logs: Mapping[int, Iterable[Record]], since_ns: int = 0) -> None:
-        """What was received before a time, in nanoseconds since the epoch, was not captured."""
+        """Messages received before `since_ns` (nanoseconds since the epoch) were not captured."""
         self._records = [{**record, "server": server} for server, log in logs.items() for record in log]
         self.since_ns = since_ns
         self.is_midway = since_ns > 0
@@ -106,7 +109,7 @@ class Truth:
         return sorted(found, key=lambda record: record["t"])
 
     def messages(self, logged: str, *types: str) -> list[Message]:
-        """Messages that were given to the network (`send`), or that came (`received`)."""
+        """The messages that were logged as sent (`send`) or as `received`."""
         found = []
         for record in self.records(logged):
             ends = record["server"], record["peer"]
@@ -133,11 +136,11 @@ def assert_told_as_logged(
     *,
     complete: bool = True,
 ) -> None:
-    """Everything that messages show which came was told, and nothing that no message shows which was sent.
+    """Everything that received messages show must be reported, and nothing that no sent message shows.
 
-    Each at a packet behind the first message that shows it was sent, and before any was received. `since_ns` is when
-    the capture was there, in nanoseconds since the epoch, if servers ran before that. A capture that is not `complete`
-    may lack anything, but nothing may be told that was not.
+    Each event must be placed after the first such message was sent, and before any was received. If servers ran before
+    the capture, `since_ns` is its start in nanoseconds since the epoch. A capture that is not `complete` may lack any
+    event, but must still invent none.
     """
     told, truth = events(_with_ids(lines, hosts)), Truth(logs, since_ns if complete else NEVER)
     for check in (
@@ -155,13 +158,13 @@ def assert_told_as_logged(
     ):
         check([line for line in told if line["event"] != "diagnostic"], truth)
     assert not (complete and of(told, "diagnostic"))
-    # libraft's only voter leads the term that it finds at its start, whoever led that before.
+    # In libraft a single voter leads the term that it finds at start-up, whoever led it before.
     led = Counter(term for term, _ in truth.leaders)
     assert not [line for line in violations(lines) if line["rule"] != "EL-01" or led[line["term"]] < 2]
 
 
 def _with_ids(told: Any, hosts: Hosts) -> Any:
-    """The same with ids in the place of hosts, by which servers are called before their ids are known."""
+    """Replace hosts with ids. Servers are named by host until their ids are known."""
     names = {host: server for server, known in hosts.items() for host in known}
     if isinstance(told, dict):
         return {key: value if key == "addresses" else _with_ids(value, hosts) for key, value in told.items()}
@@ -180,9 +183,9 @@ def _assert_placed(
     received: Iterable[tuple[Key, int]],
     is_midway: bool,
 ) -> None:
-    """Each key that was received is told once, none that was not sent, and with a time between the first of both.
+    """Each received key is reported once and no unsent key is, at a time between its first send and receipt.
 
-    In a capture that began midway a stream is held back for a second, so that another may prove the same before.
+    In a capture that began midway a stream is held back for a second, so another may prove the same event first.
     """
     times = list(told)
     first_sent, first_received = _first(sent), _first(received)
@@ -214,7 +217,7 @@ def _terms(told: Sequence[Line], truth: Truth) -> None:
     shown = {(change["server"], change["new"]) for change in changes}
     was: dict[int, set[int]] = {}
     for change in changes:
-        # What waited for a lost connection can show a term when a later one was told, or in a packet behind that one's.
+        # Messages queued for a lost connection can show a term after a later one was reported, or in a later packet.
         earlier = was.setdefault(change["server"], set())
         lower = max((term for term in earlier if term < change["new"]), default=None)
         assert change["old"] == lower or ((lower or 0) < change["old"] < change["new"])
@@ -246,7 +249,7 @@ def _leaders(told: Sequence[Line], truth: Truth) -> None:
         else:
             silent.add(key)
             if not proven_by_packet(line):
-                # As many as it had sent by then may still be on their way.
+                # Everything that it had sent by then may still be in flight.
                 sent, heard = (
                     Counter(
                         to
@@ -287,10 +290,10 @@ def _round(line: Line) -> Key:
 
 
 def _assert_counted(line: Line, truth: Truth, begun_ns: int, *, only_round: bool) -> None:
-    """Votes are those that voters gave, all that had come by then, and who won is who went on as the winner.
+    """The reported votes are those given and received by then, and the winner is the server that went on to lead.
 
-    Voters answer with a term of their own, if that is higher. So what came before the round began answered another one,
-    and so may what comes of those that got requests of earlier rounds since.
+    Voters respond with their own term if it is higher. So results from before the round answer an earlier one, and
+    later results may too, if their voter has since received requests of earlier rounds.
     """
     term, candidate, pre_vote = _round(line)
 
@@ -299,7 +302,7 @@ def _assert_counted(line: Line, truth: Truth, begun_ns: int, *, only_round: bool
         asked = ("pre_vote", "disrupt_leader")
         return [t for t, c, _, m in found if (m["term"], c) == (term, candidate) and not any(map(m.get, asked))]
 
-    # After a second of silence a round is over, whatever comes of a vote that arrives later.
+    # A round is over after a second of silence, even if a vote arrives later.
     if line["outcome"] == "won":
         assert went_on("send"), line
     elif only_round:
@@ -318,7 +321,7 @@ def _assert_counted(line: Line, truth: Truth, begun_ns: int, *, only_round: bool
     last_sent, last_received = (
         {voter: t for t, voter, _ in answers(logged) if t < begun_ns} for logged in ("send", "received")
     )
-    others |= {voter for voter, t in last_sent.items() if last_received.get(voter, 0) < t}  # it was on its way
+    others |= {voter for voter, t in last_sent.items() if last_received.get(voter, 0) < t}  # it was in flight
     came = {
         (voter, m["vote_granted"])
         for t, voter, m in answers("received")
@@ -345,7 +348,7 @@ def _rejections(told: Sequence[Line], truth: Truth) -> None:
 
 
 def _refusals(truth: Truth, logged: str) -> Counter[Key]:
-    """Those who refuse know of what kind the request was: they do so at once."""
+    """Count the refusals. Voters refuse immediately, so they know the kind of request."""
     found: Counter[Key] = Counter()
     requests: dict[tuple[int, int], list[tuple[int, str]]] = {}
     for t, leader, follower, m in truth.messages("received", "append_entries", "install_snapshot"):
@@ -370,7 +373,7 @@ def _of_any_kind(refusals: Counter[Key]) -> Counter[Key]:
 
 
 def _silences(told: Sequence[Line], truth: Truth) -> None:
-    """Who is said to be silent sent its leader nothing for two seconds that arrived, and is heard again only then."""
+    """A server reported as silent delivered nothing to its leader for two seconds, and returns only when it does."""
     silent: set[int] = set()
     for line in of(told, "follower_silent", "follower_returned"):
         follower, time_ns = line["follower"], line["time_ns"]
@@ -406,7 +409,7 @@ def _snapshots(told: Sequence[Line], truth: Truth) -> None:
             came = {(server, index) for server, index in came if server != record["server"]}
         elif record.get("type") == "install_snapshot":
             came.add(key)
-        elif record["event"] == "snapshot_restored" and key in came:  # and not loaded at its start
+        elif record["event"] == "snapshot_restored" and key in came:  # as opposed to loaded at start-up
             restored.add(key)
     ended = of(told, "snapshot_ended")
     assert {(x["follower"], x["last_index"]) for x in ended if x["outcome"] == "installed"} == restored
@@ -424,7 +427,7 @@ def _transfers(told: Sequence[Line], truth: Truth) -> None:
 
 
 def _configurations(told: Sequence[Line], truth: Truth) -> None:
-    """A change that is done is told if it was sent to anybody, and so is its commit, as those in snapshots are."""
+    """A completed change is reported if it was sent to any server, and so is its commit, also in snapshots."""
     known: dict[int, set[Key]] = {}
     needed: set[Key] = set()
     for record in truth.records("configuration", "install_snapshot", "change_requested", "change_done"):
@@ -435,7 +438,8 @@ def _configurations(told: Sequence[Line], truth: Truth) -> None:
         needed.add((message["conf_index"], _members(message["servers"])))
     lines = {(x["index"], _members(x["servers"])): x for x in of(told, "configuration")}
     entries = Counter((x["index"], x["term"], _members(x["servers"])) for x in of(told, "configuration"))
-    assert max(entries.values(), default=1) == 1, "told twice"  # each leader may propose the same at the same index
+    # Each leader may propose the same change at the same index.
+    assert max(entries.values(), default=1) == 1, "told twice"
     assert needed <= lines.keys()
     for index, members in lines:
         assert members in known[index]
@@ -452,7 +456,7 @@ def _configurations(told: Sequence[Line], truth: Truth) -> None:
     assert {index for index, _ in lines} >= changed
     highest = max((r["index"] for r in truth.records("committed")), default=0)
     assert max(committed, default=0) <= highest
-    for void in of(told, "configuration_rolled_back"):  # by what a later leader has at its index
+    for void in of(told, "configuration_rolled_back"):  # overwritten by a later leader's entry
         assert any(
             m["term"] > void["term"] and m["prev_log_index"] < void["index"] <= m["prev_log_index"] + m["n_entries"]
             for m in appended
@@ -464,7 +468,7 @@ def _configurations(told: Sequence[Line], truth: Truth) -> None:
 
 
 def _moved(configurations: Iterable[tuple[int, Key]]) -> list[Key]:
-    """Index, server, old and new address wherever a configuration gives a server another one than the one before."""
+    """Index, server, old and new address for each address change between consecutive configurations."""
     addresses: dict[int, str] = {}
     found = []
     for index, members in sorted(configurations):
@@ -474,7 +478,7 @@ def _moved(configurations: Iterable[tuple[int, Key]]) -> list[Key]:
 
 
 def _changed(truth: Truth) -> set[int]:
-    """The indexes of the configurations that a leader made and said to be committed."""
+    """The indexes of the configurations that a leader created and logged as committed."""
     found = set()
     for done in truth.records("change_done"):
         asked = [r for r in truth.records("change_requested") if r["server"] == done["server"] and r["t"] < done["t"]]
@@ -498,7 +502,7 @@ def _servers(told: Sequence[Line], truth: Truth) -> None:
     learnt = [x for x in of(told, "server") if x["id"] is not None]
     if not truth.since_ns:
         assert learnt == of(told, "server")
-    named = [] if truth.is_midway else received  # nothing may tell the id of who opened its connections before
+    named = [] if truth.is_midway else received  # the id behind a preexisting connection may stay unknown
     _assert_placed([((x["name"],), x["time_ns"]) for x in learnt], sent, named, truth.is_midway)
     addresses = {(r["server"], r["address"]) for r in truth.records("started")}
     if truth.is_midway:  # an id can be learnt before the port
@@ -515,7 +519,7 @@ def _servers(told: Sequence[Line], truth: Truth) -> None:
 
 
 def _missing(told: Sequence[Line], truth: Truth) -> None:
-    """Who is said not to run, or to be gone, sends nothing in that time that arrives."""
+    """A server reported as down or gone delivers no message in that time."""
     missing: dict[int, Line] = {}
     times: list[tuple[Line, int]] = []
     for line in of(told, "server_missing", "server_back"):
@@ -530,13 +534,13 @@ def _missing(told: Sequence[Line], truth: Truth) -> None:
 
 
 def _heard(truth: Truth, server: int, first_ns: int, last_ns: int) -> list[Message]:
-    """What a server sent between two times and others received before the second one."""
+    """The messages that a server sent between two times, and that others received before the second."""
     sent: dict[int, int] = {}
     for t, sender, receiver, _ in truth.messages("send", *TERM_PROVING, *VOTES):
         if sender == server and first_ns < t < last_ns:
             sent.setdefault(receiver, t)
     received = truth.messages("received", *TERM_PROVING, *VOTES)
-    # What it had sent before may wait for a lost connection.
+    # Earlier messages may be queued for a lost connection.
     return [one for one in received if one[1] == server and sent.get(one[2], last_ns) + SECOND < one[0] < last_ns]
 
 
@@ -551,7 +555,7 @@ FIN, SYN, RST, ACK = 1, 2, 4, 16
 
 
 class Segment(NamedTuple):
-    """What tshark says of a segment."""
+    """tshark's view of a segment."""
 
     stream: int
     source: int
@@ -562,7 +566,7 @@ class Segment(NamedTuple):
 
 
 def assert_connections_told_as_captured(lines: Sequence[Line], path: Path, hosts: Hosts) -> None:
-    """Connections between servers open, close, are reset and are refused as the flags of TCP say."""
+    """The reported opens, closes, resets and refusals between servers match the TCP flags."""
     opened: set[Key] = set()
     refused: set[Key] = set()
     ended: dict[Key, set[str]] = {}
@@ -571,11 +575,11 @@ def assert_connections_told_as_captured(lines: Sequence[Line], path: Path, hosts
         is_client = (first.flags & SYN and not first.flags & ACK) or first.source_port > LISTENING
         client, server = (first.source, first.destination) if is_client else (first.destination, first.source)
         key = 2 * number + (not is_client), client, server
-        # What dqlite says first, in 8 bytes, is the same for Raft and for its clients.
+        # The first 8 bytes of a dqlite connection are the same for Raft and for clients.
         data = next((n for n, x in enumerate(segments) if x.length > 8 and x.source == client), len(segments))
         answer = next((segment.flags for segment in segments if segment.source == server), 0)
         if first.flags & SYN and answer & RST:
-            refused.add((client, server))  # perhaps in vain: who does not hear of it asks again
+            refused.add((client, server))  # the RST may be lost, in which case the client retries
         if data == len(segments):
             continue
         if first.flags & SYN:

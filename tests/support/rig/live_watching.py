@@ -1,4 +1,4 @@
-"""What `live` told of a cluster, with what its servers logged, and all that must hold of the two."""
+"""The output of `live` for a cluster, the servers' logs, and the checks that compare them."""
 
 from __future__ import annotations
 
@@ -33,7 +33,7 @@ if TYPE_CHECKING:
 
 @contextmanager
 def shared_folder() -> Iterator[Path]:
-    """A folder of the user as whom root's `live` goes on."""
+    """A folder that belongs to the user to whom `live` drops its privileges."""
     folder = Path(tempfile.mkdtemp(prefix="raft-live-"))
     try:
         if os.geteuid() == 0:
@@ -45,7 +45,7 @@ def shared_folder() -> Iterator[Path]:
 
 
 class Watched(NamedTuple):
-    """A cluster that is over, and what was told of it."""
+    """A finished cluster, and the output of `live` for it."""
 
     lines: list[Line]
     too_late: list[tuple[float, Line]]
@@ -57,14 +57,14 @@ class Watched(NamedTuple):
 
 
 def wait_until_told(cluster: Rig[Any], live: Live) -> None:
-    """Wait for what silence proves: how elections without a winner ended, and that former leaders lead no more."""
+    """Wait for the events that silence proves: the end of failed elections, and of former leaderships."""
     term, _ = max(Truth({id_: cluster.log(id_) for id_ in cluster.servers}).leaders)
     live.wait_for("the last leader", lambda lines: any(line["term"] == term for line in of(lines, "leader")))
     live.wait_for("all that is to be told", is_settled)
 
 
 def watched(cluster: Rig[Any], live: Live, file: Path, bound_ns: int = SECOND) -> Watched:
-    """End it, and collect what it told and what servers logged until then; `bound_ns` is when lines are too late."""
+    """Stop `live`, and collect its output and the servers' logs. Lines later than `bound_ns` count as late."""
     live.end()
     lines = live.lines
     hosts = {id_: [cluster.network.ip(id_), cluster.network.ip(id_, 6)] for id_ in cluster.servers}
@@ -75,16 +75,16 @@ def watched(cluster: Rig[Any], live: Live, file: Path, bound_ns: int = SECOND) -
 
 
 def assert_well_told(seen: Watched, since_ns: int = 0) -> None:
-    """It ended well, told what was logged and what TCP did and nothing else, soon, and the file tells the same.
+    """`live` exited cleanly, promptly reported exactly what the logs and TCP show, and its file gives the same events.
 
-    `since_ns` is when the capture was there, in nanoseconds since the epoch, if servers ran before that.
+    If servers ran before the capture, `since_ns` is its start in nanoseconds since the epoch.
     """
     for check in _CHECKS:
         check(seen, since_ns)
 
 
 def differences(seen: Watched, since_ns: int = 0) -> list[str]:
-    """What does not hold of all that `assert_well_told` asserts: where each was found, and the values there."""
+    """The failed checks of `assert_well_told`, each with its location and its values."""
     found = []
     for check in _CHECKS:
         try:
@@ -118,4 +118,4 @@ def _told_as_written(seen: Watched, _: int) -> None:
 
 _CHECKS = (_ended_well, _told_as_logged, _told_as_captured, _told_soon, _told_as_written)
 _SHOWN = 500
-"""Characters of a value."""
+"""Maximum characters shown of a value."""

@@ -1,4 +1,4 @@
-"""A cluster of LXD as its package has it: daemons that encrypt what they say to one another."""
+"""A cluster of packaged LXD daemons, whose traffic is encrypted."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def missing_for_lxd() -> str:
 
 
 class Member(NamedTuple):
-    """What LXD says of a member of its cluster."""
+    """A cluster member as LXD reports it."""
 
     is_online: bool
     is_leader: bool
@@ -67,20 +67,20 @@ class Member(NamedTuple):
 
 
 class LxdCluster:
-    """Daemons 1, 2, 3 ..., each on a host of a network that leads nowhere else, and so are all clients."""
+    """Daemons 1, 2, 3 and so on, each on a host of an isolated network, as are all clients."""
 
     def __init__(self, hosts: Sequence[int] = (1, 2, 3)) -> None:
         """`hosts` join in this order; the first one creates the cluster."""
         self.hosts = hosts
         self.network = Network()
         self.program = f"lxd{os.getpid()}"
-        """The name of its processes, which no others have."""
+        """The unique name of its processes."""
         self._daemons: dict[int, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Self:
         with ExitStack() as undo:
             undo.enter_context(self.network)
-            self._folder = Path(tempfile.mkdtemp(prefix="lxd"))  # a short path: that of a UNIX socket has limits
+            self._folder = Path(tempfile.mkdtemp(prefix="lxd"))  # short, because UNIX socket paths are limited
             undo.callback(shutil.rmtree, self._folder, ignore_errors=True)
             undo.callback(self._kill_all)
             self._install()
@@ -112,7 +112,7 @@ class LxdCluster:
         return f"{self.network.ip(host)}:{PORT}"
 
     def process(self, host: int) -> int:
-        """The number of a daemon."""
+        """The process id of a daemon."""
         return self._daemons[host].pid
 
     def output(self, host: int) -> str:
@@ -147,7 +147,7 @@ class LxdCluster:
         self._end(host, signal.SIGKILL)
 
     def set_value(self, host: int, value: str) -> None:
-        """Change the configuration of the cluster, which goes to all of its members."""
+        """Set a cluster-wide configuration value, which is replicated to all members."""
         whole = json.loads(self.client(host, "query", "/1.0"))
         whole["config"]["user.value"] = value
         self.client(host, "config", "edit", answers=json.dumps({"config": whole["config"]}))
@@ -181,7 +181,7 @@ class LxdCluster:
         return response["metadata"]
 
     def members(self, host: int, timeout: float = 60) -> dict[int, Member]:
-        """The members by their hosts, as one of them says it."""
+        """The members by host, according to one of them."""
         members = self.request(host, "GET", "/1.0/cluster/members?recursion=1", timeout=timeout)
         return {
             int(member["server_name"].removeprefix("node")): Member(
@@ -194,7 +194,7 @@ class LxdCluster:
         }
 
     def leader(self, host: int) -> int | None:
-        """The host of the leader, as one of the members says it."""
+        """The leader's host, according to one of the members."""
         return next((number for number, member in self.members(host).items() if member.is_leader), None)
 
     def term(self, host: int) -> int:

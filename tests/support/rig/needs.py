@@ -1,4 +1,4 @@
-"""What real clusters need of the machine that the tests run on."""
+"""The requirements of real clusters on the test machine."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 PROGRAMS = ("ip", "tcpdump", "gcc", "pkg-config")
 LIBRARIES = ("raft", "libuv", "dqlite")
 DEBIAN_PACKAGES = ("gcc", "libc6-dev", "pkg-config", "iproute2", "iptables", "tcpdump")
-"""What has the programs, and `LIBRARY_PACKAGES` what has the libraries."""
+"""The packages with the programs. `LIBRARY_PACKAGES` has those with the libraries."""
 LIBRARY_PACKAGES = ("libraft-dev", "libuv1-dev", "libdqlite-dev")
 GO_PACKAGES = ("golang-go", "golang-github-canonical-go-dqlite-dev")
 _GO_DQLITE = Path("/usr/share/gocode/src/github.com/canonical/go-dqlite/app")
@@ -53,14 +53,14 @@ def missing_for_go() -> str:
 
 
 def skip_module(missing: str) -> None:
-    """Skip a whole module if something is missing, which is no failure in CI: it would take longer to install."""
+    """Skip a module if something is missing. This is not a failure in CI, where installing it would take too long."""
     if missing:
         pytest.skip(missing, allow_module_level=True)
 
 
 @cache
 def has_iptables() -> bool:
-    """Whether packets can be dropped by iptables, which not every kernel can that has namespaces."""
+    """Whether iptables can drop packets. Not every kernel with namespaces supports that."""
     return shutil.which("iptables") is not None and _runs(
         ["unshare", "--net", "iptables", "-A", "INPUT", "-s", "192.0.2.1", "-j", "DROP"]
     )

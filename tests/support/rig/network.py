@@ -1,4 +1,4 @@
-"""A network of the tests' own: a namespace for each server, joined by a bridge or by a switch that can do harm."""
+"""An isolated test network: one namespace per server, joined by a bridge or by a switch that injects faults."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 BRIDGE = "br0"
 ASIDE = "br1"
-"""The bridge of those that were parted from the others."""
+"""The bridge for hosts that are partitioned from the others."""
 EDGE = "eth0"
 """The interface in a server's namespace."""
 CLONE_NEWNET = 0x40000000
@@ -37,25 +37,25 @@ _numbers = itertools.count(1)
 
 
 class Network:
-    """Hosts 1, 2, 3 ... that reach one another, and nothing else.
+    """Hosts 1, 2, 3 and so on, which can reach each other and nothing else.
 
-    Each is a network namespace with the interface `eth0`. The other ends, `port(1)`, `port(2)` ... are in a namespace
-    of their own, `hub`, where they are ports of the bridge `br0`, or of a `Switch`. A host of the number 0 is the hub
-    itself, which takes part with an address of its own when there is a bridge.
+    Each is a network namespace with the interface `eth0`. The other ends, `port(1)`, `port(2)` and so on, are in the
+    namespace `hub`, as ports of the bridge `br0` or of a `Switch`. Host 0 is the hub itself, which has its own address
+    if there is a bridge.
     """
 
     def __init__(self, *, switched: bool = False, seed: int = 0) -> None:
-        """`switched`: join the hosts by a switch, whose chances come from `seed`."""
+        """With `switched`, join the hosts by a switch whose random choices are seeded with `seed`."""
         self._prefix = f"raft-{os.getpid()}-{next(_numbers)}"
         self.hub = f"{self._prefix}-hub"
-        """The name of the namespace where the packets of all hosts pass by."""
+        """The name of the namespace through which all packets pass."""
         self.switch: Switch | None = None
-        """What joins the hosts if it is not a bridge."""
+        """The switch that joins the hosts; None if a bridge does."""
         self._switched = switched
         self._seed = seed
         self._hosts: list[int] = []
         self._routers: dict[int, int] = {}
-        """By which host those are reached that are in a network of their own."""
+        """The router of each host that is in a separate network."""
         self._undo = ExitStack()
 
     def __enter__(self) -> Network:
@@ -83,7 +83,7 @@ class Network:
         return f"{self._prefix}-{host}" if host else self.hub
 
     def command(self, host: int) -> tuple[str, ...]:
-        """What to put before a command so that it runs in the namespace of a host, or of the hub for 0."""
+        """The command prefix that runs a program in a host's namespace; 0 is the hub."""
         return ("ip", "netns", "exec", self.namespace(host))
 
     @staticmethod
@@ -126,7 +126,7 @@ class Network:
         self._hosts.append(host)
 
     def add_behind(self, router: int, host: int) -> None:
-        """Connect another host in a network of its own, IPv4 alone, which all hosts until now reach by one of them."""
+        """Add a host in a separate IPv4 network, which all existing hosts reach through `router`."""
         namespace, port = self.namespace(host), self.port(host)
         gateway, network = f"10.78.{host}.254", f"10.78.{host}.0/24"
         others = [other for other in self._hosts if other not in self._routers]
@@ -160,22 +160,22 @@ class Network:
         return in_namespace(self.namespace(host), *arguments)
 
     def capture(self, path: Path, interface: str = BRIDGE, host: int = 0) -> Capture:
-        """What tcpdump captures while a `with` block lasts: in the hub, or in the namespace of a host.
+        """Capture with tcpdump during a `with` block, in the hub or in a host's namespace.
 
-        The bridge sees the packets of all hosts. With a switch there is no such place: each port sees what its own
-        host sends and gets, and `any` sees each packet at both of its ports.
+        The bridge sees the packets of all hosts. A switch has no such point: each port sees only its own host's
+        traffic, and `any` sees each packet at both of its ports.
         """
         return Capture(path, self.command(host), interface, partial(self.socket, host))
 
     # Partitions
 
     def partition(self, group: Collection[int], how: str = "") -> None:
-        """Part some hosts from all others; within the group, and among the others, everything goes on.
+        """Partition a group of hosts from all others. Traffic within each side continues.
 
-        `how`: "drop" has each host drop what comes from the other side, so that a capture in the hub still sees it,
-        "bridge" moves the group to the bridge `br1`, and "link" takes the link from each host of the group, so that
-        it is alone. By default the switch loses everything, if there is one; else "drop", or "bridge" where the kernel
-        has no iptables.
+        `how` selects the method. With "drop" each host drops packets from the other side, so the hub still captures
+        them. "bridge" moves the group to the bridge `br1`. "link" takes down each group member's link, which isolates
+        it. By default a switch drops everything; without a switch the default is "drop", or "bridge" if iptables is
+        missing.
         """
         others = [host for host in self._hosts if host not in group]
         if how == "link":
@@ -188,7 +188,7 @@ class Network:
                 self.cut(other, one)
 
     def cut(self, source: int, destination: int) -> None:
-        """Lose everything from one host to another, in this direction only."""
+        """Drop all packets from one host to another, in this direction only."""
         if self.switch is not None:
             self.switch.set(source, destination, cut=True)
             return
@@ -196,20 +196,20 @@ class Network:
             self._run(destination, program, "-A", "INPUT", "-s", self.ip(source, version), "-j", "DROP")
 
     def unplug(self, host: int) -> None:
-        """Have a host vanish as if it were switched off: it answers nothing, not even ARP. There is no way back.
+        """Make a host vanish permanently, as if switched off: it answers nothing, not even ARP.
 
-        Its router, if it has one, asks for it again at the next packet, and so finds out soon.
+        Its router, if it has one, resolves it again at the next packet, and so notices soon.
         """
         self._ip(self.namespace(host), [f"address flush dev {EDGE}"])
         if host in self._routers:
             self._ip(self.namespace(self._routers[host]), [f"neigh flush dev {self.port(host)}"])
 
     def firewall(self, host: int, *rule: str, chain: str = "INPUT") -> None:
-        """Add a rule of iptables for what comes to a host, as `"-p", "tcp", "--dport", "9000", "-j", "REJECT"`."""
+        """Add an iptables rule to a host, such as `"-p", "tcp", "--dport", "9000", "-j", "REJECT"`."""
         self._run(host, "iptables", "-A", chain, *rule)
 
     def redirect(self, host: int, port: int, inside: int) -> None:
-        """Have connections of a host to this port of others end at a port of its own loopback interface."""
+        """Redirect a host's outgoing connections to `port` to the port `inside` on its own loopback interface."""
         connections = ("-p", "tcp", "--dport", str(port), "!", "-d", self.ip(host))
         action = ("-j", "REDIRECT", "--to-ports", str(inside))
         self._run(host, "iptables", "-t", "nat", "-A", "OUTPUT", *connections, *action)
@@ -228,7 +228,7 @@ class Network:
                 self._run(host, "iptables", "-F")
                 self._run(host, "ip6tables", "-F")
 
-    # How it is made
+    # Set-up
 
     def _make(self, namespace: str, undo: ExitStack) -> None:
         _run("ip", "netns", "add", namespace)
@@ -258,10 +258,10 @@ class Network:
 
 
 def in_namespace(namespace: str, *arguments: Any) -> socket.socket:
-    """A socket in a network namespace; it stays there, whoever uses it.
+    """Create a socket in a network namespace. It stays there, whichever thread uses it.
 
-    A namespace belongs to a thread, and the socket to the namespace of the thread that makes it: so a thread of its
-    own makes it, and this process stays where it is.
+    A socket belongs to the namespace of the thread that creates it. A separate thread does that, so this process stays
+    in its own namespace.
     """
     made: list[socket.socket | OSError] = []
 
@@ -288,7 +288,7 @@ def _enter(namespace: str) -> None:
 
 
 def _disable_offload(asker: socket.socket, interface: str) -> None:
-    """Have the kernel compute checksums and cut segments itself, since a switch in user space could not."""
+    """Make the kernel compute checksums and segment packets itself, which a user-space switch cannot do."""
     value = array("I", [ETHTOOL_SET_TX_CHECKSUM, 0])
     ioctl(asker, SIOCETHTOOL, struct.pack("16sP", interface.encode(), value.buffer_info()[0]))
 
@@ -304,6 +304,6 @@ def _quoted(text: str | None) -> str:
 
 
 def namespaces(prefix: str = "raft-") -> Sequence[str]:
-    """The names of the namespaces that there are of networks like this."""
+    """The names of the existing namespaces of such networks."""
     folder = Path("/run/netns")
     return sorted(path.name for path in folder.glob(f"{prefix}*")) if folder.exists() else []

@@ -1,4 +1,4 @@
-"""Network namespaces of the tests' own, what is sent in them, and what is captured there."""
+"""Private network namespaces for tests, and helpers to send and capture packets in them."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
 _CLONE_NEWNET = 0x40000000
 _LIBC = ctypes.CDLL(None, use_errno=True)
 _PATIENCE = 60
-"""Seconds after which something that must come is not waited for any more."""
+"""Timeout in seconds for something that must happen."""
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root may make network namespaces and capture")
 
 
 @contextmanager
 def new_namespace() -> Iterator[None]:
-    """Be in a network namespace of one's own, whose loopback device is up; so are programs that are started."""
+    """Enter a new network namespace with loopback up. Child processes inherit it."""
     with open("/proc/thread-self/ns/net", "rb") as before:
         assert _LIBC.unshare(_CLONE_NEWNET) == 0, os.strerror(ctypes.get_errno())
         try:
@@ -47,7 +47,7 @@ def ip(arguments: str) -> None:
 
 
 def veth(name: str = "v0", peer: str = "v1") -> None:
-    """Two devices like the ends of a cable, without anything on them that speaks by itself."""
+    """Create a veth pair that sends no traffic of its own."""
     ip(f"link add {name} address 02:00:00:00:00:01 type veth peer name {peer} address 02:00:00:00:00:02")
     for each in (name, peer):
         ip(f"link set {each} addrgenmode none")
@@ -56,7 +56,7 @@ def veth(name: str = "v0", peer: str = "v1") -> None:
 
 @contextmanager
 def sender(device: str) -> Iterator[socket.socket]:
-    """What is sent with it goes out of a device as it is."""
+    """A raw socket that sends frames unchanged through a device."""
     with socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0) as sending:
         sending.bind((device, 0))
         yield sending
@@ -69,7 +69,7 @@ def send(device: str, frames: Sequence[bytes]) -> None:
 
 
 def exchange(size: int, host: str = "127.0.0.1") -> int:
-    """Send so many bytes over a TCP connection, which is closed in the end; give the port of the server."""
+    """Send `size` bytes over a new TCP connection, close it, and return the server's port."""
     family = socket.AF_INET6 if ":" in host else socket.AF_INET
     with socket.create_server((host, 0), family=family) as server:
         port: int = server.getsockname()[1]
@@ -95,11 +95,11 @@ class Captured(NamedTuple):
     packets: list[Packet]
     problems: list[CaptureProblem]
     interfaces: list[str]
-    """Of each packet."""
+    """The interface of each packet."""
 
 
 def capture_until(capture: LiveCapture, enough: Callable[[Captured], bool]) -> Captured:
-    """Read a capture until it is enough, and what comes then before its end."""
+    """Read a capture until `enough` is true, and then to its end."""
     captured = Captured([], [], [])
     deadline = time.monotonic() + _PATIENCE
     for item in capture.blocks():
@@ -114,14 +114,14 @@ def take(capture: LiveCapture, item: Item, captured: Captured) -> None:
     """Add an item to what was captured."""
     if isinstance(item, PacketBlock):
         captured.packets.extend(item)
-        numbers = getattr(item.columns, "interfaces")[item.begin : item.end]  # noqa: B009 - of live columns alone
+        numbers = getattr(item.columns, "interfaces")[item.begin : item.end]  # noqa: B009 - only live columns have it
         captured.interfaces.extend(capture.names[number].name for number in numbers)
     elif isinstance(item, CaptureProblem):
         captured.problems.append(item)
 
 
 def packets_of(capture: LiveCapture, number: int) -> list[Packet]:
-    """So many packets, after which nothing more comes, nor anything goes wrong."""
+    """Read exactly `number` packets, and check that no other packet or problem follows."""
     captured = capture_until(capture, lambda so_far: len(so_far.packets) >= number)
     assert len(captured.packets) == number
     assert captured.problems == []

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def numbered(count: int, size: int = 10, first: int = 0) -> list[bytes]:
-    """Frames whose sequence numbers count, between hosts that are nowhere, so that nobody answers them."""
+    """Frames with consecutive sequence numbers, between nonexistent hosts so that nothing replies."""
     connection = Connection(client_isn=first - 1)
     return [connection.data(number, bytes(size)) for number in range(count)]
 
@@ -38,7 +38,7 @@ def segment(packet: Packet) -> Segment:
 
 @contextmanager
 def tunnel(name: str) -> Iterator[int]:
-    """A device whose packets come from a file."""
+    """A TUN device, to which packets are written through a file."""
     file = os.open("/dev/net/tun", os.O_RDWR)
     try:
         fcntl.ioctl(file, 0x400454CA, struct.pack("16sH22x", name.encode(), 0x1001))  # TUNSETIFF: IFF_TUN, IFF_NO_PI

@@ -1,7 +1,7 @@
-"""Two processes that speak as LXD's do: what a UNIX socket carries goes over TCP in records like those of TLS.
+"""Two processes that communicate like LXD's: data from a UNIX socket goes over TCP in TLS-like records.
 
-Run as a program it says the numbers of both, the one that connects first, and then sends what standard input has: each
-line is one piece, in hexadecimal. An empty line closes the connection.
+As a program it prints both process ids, the connecting one first. It then sends each line of standard input, in
+hexadecimal, as one piece. An empty line closes the connection.
 """
 
 from __future__ import annotations
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 AROUND = bytes(22)
-"""What TLS 1.3 has around the content of a record, which nobody looks at here."""
+"""The overhead of a TLS 1.3 record, whose content does not matter here."""
 CLOSING = bytes(24)
-"""As long as the alert by which a side of TLS says that it closes."""
+"""As long as a TLS `close_notify` alert."""
 _LARGEST = 32768
 
 
@@ -41,7 +41,7 @@ class Speakers:
             assert self._process.stdout.readline() == f"{len(piece)}\n"
 
     def close(self) -> None:
-        """Let the side that connected close the connection, and then both end."""
+        """Close the connection from the connecting side, and end both processes."""
         assert self._process.stdin is not None
         self._process.stdin.close()
         self._process.wait(timeout=60)
@@ -74,7 +74,7 @@ def _connect(address: tuple[str, int]) -> None:
 
 
 def _accept(listener: socket.socket) -> None:
-    """Pass on what comes through TCP to a UNIX socket, and say how much came out of that."""
+    """Forward data from TCP to a UNIX socket, and print how much was read from that."""
     outer, _ = listener.accept()
     outer.getsockname()
     inner, engine = socket.socketpair()

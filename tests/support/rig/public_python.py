@@ -16,7 +16,7 @@ NOBODY = pwd.getpwnam("nobody")
 
 
 def public_python() -> str | None:
-    """A Python that an ordinary user may run, at best like this one; None if there is none."""
+    """A Python that an ordinary user can run, preferably the same version as this one; None if there is none."""
     script = (
         f"import os, sys; os.setuid({NOBODY.pw_uid}); print(os.access(os.__file__, os.R_OK), *sys.version_info[:2])"
     )

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Cluster(Rig[Server]):
-    """Servers of libraft with a state machine that counts, which do what they are told; see server.c."""
+    """libraft servers with a counting state machine, controlled by commands. See server.c."""
 
     def __init__(
         self,
@@ -32,11 +32,11 @@ class Cluster(Rig[Server]):
         switched: bool = False,
         seed: int = 0,
     ) -> None:
-        """`threshold` and `trailing` are entries: between snapshots, and kept behind one.
+        """`threshold` is the number of entries between snapshots, and `trailing` the number kept after one.
 
-        After `install_timeout_ms` a leader sends a snapshot again. `ip_version` is that of the packets, 4 or 6; the
-        addresses in configurations and handshakes have version 4 either way, as libraft 0.15 knows no others. The rest
-        is `Network`'s.
+        A leader resends a snapshot after `install_timeout_ms`. `ip_version` is that of the packets, 4 or 6. Addresses
+        in configurations and handshakes are always IPv4, since libraft 0.15 supports nothing else. The other arguments
+        are as for `Network`.
         """
         super().__init__(switched=switched, seed=seed)
         self._options = {
@@ -54,7 +54,7 @@ class Cluster(Rig[Server]):
     # Servers
 
     def start(self, servers: int = 3, **options: int) -> int:
-        """Start a cluster of so many voters, wait until all of them follow the same leader, and give its id."""
+        """Start a cluster of `servers` voters, wait until they agree on a leader, and return its id."""
         ids = range(1, servers + 1)
         bootstrap = ",".join(f"{id_}={self.address(id_)}=voter" for id_ in ids)
         for id_ in ids:
@@ -62,16 +62,16 @@ class Cluster(Rig[Server]):
         return wait_for("a leader that all follow", self.agreed_leader)
 
     def spawn(self, id_: int, *, port: int = PORT, bootstrap: str = "", **options: int) -> None:
-        """Start a server that is in no configuration yet, unless `bootstrap` is one: it waits to be added.
+        """Start a server with the configuration `bootstrap`. Without one, it waits to be added.
 
-        `options` are options of the program that are other than the cluster's, as `snapshot_size=100`.
+        `options` override the cluster's program options, such as `snapshot_size=100`.
         """
         self._ports[id_] = port
         folder = self.folder / str(id_)
         self._start_in_namespace(id_, Server(self._command(id_, bootstrap, options), folder))
 
     def restart(self, id_: int, *, port: int | None = None, **options: int) -> None:
-        """Start a server again that was killed or stopped, with its data; it may get another port."""
+        """Restart a killed or stopped server with its data, optionally on another port."""
         server = self.servers[id_]
         if port is not None:
             self._ports[id_] = port
@@ -79,26 +79,31 @@ class Cluster(Rig[Server]):
         server.start()
 
     def state(self, id_: int) -> Record:
-        """What a server says of itself: `state`, `term`, `leader` (0 for none), `commit_index`, `last_applied`,
-        `last_index`, `commands` and `digest` of its state machine, `servers` of its configuration ...
+        """A server's own state.
+
+        It includes `state`, `term`, `leader` (0 for none), `commit_index`, `last_applied`, `last_index`, the `commands`
+        and `digest` of its state machine, and the `servers` of its configuration.
         """
         return self.servers[id_].do("state")
 
     # The leader
 
     def leader(self, among: Collection[int] | None = None) -> int | None:
-        """The leader of the highest term, among some servers or all that can answer."""
+        """The leader with the highest term, among the given or all responsive servers."""
         states = [self.state(id_) for id_ in self.running() if among is None or id_ in among]
         leaders = [(state["term"], state["id"]) for state in states if state["state"] == "leader"]
         return max(leaders)[1] if leaders else None
 
     def agreed_leader(self) -> int | None:
-        """Whom all that can answer follow in the same term: one who was paused may have begun an election since."""
+        """The leader that all responsive servers follow in the same term.
+
+        A resumed one may have started an election.
+        """
         found = {(state["term"], state["leader"]) for state in map(self.state, self.running())}
         return found.pop()[1] or None if len(found) == 1 else None
 
     def wait_until_applied(self, timeout: float = TIMEOUT, among: Collection[int] | None = None) -> int:
-        """Wait until some servers, or all that can answer, have applied all that the leader has; gives that index."""
+        """Wait until the given or all responsive servers have applied the leader's log, and return that index."""
 
         def same() -> int | None:
             leader = self.leader(among)
@@ -111,13 +116,13 @@ class Cluster(Rig[Server]):
         return wait_for("the same applied index everywhere", same, timeout)
 
     def transfer(self, id_: int) -> None:
-        """Have the leader make another voter the leader. Raises ServerError when that fails."""
+        """Transfer leadership to another voter. Raises ServerError on failure."""
         self._leader_does(f"transfer {id_}")
 
     # Membership
 
     def add(self, id_: int, role: str = "voter") -> None:
-        """Add a server, which is started if it was never, and give it a role."""
+        """Add a server with a role, starting it if needed."""
         if id_ not in self.servers:
             self.spawn(id_)
         self._leader_does(f"add {id_} {self.address(id_)}")
@@ -129,36 +134,36 @@ class Cluster(Rig[Server]):
         self._leader_does(f"assign {id_} {role}")
 
     def remove(self, id_: int) -> None:
-        """Remove a server from the configuration; its process goes on."""
+        """Remove a server from the configuration. Its process keeps running."""
         self._leader_does(f"remove {id_}")
 
     # Entries
 
     def apply(self, entries: int, size: int = 64) -> int:
-        """Have the leader apply entries of so many bytes, a multiple of 8, all at once; gives the last one's index."""
+        """Apply `entries` entries of `size` bytes (a multiple of 8) at once, and return the last index."""
         index: int = self._leader_does(f"apply {entries} {size}")["last_index"]
         return index
 
     def load(self, rate: float | None, size: int = 64, in_flight: int = 64) -> None:
-        """From now on, whoever is the leader applies entries: so many a second, or None for as many as it can.
+        """Make the current leader apply `rate` entries per second from now on; as many as possible if None.
 
-        `in_flight`: how many of them wait for being applied, at most.
+        `in_flight` limits the number of entries that are pending at a time.
         """
         for id_ in self.running():
             self.servers[id_].do(f"load {'max' if rate is None else rate} {size} {in_flight}")
 
     def load_off(self) -> None:
-        """No more entries."""
+        """Stop the load."""
         for id_ in self.running():
             self.servers[id_].do("load off")
 
     # The disk
 
     def slow_disk(self, id_: int, milliseconds: int) -> None:
-        """From now on, each write of entries takes a server so much longer, or up to half as much again."""
+        """Delay each of a server's log writes by 1 to 1.5 times `milliseconds` from now on."""
         self.servers[id_].do(f"disk {milliseconds}")
 
-    # How it is done
+    # Internals
 
     def _command(self, id_: int, bootstrap: str, options: dict[str, int]) -> list[str]:
         folder = self.folder / str(id_)
@@ -174,7 +179,7 @@ class Cluster(Rig[Server]):
         ]
 
     def _leader_does(self, command: str) -> Record:
-        """Who led may have been without a processor for so long that another one does now, which is asked then."""
+        """Run a command on the leader. Retry on the new leader if a CPU stall has caused an election."""
         while True:
             leader = self.wait_for_leader()
             try:

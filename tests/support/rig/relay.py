@@ -1,7 +1,7 @@
-"""TLS between servers that know none, as LXD and go-dqlite have it: a relay beside each server.
+"""Add TLS between plaintext servers, as in LXD and go-dqlite, with a relay beside each server.
 
-What a server sends to another one's Raft port is redirected to its own relay, which talks TLS to the other one's.
-This file is also the program of the relay.
+A server's connections to Raft ports are redirected to its own relay, which connects to the peer's relay with TLS. This
+file is also the relay's program.
 """
 
 from __future__ import annotations
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
 TLS_PORT = 9443
 """Where relays listen for one another."""
 INSIDE_PORT = 9001
-"""Where a relay takes the connections of its own server."""
+"""Where a relay accepts the connections of its own server."""
 ORIGINAL_DESTINATION = 80
 """SO_ORIGINAL_DST: where a connection went before it was redirected."""
 PATIENCE = 1.0
-"""Seconds until a server hears that its connection failed; it tries again at once, and not after a while."""
+"""Seconds before a server learns that its connection failed, because it would retry immediately."""
 
 
 class Relay(Program):
-    """The relay of a host, which must be there already, and its server not yet."""
+    """The relay of a host. The host must exist already, and its server must not run yet."""
 
     def __init__(self, network: Network, host: int, folder: Path) -> None:
         command = [*network.command(host), sys.executable, "-m", "tests.support.rig.relay", network.ip(host)]
@@ -44,7 +44,7 @@ class Relay(Program):
         network.redirect(host, PORT, INSIDE_PORT)
 
     def ready(self) -> bool:
-        """Whether it takes connections."""
+        """Whether it accepts connections."""
         return "ready" in self.output
 
 
@@ -72,7 +72,7 @@ async def _run(ip: str) -> None:
 async def _join(
     reader: asyncio.StreamReader, writer: asyncio.StreamWriter, host: str, port: int, tls: ssl.SSLContext | None
 ) -> None:
-    """Connect further, and pass on what comes from either side until one of them ends."""
+    """Connect onwards, and forward data in both directions until one side closes."""
     try:
         other_reader, other_writer = await asyncio.open_connection(host, port, ssl=tls)
     except OSError:

@@ -1,4 +1,4 @@
-"""What clusters have in common: servers in a network of their own, what befalls them, and what they log."""
+"""The base class of test clusters: servers in an isolated network, fault injection, and their logs."""
 
 from __future__ import annotations
 
@@ -22,22 +22,25 @@ if TYPE_CHECKING:
 
 PORT = 9000
 INSTALL_TIMEOUT_MS = 2000
-"""Less than libraft's 30 s, because a leader that stores a snapshot sends the one before, and waits until the follower
-has the new one: so does libraft 0.15 with any server that lags while snapshots are taken."""
+"""Shorter than libraft's 30 s.
+
+While libraft 0.15 stores a snapshot, it sends a lagging server the previous one, and then waits for this long for the
+follower to reach the new one.
+"""
 AnyProgram = TypeVar("AnyProgram", bound=Program)
 
 
 class Rig(Generic[AnyProgram]):
-    """Servers 1, 2, 3 ..., each in a namespace of its own, as a context manager that leaves nothing behind.
+    """Servers 1, 2, 3 and so on, each in its own namespace, as a context manager that cleans up everything.
 
-    `network` is there from the beginning of the `with` block, so that a capture can begin before the first server.
+    `network` exists from the start of the `with` block, so that a capture can start before the first server.
     """
 
     def __init__(self, *, switched: bool = False, seed: int = 0) -> None:
         """The arguments are those of `Network`."""
         self.network = Network(switched=switched, seed=seed)
         self.servers: dict[int, AnyProgram] = {}
-        """By id; those that were killed too."""
+        """The servers by id, including killed ones."""
         self._ports: dict[int, int] = {}
         self._undo = ExitStack()
 
@@ -62,7 +65,7 @@ class Rig(Generic[AnyProgram]):
         self.servers[id_].kill()
 
     def stop(self, id_: int) -> None:
-        """End a server with SIGTERM. Raises ServerError when it does not end as it should."""
+        """Stop a server with SIGTERM. Raises ServerError if it does not exit cleanly."""
         self.servers[id_].stop()
 
     def pause(self, id_: int) -> None:
@@ -70,27 +73,27 @@ class Rig(Generic[AnyProgram]):
         self.servers[id_].pause()
 
     def resume(self, id_: int) -> None:
-        """Let a server go on that was paused."""
+        """Resume a paused server."""
         self.servers[id_].resume()
 
     def running(self) -> list[int]:
-        """The ids of the servers that can answer."""
+        """The ids of the servers that can respond."""
         return [id_ for id_, server in self.servers.items() if server.running and not server.paused]
 
     @abstractmethod
     def leader(self, among: Collection[int] | None = None) -> int | None:
-        """The leader of the highest term, among some servers or all that can answer."""
+        """The leader with the highest term, among the given or all responsive servers."""
 
     def wait_for_leader(self, timeout: float = TIMEOUT, among: Collection[int] | None = None) -> int:
-        """The leader, as soon as there is one. Raises TimeoutError when there is none in so many seconds."""
+        """Wait for a leader and return it. Raises TimeoutError after `timeout` seconds."""
         return wait_for("a leader", lambda: self.leader(among), timeout)
 
     def is_left_behind(self, id_: int, last: int, trailing: int) -> bool:
-        """Whether a server that does not run, with entries up to `last`, can only be brought up to date by a snapshot.
+        """Whether a stopped server with entries up to `last` can only catch up through a snapshot.
 
-        Its leader must have stored one that leaves no entry in the log that this server needs: `trailing` are left.
-        And messages with such entries may be waiting for the server, until others take their place: libraft keeps the
-        three newest when it cannot connect. So a heartbeat must have been given up that was sent later than that.
+        The leader must have stored a snapshot whose `trailing` entries do not reach back far enough. Also, libraft
+        queues the three newest messages for an unreachable server, and those may still carry the entries. So a later
+        heartbeat must already have been dropped from that queue.
         """
         leader = self.wait_for_leader()
         stored = [r["t"] for r in self.log(leader, "snapshot_stored") if r["index"] - trailing > last]
@@ -101,19 +104,19 @@ class Rig(Generic[AnyProgram]):
         return any(r["number"] in heartbeats and r["status"] for r in self.log(leader, "sent") if r["t"] > stored[0])
 
     def partition(self, group: Collection[int], how: str = "") -> None:
-        """Part some servers from all others, as `Network.partition` does."""
+        """Partition some servers from all others, as `Network.partition` does."""
         self.network.partition(group, how)
 
     def heal(self) -> None:
-        """Undo all partitions, and all that a switch was told to do."""
+        """Undo all partitions and all faults of the switch."""
         self.network.heal()
 
     def log(self, id_: int, *events: str) -> list[Record]:
-        """What a server has logged until now, all of its runs; only these events, if some are named."""
+        """A server's log records over all its runs, optionally only for the given events."""
         return [record for record in self.servers[id_].log() if not events or record["event"] in events]
 
     def _start_in_namespace(self, id_: int, program: AnyProgram) -> None:
-        """Start a server that was never started."""
+        """Start a server for the first time."""
         (program.folder / "data").mkdir(parents=True, exist_ok=True)
         if id_ not in self.network.hosts:
             self.network.add(id_)

@@ -1,4 +1,4 @@
-"""The programs of a cluster: started, paused, killed, and none left behind."""
+"""The processes of a cluster: start, pause, kill and clean-up."""
 
 from __future__ import annotations
 
@@ -19,14 +19,14 @@ Record = dict[str, Any]
 
 
 class ServerError(Exception):
-    """A server that did not start, or that did not do what it was told."""
+    """A server failed to start, or to carry out a command."""
 
 
 class Program:
     """A program that is started in a namespace, and that ends when its standard input does."""
 
     def __init__(self, command: Sequence[str], folder: Path) -> None:
-        """`folder` is the program's own: it keeps `log`, and in `output` what it writes to its standard output."""
+        """`folder` belongs to the program. It holds its `log`, and its standard output in `output`."""
         self.command = command
         self.folder = folder
         self.paused = False
@@ -35,23 +35,23 @@ class Program:
 
     @property
     def running(self) -> bool:
-        """Whether the process is there, paused or not."""
+        """Whether the process exists, even if paused."""
         return self._process is not None and self._process.poll() is None
 
     @property
     def pid(self) -> int:
-        """Of the process that was started last."""
+        """The id of the most recently started process."""
         assert self._process is not None
         return self._process.pid
 
     @property
     def output(self) -> str:
-        """What it wrote to its standard output and error, all of its runs."""
+        """Its standard output and error over all runs."""
         path = self.folder / "output"
         return path.read_text() if path.exists() else ""
 
     def log(self) -> Iterable[Record]:
-        """What it has logged until now, all of its runs."""
+        """Its log records over all runs."""
         data = (self.folder / "log").read_bytes()
         for line in data[: data.rfind(b"\n") + 1].splitlines():
             yield json.loads(line)
@@ -59,8 +59,8 @@ class Program:
     def start(self) -> None:
         """Start it, and wait until it is ready.
 
-        Its standard input is a pipe from this process: it ends when this process does, whatever ends that.
-        Raises ServerError when it ends at once.
+        Its standard input is a pipe from this process, so it exits whenever this process does. Raises ServerError if it
+        exits immediately.
         """
         assert not self.running
         self.forget()
@@ -71,20 +71,20 @@ class Program:
         wait_for("the start of a server", self._started)
 
     def forget(self) -> None:
-        """Prepare for another run: what is left of the one before does not count."""
+        """Clear the leftovers of the previous run."""
 
     def ready(self) -> bool:
         """Whether it can do its work."""
         raise NotImplementedError
 
     def kill(self) -> None:
-        """End it with SIGKILL, and wait for that."""
+        """Kill it with SIGKILL, and wait for it to exit."""
         if self._process is not None:
             self._process.kill()
             self._reap(self._process)
 
     def stop(self, timeout: float = TIMEOUT) -> None:
-        """End it with SIGTERM. Raises ServerError when it does not end as it should."""
+        """Stop it with SIGTERM. Raises ServerError if it does not exit cleanly."""
         assert self._process is not None
         self.resume()
         self._process.terminate()
@@ -102,13 +102,13 @@ class Program:
         self._process.send_signal(signal.SIGSTOP)
 
     def resume(self) -> None:
-        """Let it go on."""
+        """Resume it."""
         assert self._process is not None
         self.paused = False
         self._process.send_signal(signal.SIGCONT)
 
     def condition(self) -> str:
-        """What is known of a server that something is wrong with."""
+        """Describe the server's state, for error messages."""
         code = None if self._process is None else self._process.poll()
         return f"{'running' if self.running else f'exit code {code}'}, it said: {self.output.strip()[-2000:]}"
 
@@ -129,22 +129,22 @@ class Server(Program):
 
     @property
     def control(self) -> Path:
-        """The socket. Namespaces of networks do not separate those that have a path."""
+        """The control socket. Sockets with a path work across network namespaces."""
         return self.folder / "control"
 
     def forget(self) -> None:
-        """A server that was killed leaves its socket behind."""
+        """Remove the socket that a killed server leaves behind."""
         self.control.unlink(missing_ok=True)
 
     def ready(self) -> bool:
-        """Whether it takes commands."""
+        """Whether it accepts commands."""
         with socket.socket(socket.AF_UNIX) as client, suppress(OSError):
             client.connect(str(self.control))
             return True
         return False
 
     def do(self, command: str, timeout: float = TIMEOUT) -> Record:
-        """Have it do something, and give its answer. Raises ServerError when it could not."""
+        """Run a command, and return its response. Raises ServerError if it fails."""
         try:
             with socket.socket(socket.AF_UNIX) as client:
                 client.settimeout(timeout)

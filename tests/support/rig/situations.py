@@ -25,22 +25,22 @@ if TYPE_CHECKING:
     from tests.support.rig.servers import Record
 
 DEFAULTS: dict[str, Any] = {"heartbeat_ms": 100, "election_ms": 1000}
-"""The timeouts that libraft has when nobody sets others."""
+"""libraft's default timeouts."""
 RETRY_MS = 1000
-"""After which libraft tries again to connect, by default."""
+"""libraft's default delay before it reconnects."""
 WRITES = 4
 """Entries a second."""
 
 
 class Situation:
-    """A capture in the making: its file, and a timeline of what was done and logged while it was taken."""
+    """A capture being recorded: its file, and a timeline of the actions and log records."""
 
     def __init__(self, name: str) -> None:
         self._name = name
         self._done: list[tuple[int, str]] = []
 
     def does(self, what: str) -> None:
-        """Something is about to be done to the cluster: it belongs into the timeline."""
+        """Add an action to the timeline, just before it is carried out."""
         self._done.append((time.time_ns(), f"** {what}"))
 
     @contextmanager
@@ -75,7 +75,7 @@ def _clock(time_ns: int) -> str:
 
 
 def _told(record: Record) -> str:
-    """What a record says that belongs into a timeline, if it does."""
+    """The timeline text for a log record, if it belongs there."""
     match record["event"]:
         case "started" | "stopping" | "stopped":
             return str(record["event"])
@@ -91,7 +91,7 @@ def _told(record: Record) -> str:
 
 
 def _commit_times(records: list[Record]) -> list[float]:
-    """Milliseconds from when a leader first sent an entry to when it knew it committed."""
+    """Milliseconds from a leader's first send of each entry to its commit."""
     sent: dict[int, int] = {}
     times = []
     committed = 0
@@ -109,7 +109,7 @@ def _commit_times(records: list[Record]) -> list[float]:
 
 
 def _store_times(records: list[Record]) -> list[float]:
-    """Milliseconds from when a follower got entries to when it answered that it had stored them."""
+    """Milliseconds from a follower's receipt of entries to its acknowledgement."""
     waiting: dict[int, int] = {}
     times = []
     for record in records:
@@ -154,7 +154,7 @@ def firewall_one_way(situation: Situation) -> None:
 
 
 def firewall_reject(situation: Situation) -> None:
-    """As firewalld does where nobody opened the port: what is new is rejected, what goes out is answered."""
+    """As with firewalld and a closed port: new inbound connections are rejected, and outbound ones work."""
     with _running() as (cluster, (_, follower, _)), situation.captured(cluster):
         time.sleep(3)
         situation.does(f"server {follower} is stopped, and started again behind a firewall")
@@ -166,7 +166,7 @@ def firewall_reject(situation: Situation) -> None:
 
 
 def cut_one_way(situation: Situation) -> None:
-    """Also acknowledgements are lost, so the follower sends again what has arrived."""
+    """ACKs are lost too, so the follower retransmits data that has arrived."""
     with _running() as (cluster, (leader, follower, _)), situation.captured(cluster):
         time.sleep(3)
         situation.does(f"nothing that server {leader} sends reaches server {follower} any more")
@@ -195,7 +195,7 @@ def _hang(situation: Situation, cluster: Cluster, id_: int) -> None:
 
 
 def paused_machine(situation: Situation) -> None:
-    """As when a virtual machine is paused, for a snapshot or while it is moved: its kernel stands still as well."""
+    """As when a virtual machine is paused for a snapshot or a migration: its kernel stops too."""
     with _running() as (cluster, (_, follower, _)), situation.captured(cluster):
         time.sleep(3)
         situation.does(f"the machine of server {follower} stands still")
@@ -209,7 +209,7 @@ def paused_machine(situation: Situation) -> None:
 
 
 def unplugged_same_network(situation: Situation) -> None:
-    """Long enough for the leader to ask for its hardware address again."""
+    """Long enough for the leader to repeat its ARP requests."""
     with _running() as (cluster, (leader, follower, _)), situation.captured(cluster, host=leader):
         _unplug(situation, cluster, follower)
         time.sleep(36)
@@ -220,7 +220,7 @@ def unplugged_other_network(situation: Situation) -> None:
 
 
 def unplugged_other_network_silent(situation: Situation) -> None:
-    """As behind most firewalls: nobody says that the host cannot be reached."""
+    """As behind most firewalls: no ICMP error reports the host as unreachable."""
     _unplug_behind_router(situation, silent=True)
 
 
@@ -281,7 +281,7 @@ def _kill(situation: Situation, cluster: Cluster, servers: list[int]) -> None:
 
 @contextmanager
 def _sealed() -> Iterator[tuple[Cluster, dict[int, Relay], int]]:
-    """A cluster that talks TLS, the relays of its servers, and who leads."""
+    """A cluster with TLS, the relays of its servers, and its leader."""
     with Cluster(**DEFAULTS) as cluster, ExitStack() as undo:
         relays = {}
         for id_ in (1, 2, 3):
@@ -295,7 +295,7 @@ def _sealed() -> Iterator[tuple[Cluster, dict[int, Relay], int]]:
 
 
 def tls_two_of_three_down(situation: Situation) -> None:
-    """Of Raft itself nothing can be read, and not even the TLS handshakes are in the capture."""
+    """No Raft message can be read, and the capture even lacks the TLS handshakes."""
     with _sealed() as (cluster, relays, leader), situation.captured(cluster):
         time.sleep(6)
         for id_ in {1, 2, 3} - {leader}:
@@ -315,7 +315,7 @@ def tls_unplugged(situation: Situation) -> None:
 
 
 def tls_leader_stalls(situation: Situation) -> None:
-    """Twice, and both times another one is elected: nothing else shows than that heartbeats stop and begin."""
+    """It stalls twice, and each time another server is elected. Only the pattern of heartbeats shows it."""
     with _sealed() as (cluster, _, leader), situation.captured(cluster):
         time.sleep(3)
         for _ in range(2):
@@ -330,7 +330,7 @@ def tls_leader_stalls(situation: Situation) -> None:
 
 
 def joint_restarts(situation: Situation) -> None:
-    """As when an upgrade takes servers at the same time instead of one after the other."""
+    """As when an upgrade restarts servers at the same time instead of one by one."""
     with _running() as (cluster, (leader, follower, _)), situation.captured(cluster):
         time.sleep(4)
         for id_ in (leader, follower):
@@ -346,7 +346,7 @@ def joint_restarts(situation: Situation) -> None:
 
 
 def same_id(situation: Situation) -> None:
-    """The copy has an address of its own, as a cloned machine gets it, and the same id."""
+    """The copy has its own address, as a cloned machine does, but the same id."""
     with _running() as (cluster, (_, follower, _)):
         copy = 4
         cluster.spawn(copy)
@@ -366,7 +366,7 @@ def same_id(situation: Situation) -> None:
 
 
 def old_backup(situation: Situation) -> None:
-    """A follower that comes back with data of before lacks what it had acknowledged, and what was committed with it."""
+    """A follower that returns with old data lacks entries that it had acknowledged, and that were committed."""
     with _running() as (cluster, (_, follower, _)):
         cluster.stop(follower)
         data = cluster.folder / str(follower) / "data"

@@ -1,4 +1,4 @@
-"""What C-Raft keeps on its disk."""
+"""Read C-Raft's on-disk state."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ if TYPE_CHECKING:
     from pathlib import Path
 
 _METADATA = struct.Struct("<QQQ")
-"""Format, version and term of the files in which it keeps its vote."""
+"""Format, version and term in its metadata files."""
 
 
 def stored_term(folder: Path) -> int:
-    """The term in which a server was last, by its folder."""
+    """The last term that a server persisted in its folder."""
     files = (_METADATA.unpack_from(file.read_bytes()) for file in folder.glob("metadata?"))
     _format, _version, term = max(files, key=lambda of: of[1])
     return int(term)

@@ -1,6 +1,6 @@
-"""A switch in user space that loses, delays and reorders what it forwards, as told for each direction.
+"""A user-space switch that drops, delays and reorders packets, configurable for each direction.
 
-This file is also the program of the process that forwards: Python alone, without the modules of the tests.
+This file is also the forwarding process's program, so it uses only the standard library.
 """
 
 from __future__ import annotations
@@ -25,30 +25,30 @@ MAX_FRAME = 65600
 SO_RCVBUFFORCE = 33
 BUFFER_BYTES = 8 << 20
 HOLD_SECONDS = 0.05
-"""How long a frame that is to be overtaken waits for one that overtakes it."""
+"""How long a frame that is chosen for reordering waits for another to overtake it."""
 IP_TYPES = (b"\x08\x00", b"\x86\xdd")
 
 
 class Rule(NamedTuple):
-    """What happens to the IP packets from one host to another. All else, ARP for one, only minds `cut`."""
+    """The faults for IP packets from one host to another. Other frames, such as ARP, obey only `cut`."""
 
     loss: float = 0.0
     """The share that is lost, 0 to 1."""
     delay: float = 0.0
-    """Seconds that each is held back."""
+    """Delay in seconds for every packet."""
     jitter: float = 0.0
-    """Seconds that each is held back beyond that, at most: what is held back less overtakes the others."""
+    """Maximum extra delay in seconds. Packets with less delay overtake the others."""
     reorder: float = 0.0
-    """The share that lets the next one pass first, 0 to 1."""
+    """The share of packets that let the next one pass first, 0 to 1."""
     cut: bool = False
     """Whether everything is lost."""
 
 
 class Switch:
-    """The process that forwards, and the commands that it takes."""
+    """The forwarding process, and its commands."""
 
     def __init__(self, command: Sequence[str], seed: int) -> None:
-        """`command` goes before the program, so that it runs where its ports are."""
+        """`command` is a prefix that runs the program in the namespace of its ports."""
         self._command = command
         self._seed = seed
 
@@ -70,7 +70,7 @@ class Switch:
 
     @property
     def pid(self) -> int:
-        """Of the process that forwards."""
+        """The id of the forwarding process."""
         return self._process.pid
 
     def add_port(self, host: int, interface: str, mac: str) -> None:
@@ -78,11 +78,11 @@ class Switch:
         self._do("port", host=host, interface=interface, mac=mac)
 
     def set(self, source: int, destination: int, **rule: float | bool) -> None:
-        """From now on, do this to what one host sends to another: the fields of `Rule`, the others as by default."""
+        """Set the faults from one host to another, as fields of `Rule`. Omitted fields get their defaults."""
         self._do("set", source=source, destination=destination, rule=rule)
 
     def set_all(self, **rule: float | bool) -> None:
-        """From now on, do this in all directions between the hosts that are connected."""
+        """Set the faults for all directions between the connected hosts."""
         self._do("set_all", rule=rule)
 
     def heal(self) -> None:
@@ -111,7 +111,7 @@ class _Port(NamedTuple):
 
 
 class _Direction:
-    """What goes from one port to another."""
+    """The traffic from one port to another."""
 
     def __init__(self, source: _Port, destination: _Port, seed: int) -> None:
         self.destination = destination
@@ -125,15 +125,15 @@ class _Direction:
 class _Waiting(NamedTuple):
     due: float
     number: int
-    """In the order in which they came, among those that are due at the same time."""
+    """Arrival order, which breaks ties between frames that are due at the same time."""
     direction: _Direction
     frame: bytes
     held: bool
-    """Whether it is for one that overtakes it that it waits: then it may be gone already."""
+    """Whether the frame waits to be overtaken, in which case it may already have been sent."""
 
 
 class _Forwarder:
-    """Takes frames from its ports, and gives each to the port that it is for when its time has come."""
+    """Reads frames from its ports, and forwards each to its destination port when it is due."""
 
     def __init__(self, seed: int) -> None:
         self._seed = seed
@@ -218,7 +218,7 @@ class _Forwarder:
                 _sent(direction, frame)
             return
         counts["taken"] += 1
-        # Each packet takes the same numbers, so that what happens to one does not depend on what happens to others.
+        # Every packet draws the same count of random numbers, so that its fate does not depend on that of others.
         lost, reordered, late = (direction.chances.random() for _ in range(3))
         if lost < rule.loss:
             counts["lost"] += 1

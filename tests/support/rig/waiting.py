@@ -1,4 +1,4 @@
-"""Wait for what a cluster does in its own time."""
+"""Poll for asynchronous changes in a cluster."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ if TYPE_CHECKING:
 
 Value = TypeVar("Value")
 TIMEOUT = 60.0
-"""Seconds after which a cluster is taken not to do what it should: many times what it needs on a busy machine."""
+"""Timeout in seconds for a cluster to react: many times what it needs on a busy machine."""
 
 
 def wait_for(what: str, ask: Callable[[], Value | None], timeout: float = TIMEOUT) -> Value:
-    """The first answer that is neither None nor False, asked for again and again.
+    """Poll `ask` until it returns something other than None or False, and return that.
 
-    Raises TimeoutError that says what did not happen.
+    Raises TimeoutError with a description of what did not happen.
     """
     end = time.monotonic() + timeout
     while True:

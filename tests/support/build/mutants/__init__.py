@@ -1,12 +1,12 @@
-"""Real captures with one fault each: for every rule of the audit what a server says that breaks it.
+"""Real captures with one injected fault each, so that every audit rule has a case that breaks it.
 
     @mutant("EL-02", "s7-canon-0.18.1-pv.pcap")
     def second_vote(talk: Transcript) -> Utterance:
         "A voter grants its vote to a second candidate of the term."
         return talk.find("RequestVoteResult", 13, vote_granted=0, pre_vote=0).set(vote_granted=1)
 
-There is a module for each group of rules. `tests/audit/test_mutants.py` looks what the audit says of each mutant, and
-`docs/reference/coverage.md` lists them.
+Each group of rules has one module. `tests/audit/test_mutants.py` audits every mutant, and `docs/reference/coverage.md`
+counts them.
 """
 
 from __future__ import annotations
@@ -27,4 +27,4 @@ WITHOUT: dict[str, str] = {
     "LIVE-11": "It checks capture clocks, not messages. `tests/audit/test_liveness.py` splits a capture into two files "
     "whose clocks are 50 ms apart.",
 }
-"""Rules of which no capture can be changed so that they find something, and why."""
+"""The rules that no mutated capture can trigger, with the reason."""

@@ -1,4 +1,4 @@
-"""Leaders that call committed what is not."""
+"""Leaders that claim commits that have not happened."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ MEMBERS = "s6-canon-0.18.1.pcap"
 TRANSFERS = "s5-canon-0.18.1.pcap"
 """Server 1 leads term 3 with a log up to entry 26 of term 2."""
 PARTITIONS = "s7-canon-0.18.1-pv.pcap"
-"""Server 1 has entries 13 to 23 of leader 4 of term 2, of which the others know nothing; server 3 leads term 3."""
+"""Server 1 has entries 13 to 23 from leader 4 of term 2, which the others lack. Server 3 leads term 3."""
 
 
 @mutant("CM-01", MEMBERS, before=30)
 def commits_beyond_its_log(talk: Transcript) -> Utterance:
-    """A leader sends commit index 100,000 in the last two seconds, and has some 330 entries."""
+    """A leader with about 330 entries sends commit index 100,000 in the last two seconds."""
     end = talk.find("AppendEntries", -1).time_ns
     changed = talk.all("AppendEntries", sender=3, where=lambda each: each.time_ns > end - 2 * SECOND)
     for each in changed:
@@ -32,21 +32,21 @@ def commits_beyond_its_log(talk: Transcript) -> Utterance:
 @mutant("CM-01", "s1-cowsql-0.22.1.pcap", after=6)
 @mutant("CM-01", "s1-canon-0.18.1.pcap", after=6)
 def commits_what_it_will_have(talk: Transcript) -> Utterance:
-    """A leader says once that an entry is committed which it appends a little later."""
+    """A leader claims once that an entry is committed, and appends that entry a little later."""
     entries = talk.all("AppendEntries", entries=1)
     return entries[3].set(leader_commit=ends(entries[3]) + 5)
 
 
 @mutant("CM-01", "s1-cowsql-0.22.1.pcap", after=6)
 def commits_what_it_has_not(talk: Transcript) -> Utterance:
-    """A heartbeat says that an entry is committed which the leader appends a little later."""
+    """A heartbeat claims that an entry is committed, and the leader appends that entry a little later."""
     beat = talk.find("AppendEntries", 20, n_entries=0)
     return beat.set(leader_commit=ends(beat) + 5)
 
 
 @mutant("CM-02", "dq4-dqlite-1.18.6.pcap", before=9)
 def commits_without_acknowledgements(talk: Transcript) -> Utterance:
-    """From some entry on no follower acknowledges anything, and the leader goes on to commit."""
+    """From some entry on no follower acknowledges anything, but the leader keeps committing."""
     leader = talk.find("AppendEntries", -1).sender
     results = talk.all("AppendEntriesResult", receiver=leader, rejected=0)
     middle = results[len(results) // 2]
@@ -60,7 +60,7 @@ def commits_without_acknowledgements(talk: Transcript) -> Utterance:
 
 @mutant("CM-02", MEMBERS, before=30, after=6)
 def commits_before_acknowledgements(talk: Transcript) -> Utterance:
-    """All followers stand still for 700 ms, in which their leader goes on to commit, and then acknowledge it all."""
+    """All followers stall for 700 ms while their leader keeps committing, and then acknowledge everything."""
     leader = talk.find("AppendEntries", -1).sender
     results = talk.all("AppendEntriesResult", receiver=leader, rejected=0)
     known = results[: len(results) // 2]
@@ -91,14 +91,14 @@ def commits_before_an_entry_of_its_own(talk: Transcript) -> Utterance:
 
 @mutant("CM-05", PARTITIONS, before=4)
 def commits_over_other_entries(talk: Transcript) -> Utterance:
-    """A heartbeat behind entry 12 with commit index 13 goes to a server that has another entry 13."""
+    """A heartbeat after entry 12 with commit index 13 goes to a server that has a different entry 13."""
     exposed = talk.find("AppendEntries", term=3, receiver=1, where=lambda each: each.fields["leader_commit"] > 12)
     return exposed.set_entries([])
 
 
 @mutant("CM-06", PARTITIONS, after=6)
 def commits_nothing(talk: Transcript) -> Utterance:
-    """A new leader stays at commit index 11 for seven seconds, where the one before it had 12."""
+    """A new leader stays at commit index 11 for seven seconds, although its predecessor had 12."""
     first = talk.find("AppendEntries", term=3)
     for each in talk.all("AppendEntries", term=3, where=lambda each: each.time_ns < first.time_ns + 7 * SECOND):
         each.set(leader_commit=11)

@@ -1,4 +1,4 @@
-"""How a fault is declared: what one rule of the audit says it of, in which capture, and what is changed there."""
+"""The `mutant` decorator, which declares a fault with its rule, its capture and its mutation."""
 
 from __future__ import annotations
 
@@ -29,18 +29,18 @@ class Mutant(NamedTuple):
     what: str
     """What is changed, as a sentence."""
     mutate: Mutation
-    """Puts the fault into a transcript of the capture, and gives the message on whose frame the rule must find it."""
+    """Injects the fault into a transcript, and returns the message at whose frame the rule must report it."""
     before: float = 2
     after: float = 0.1
-    """Seconds of the capture around that message in which the rule finds the fault."""
+    """Seconds of the capture around that message that the rule needs to find the fault."""
 
     def around(self, utterance: Utterance) -> tuple[int, int]:
-        """When these seconds begin and end."""
+        """The start and end of that window."""
         return round(utterance.time_ns - self.before * SECOND), round(utterance.time_ns + self.after * SECOND)
 
     @property
     def id(self) -> str:
-        """Its name among all."""
+        """A unique name."""
         return f"{self.rule}-{self.mutate.__name__}"
 
 

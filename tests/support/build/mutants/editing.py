@@ -11,16 +11,16 @@ if TYPE_CHECKING:
 
 SECOND = 1000 * MILLISECOND
 BEAT = 100 * MILLISECOND
-"""Nanoseconds between two heartbeats of servers with the timers of libraft."""
+"""The heartbeat interval with libraft's default timers, in nanoseconds."""
 
 
 def ends(request: Utterance) -> int:
-    """The index of the last entry of AppendEntries, or of the one that they would follow."""
+    """The index of the last entry of an AppendEntries, or its `prev_log_index` if it has none."""
     return request.fields["prev_log_index"] + request.fields["n_entries"]
 
 
 def exchanges(talk: Transcript, leader: int, follower: int) -> list[tuple[Utterance, Utterance]]:
-    """AppendEntries of a leader to a follower who answers each of them, with the answers."""
+    """A leader's AppendEntries to a follower that answers each one, paired with the results."""
     requests = talk.all("AppendEntries", sender=leader, receiver=follower)
     answers = talk.all("AppendEntriesResult", sender=follower, receiver=leader)
     pairs = list(zip(requests, answers, strict=False))
@@ -29,13 +29,13 @@ def exchanges(talk: Transcript, leader: int, follower: int) -> list[tuple[Uttera
 
 
 def heartbeat(request: Utterance) -> Utterance:
-    """Make AppendEntries a heartbeat behind what they brought."""
+    """Turn an AppendEntries into a heartbeat that follows its former entries."""
     last, term = ends(request), request.entries[-1].term if request.entries else request.fields["prev_log_term"]
     return request.set_entries([]).set(prev_log_index=last, prev_log_term=term)
 
 
 def wait(talk: Transcript, until: Utterance, nanoseconds: int, leader: int, *followers: int) -> None:
-    """Let an utterance and all behind it come later; meanwhile a leader sends heartbeats, and followers answer."""
+    """Delay an utterance and everything after it. Meanwhile the leader and its followers exchange heartbeats."""
     begin = until.time_ns
     for each in talk.utterances[talk.utterances.index(until) :]:
         each.time_ns += nanoseconds
@@ -60,7 +60,7 @@ def wait(talk: Transcript, until: Utterance, nanoseconds: int, leader: int, *fol
 
 
 def prolong(talk: Transcript, nanoseconds: int) -> int:
-    """Let the connections that are open at the end stay open for longer; give the time of the last message."""
+    """Keep the connections that are open at the end open for longer. Return the time of the last message."""
     end = talk.messages[-1].time_ns
     for channel in talk.channels:
         if channel.ending is not None and channel.ending.time_ns >= end:
@@ -69,7 +69,7 @@ def prolong(talk: Transcript, nanoseconds: int) -> int:
 
 
 def freeze(talk: Transcript, begin_ns: int, nanoseconds: int, leader: int | None) -> None:
-    """Let all but a leader stand still for a time, and say all that they said to it in that time at its end."""
+    """Stall all servers except a leader, and deliver their messages from that time at its end."""
     late = [each for each in talk.messages if each.receiver == leader and 0 <= each.time_ns - begin_ns < nanoseconds]
     for number, each in enumerate(late):
         talk.move(each, begin_ns + nanoseconds + number * MILLISECOND // 50)

@@ -41,7 +41,7 @@ def votes_twice(talk: Transcript) -> Utterance:
 
 @mutant("EL-03", PRE_VOTE)
 def votes_for_a_rival(talk: Transcript) -> Utterance:
-    """A candidate grants another one its vote of the term in which it stands itself."""
+    """A candidate grants its vote to a rival in the term of its own candidacy."""
     return refusal(talk, 2).set(vote_granted=1)
 
 
@@ -53,26 +53,26 @@ def votes_for_a_shorter_log(talk: Transcript) -> Utterance:
 
 @mutant("EL-05", CUT_OFF)
 def tells_voters_different_things(talk: Transcript) -> Utterance:
-    """A candidate names entry 29 to its second voter as its last one, after entry 28 to the first."""
+    """A candidate reports last index 28 to its first voter, and 29 to the second."""
     return talk.find("RequestVote", sender=2, receiver=3, term=3).set(last_log_index=29)
 
 
 @mutant("EL-06", NO_PRE_VOTE)
 def votes_in_another_term(talk: Transcript) -> Utterance:
-    """A voter grants its vote in the term before the one that it is asked for."""
+    """A voter grants its vote in the term before the requested one."""
     vote = talk.find("RequestVoteResult", 12, vote_granted=1, pre_vote=0)
     return vote.set(term=vote.fields["term"] - 1)
 
 
 @mutant("EL-06", NO_PRE_VOTE, after=1)
 def votes_though_nobody_asked(talk: Transcript) -> Utterance:
-    """A voter grants its vote in its own term, in which the candidate has asked for none."""
+    """A voter grants its vote in its own term, in which the candidate has not requested it."""
     return refusal(talk, 39).set(vote_granted=1)
 
 
 @mutant("EL-07", DQLITE, after=3)
 def stands_without_pre_votes(talk: Transcript) -> Utterance:
-    """All pre-votes of term 2 are refused, and the candidate asks for votes all the same."""
+    """All pre-votes of term 2 are refused, but the candidate requests votes anyway."""
     for vote in talk.all("RequestVoteResult", vote_granted=1, pre_vote=1, term=2):
         vote.set(vote_granted=0)
     return talk.find("RequestVote", pre_vote=0, term=2)
@@ -80,7 +80,7 @@ def stands_without_pre_votes(talk: Transcript) -> Utterance:
 
 @mutant("EL-07", PRE_VOTE, before=8, after=8)
 def stands_at_once(talk: Transcript) -> Utterance:
-    """A follower whose leader is gone asks for votes of term 3, and has asked for no pre-votes."""
+    """A follower whose leader is gone requests votes for term 3 without a pre-vote."""
     for message in talk.all(pre_vote=1, term=3):
         talk.drop(message)
     return talk.find("RequestVote", pre_vote=0, term=3)
@@ -119,7 +119,7 @@ def votes_though_it_is_no_voter(talk: Transcript) -> Utterance:
 
 @mutant("EL-10", MEMBERS, before=30, after=4)
 def asks_a_standby(talk: Transcript) -> Utterance:
-    """A candidate asks server 5 for its vote, which its last configuration has made a standby."""
+    """A candidate requests a vote from server 5, which its latest configuration has made a standby."""
     change = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", role) for id_, role in ((2, 1), (3, 1), (5, 0))]
     for message in talk.all(entries=1, prev_log_index=334):
         message.set_entry(0, data=wire.encode_configuration(change))
@@ -129,7 +129,7 @@ def asks_a_standby(talk: Transcript) -> Utterance:
 @mutant("EL-11", DQLITE, after=3)
 @mutant("EL-11", LOOPBACK, after=6)
 def leads_without_votes(talk: Transcript) -> Utterance:
-    """All votes of term 2 are refused, and the candidate leads all the same."""
+    """All votes of term 2 are refused, but the candidate leads anyway."""
     for vote in talk.all("RequestVoteResult", vote_granted=1, pre_vote=0, term=2):
         vote.set(vote_granted=0)
     return talk.find("AppendEntries", term=2)
@@ -137,7 +137,7 @@ def leads_without_votes(talk: Transcript) -> Utterance:
 
 @mutant("EL-11", DQLITE, after=6)
 def leads_before_votes(talk: Transcript) -> Utterance:
-    """Both voters stand still for 600 ms, and grant their votes of term 2 when the candidate leads already."""
+    """Both voters stall for 600 ms, and grant their votes for term 2 after the candidate has started to lead."""
     vote = talk.find("RequestVoteResult", vote_granted=1, pre_vote=0, term=2)
     first = talk.find("AppendEntries", term=2)
     for each in talk.all("AppendEntries", term=2, where=lambda each: each.time_ns < vote.time_ns + 600 * MILLISECOND):
@@ -148,7 +148,7 @@ def leads_before_votes(talk: Transcript) -> Utterance:
 
 @mutant("EL-14", CUT_OFF, before=30, after=6)
 def refuses_twice(talk: Transcript) -> Utterance:
-    """A voter refuses a vote once more, a millisecond later."""
+    """A voter repeats its refusal a millisecond later."""
     return talk.duplicate(talk.find("RequestVoteResult", -1, vote_granted=0), delay_ns=MILLISECOND)
 
 

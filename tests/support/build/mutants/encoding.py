@@ -20,23 +20,23 @@ FORMS = {
     table.REQUEST_VOTE_RESULT: ("term", "vote_granted"),
     table.APPEND_ENTRIES_RESULT: ("term", "rejected", "last_log_index"),
 }
-"""The messages that have grown since the oldest release, and what they said then: section 3."""
+"""The messages that have grown since the oldest release, with their original fields."""
 
 
 def resized(message: Utterance, header: bytes) -> Utterance:
-    """The same message with another header of whatever length, and its payload."""
+    """The same message and payload with another header of any length."""
     message.data = message.data[:8] + len(header).to_bytes(8, "little") + header + message.payload
     return message
 
 
 def wherever(talk: Transcript, index: int, term: int) -> list[tuple[Utterance, int]]:
-    """The messages of a leader's term that bring an entry, each with the entry's position."""
+    """The messages of a leader's term that carry an entry, each with the entry's position."""
     messages = ((each, index - each.fields["prev_log_index"] - 1) for each in talk.all("AppendEntries", term=term))
     return [(each, position) for each, position in messages if 0 <= position < len(each.entries)]
 
 
 def rewritten(talk: Transcript, **entry: Any) -> Utterance:
-    """The first message with one entry, which is another one wherever it is sent; `set_entry` has the arguments."""
+    """Change the first single entry in every copy, and return its message. The arguments are for `set_entry`."""
     first = talk.find(entries=1)
     for message, position in wherever(talk, first.fields["prev_log_index"] + 1, first.fields["term"]):
         message.set_entry(position, **entry)
@@ -84,19 +84,19 @@ def has_an_odd_header(talk: Transcript) -> Utterance:
 
 @mutant("ENC-03", CANONICAL)
 def counts_more_entries_than_it_has(talk: Transcript) -> Utterance:
-    """AppendEntries with one entry counts nine."""
+    """An AppendEntries with one entry has a count of nine."""
     return talk.find(entries=1).set(n_entries=9)
 
 
 @mutant("ENC-03", COWSQL)
 def counts_entries_with_more_than_32_bits(talk: Transcript) -> Utterance:
-    """A heartbeat counts 2^32 entries, of which receivers see the lower half, 0."""
+    """A heartbeat has a count of 2^32 entries, of which receivers read only the lower half, 0."""
     return talk.find("AppendEntries", 5, n_entries=0).set(n_entries=1 << 32)
 
 
 @mutant("ENC-03", COWSQL)
 def counts_fewer_entries_than_it_has(talk: Transcript) -> Utterance:
-    """AppendEntries with one entry counts none."""
+    """An AppendEntries with one entry has a count of zero."""
     return talk.find(entries=1).set(n_entries=0)
 
 
@@ -118,7 +118,7 @@ def has_less_behind_its_header_than_it_says(talk: Transcript) -> Utterance:
 
 @mutant("ENC-06", CANONICAL)
 def has_entries_off_their_places(talk: Transcript) -> Utterance:
-    """The first of two entries has 12 bytes, so that receivers look for the second where it is not."""
+    """The first of two entries has 12 bytes, so receivers look for the second at the wrong offset."""
     first = rewritten(talk, data=bytes(12))
     following, position = wherever(talk, first.fields["prev_log_index"] + 2, first.fields["term"])[0]
     return first.set_entries([*first.entries, following.entries[position]])
@@ -132,7 +132,7 @@ def sends_what_was_in_memory(talk: Transcript) -> Utterance:
 
 @mutant("ENC-08", OLDEST)
 def has_the_version_of_a_longer_form(talk: Transcript) -> Utterance:
-    """A vote request of 32 bytes has version 2, which has flags behind them."""
+    """A vote request of 32 bytes has version 2, which requires flags after them."""
     return talk.find("RequestVote").patch(2, b"\x02")
 
 

@@ -1,4 +1,4 @@
-"""Clusters that do not get on."""
+"""Clusters that make no progress."""
 
 from __future__ import annotations
 
@@ -18,23 +18,23 @@ STABLE = "s1-canon-0.18.1.pcap"
 OLD = "s1-canon-0.11.3.pcap"
 """Server 1 leads term 2 to the end, with a log up to entry 170."""
 SNAPSHOT = "s4-64k-canon-0.18.1.pcap"
-"""Server 3 leads term 2 to the end; a snapshot tells that 1, 2 and 3 are the voters."""
+"""Server 3 leads term 2 to the end. A snapshot shows that 1, 2 and 3 are the voters."""
 TRANSFERS = "s5-canon-0.18.1.pcap"
 DQLITE = "dq4-dqlite-1.18.6.pcap"
-"""Changes tell that its three servers are the voters."""
+"""Configuration changes show that its three servers are the voters."""
 BUSY = "s1-5n-cowsql-0.22.1.pcap"
 """Server 1 leads term 2, and has an entry to send whenever a heartbeat would be due."""
 
 
 def say(talk: Transcript, sender: int, receiver: int, time_ns: int, name: str, layout: str, **fields: int) -> Utterance:
-    """Let one server send another one a message."""
+    """Add a message from one server to another."""
     data = wire.encode_message(table.MESSAGE_NUMBERS[name], fields, layout=layout)
     return talk.insert(data, sender, receiver, time_ns=time_ns)
 
 
 @mutant("LIVE-01", STABLE)
 def is_late(talk: Transcript) -> Utterance:
-    """All that a leader says to one follower from some heartbeat on comes half a second later."""
+    """From some heartbeat on, a leader's messages to one follower are half a second late."""
     late = talk.find("AppendEntries", 40, sender=3, receiver=1)
     for message in [late, *talk.all(sender=3, receiver=1, after=late)]:
         talk.move(message, message.time_ns + 500 * MILLISECOND)
@@ -43,7 +43,7 @@ def is_late(talk: Transcript) -> Utterance:
 
 @mutant("LIVE-02", OLD, before=30, after=4)
 def is_silent(talk: Transcript) -> Utterance:
-    """Nobody says anything in the last three seconds."""
+    """No server sends anything in the last three seconds."""
     prolong(talk, 3 * SECOND)
     return talk.find("AppendEntries", -1)
 
@@ -63,7 +63,7 @@ def asks_in_vain(talk: Transcript) -> Utterance:
 
 @mutant("LIVE-04", OLD)
 def splits_the_votes(talk: Transcript) -> Utterance:
-    """The leader is silent for a second, and both others stand in term 3 at the same time."""
+    """The leader is silent for a second, and both others become candidates for term 3 at the same time."""
     begin = prolong(talk, 3 * SECOND) + 1200 * MILLISECOND
     asks = []
     for candidate, other in ((2, 3), (3, 2)):
@@ -75,7 +75,10 @@ def splits_the_votes(talk: Transcript) -> Utterance:
 
 @mutant("LIVE-05", OLD, before=4)
 def cannot_count_what_it_is_granted(talk: Transcript) -> Utterance:
-    """Server 2 stands in term 3 in vain; then server 3 grants it three pre-votes of term 4, with its own term 2."""
+    """Server 2 loses the election of term 3.
+
+    Then server 3 grants it three pre-votes for term 4, with its own term 2.
+    """
     begin = prolong(talk, 7 * SECOND)
     fields = {"candidate_id": 2, "last_log_index": 170, "last_log_term": 2}
     say(talk, 2, 3, begin + SECOND, "RequestVote", "c-0.11.3", term=3, **fields)
@@ -106,7 +109,7 @@ def falls_behind(talk: Transcript) -> Utterance:
 
 @mutant("LIVE-08", STABLE)
 def answers_never(talk: Transcript) -> Utterance:
-    """A follower votes, and then acknowledges nothing; TCP of its host does."""
+    """A follower votes and then acknowledges nothing, although its host sends TCP ACKs."""
     for answer in talk.all("AppendEntriesResult", sender=2):
         talk.drop(answer)
     return talk.find("AppendEntries", -1, receiver=2)
@@ -127,7 +130,7 @@ def leads_on_alone(talk: Transcript) -> Utterance:
 
 @mutant("LIVE-10", TRANSFERS, before=8)
 def changes_without_being_asked(talk: Transcript) -> Utterance:
-    """Followers take over four times in seven seconds, to whom nobody has handed over."""
+    """Followers take over four times in seven seconds, without a leadership transfer."""
     for told in talk.all("TimeoutNow"):
         talk.drop(told)
     for asks in talk.all("RequestVote", disrupt_leader=1):
@@ -137,7 +140,7 @@ def changes_without_being_asked(talk: Transcript) -> Utterance:
 
 @mutant("LIVE-12", DQLITE, before=8, after=3)
 def is_alone(talk: Transcript) -> Utterance:
-    """The leader and a follower are heard no more; the other follower asks for votes in vain."""
+    """The leader and a follower fall silent, and the other follower requests votes without success."""
     asks = talk.all("RequestVote")
     end = prolong(talk, 3 * SECOND)
     last = talk.find("AppendEntries", -1)

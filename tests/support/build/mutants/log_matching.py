@@ -41,7 +41,7 @@ def has_an_entry_of_a_higher_term(talk: Transcript) -> Utterance:
 
 @mutant("LM-02", CANONICAL)
 def tells_the_first_follower_a_lower_term(talk: Transcript) -> Utterance:
-    """The same in the message that comes first, so that the right one comes behind it."""
+    """The same change in the earlier message, so that the correct one comes after it."""
     return batch(talk, receiver=1).set_entry(3, term=1)
 
 
@@ -53,7 +53,7 @@ def names_another_term_for_the_entry_before(talk: Transcript) -> Utterance:
 
 @mutant("LM-04", CUT_OFF, before=30)
 def replaces_a_committed_entry(talk: Transcript) -> Utterance:
-    """The leader of term 12 sends a follower entry 51 once more, with term 5 instead of 2."""
+    """The leader of term 12 resends entry 51 to a follower, with term 5 instead of 2."""
     last = talk.find("AppendEntries", -1, sender=3, receiver=2, term=12)
     again = talk.insert(talk.find(entries=1, prev_log_index=50).data, 3, 2, after=last)
     return again.set(term=12, leader_commit=last.fields["leader_commit"]).set_entry(0, term=5)
@@ -61,7 +61,7 @@ def replaces_a_committed_entry(talk: Transcript) -> Utterance:
 
 @mutant("LM-05", CANONICAL)
 def names_an_older_entry_behind_its_own(talk: Transcript) -> Utterance:
-    """A heartbeat names an entry of term 1 that would stand 1000 behind the leader's own of term 2."""
+    """A heartbeat names an entry of term 1 that is 1000 indexes after the leader's own entries of term 2."""
     target = talk.find("AppendEntries", -1, receiver=2, n_entries=0)
     return target.set(prev_log_term=1, prev_log_index=target.fields["prev_log_index"] + 1000)
 

@@ -1,4 +1,4 @@
-"""Configurations that change as they must not, and servers that do not heed them."""
+"""Illegal configuration changes, and servers that ignore their configuration."""
 
 from __future__ import annotations
 
@@ -17,30 +17,30 @@ if TYPE_CHECKING:
     from tests.support.build.mutations import Channel, Transcript, Utterance
 
 MEMBERS = "s6-canon-0.18.1.pcap"
-"""Server 3 leads term 2, adds servers 4 and 5, and removes 4, 1 and at last, with entry 335, itself."""
+"""Server 3 leads term 2, adds servers 4 and 5, and removes 4, 1 and finally, with entry 335, itself."""
 DQLITE = "dq4-dqlite-1.18.6.pcap"
 FIVE = "s1-5n-cowsql-0.22.1.pcap"
 """Server 1 leads term 2 and four followers, who have all of its 62 entries at the end."""
 
 
 def changes(talk: Transcript, index: int) -> list[Utterance]:
-    """The messages of which the only entry has this index."""
+    """The messages whose only entry has this index."""
     return talk.all("AppendEntries", prev_log_index=index - 1, n_entries=1)
 
 
 def put(message: Utterance, servers: Iterable[wire.ConfigurationServer]) -> Utterance:
-    """Let the only entry of a message be a change to these servers."""
+    """Replace the only entry of a message with a change to these servers."""
     return message.set_entry(0, type=table.CHANGE, data=wire.encode_configuration(servers))
 
 
 def roles(servers: Iterable[wire.ConfigurationServer], changed: dict[int, int]) -> list[wire.ConfigurationServer]:
-    """Servers of which some have other roles."""
+    """The servers with some roles changed."""
     return [each._replace(role=changed.get(each.id, each.role)) for each in servers]
 
 
 @mutant("MEM-01", MEMBERS)
 def changes_twice_at_once(talk: Transcript) -> Utterance:
-    """A leader adds a server with entry 336, right behind the change that it made with entry 335."""
+    """A leader adds a server with entry 336, right after its change in entry 335."""
     (first, *_) = changes(talk, 335)
     added = talk.opening(3, 1).handshake.address
     servers = [*wire.decode_configuration(first.entries[0].data), wire.ConfigurationServer(3, added, table.SPARE)]
@@ -51,7 +51,7 @@ def changes_twice_at_once(talk: Transcript) -> Utterance:
 
 @mutant("MEM-02", MEMBERS)
 def changes_two_roles(talk: Transcript) -> Utterance:
-    """A leader demotes server 4 with entry 172, and promotes server 5 with the same."""
+    """A leader demotes server 4 and promotes server 5 in the same entry, 172."""
     message, *others = changes(talk, 172)
     servers = roles(wire.decode_configuration(message.entries[0].data), {5: table.VOTER})
     for each in others:
@@ -81,7 +81,7 @@ def leads_on_without_a_vote(talk: Transcript) -> Utterance:
 
 @mutant("MEM-05", DQLITE)
 def asks_though_it_is_no_voter(talk: Transcript) -> Utterance:
-    """A leader makes a voter a standby with entry 197, and that one asks for pre-votes twice."""
+    """A leader demotes a voter to standby with entry 197, and that server then requests pre-votes twice."""
     asks = talk.all("RequestVote")
     server = asks[0].sender
     messages = changes(talk, 197)
@@ -98,7 +98,7 @@ def asks_though_it_is_no_voter(talk: Transcript) -> Utterance:
 
 @mutant("MEM-06", FIVE, before=30)
 def splits_the_cluster(talk: Transcript) -> Utterance:
-    """Servers 4 and 5 get a configuration of their own by hand, and go on for six seconds beside the others."""
+    """Servers 4 and 5 are given their own configuration by hand, and run beside the others for six seconds."""
     for each in changes(talk, 2):
         put(each, [server(id_) for id_ in range(1, 6)])
     last = talk.find("AppendEntriesResult", -1)
@@ -152,6 +152,6 @@ def say(
     fields: dict[str, int],
     *entries: tuple[int, int, bytes],
 ) -> Utterance:
-    """Let a server of `FIVE` say something."""
+    """Add a message from a server of `FIVE`."""
     data = wire.encode_message(table.MESSAGE_NUMBERS[name], fields, layout="w-0.22.1", entries=entries)
     return talk.say(channel, data, time_ns)

@@ -17,14 +17,14 @@ STALL = "s7-stall-canon-0.18.1.pcap"
 
 
 def brings(message: Utterance, index: int) -> bool:
-    """Whether AppendEntries bring an entry."""
+    """Whether an AppendEntries carries the entry at `index`."""
     previous = message.fields["prev_log_index"]
     return previous < index <= previous + len(message.entries)
 
 
 @mutant("MON-01", CUT_OFF)
 def returns_to_an_old_term(talk: Transcript) -> Utterance:
-    """A voter that has shown term 10 refuses its vote of term 11 in term 6."""
+    """A voter that has been in term 10 refuses a vote for term 11 with term 6."""
     return talk.find("RequestVoteResult", sender=3, receiver=1, term=11).set(term=6)
 
 
@@ -45,7 +45,7 @@ def changes_its_own_log(talk: Transcript) -> Utterance:
 
 @mutant("MON-03", CANONICAL, after=6)
 def names_what_it_has_not(talk: Transcript) -> Utterance:
-    """A leader says in TimeoutNow that it has five entries more than it has, and goes on to lead."""
+    """A leader claims five more entries in TimeoutNow than it has, and continues to lead."""
     beat = talk.find("AppendEntries", 20, sender=3, receiver=1, n_entries=0)
     last = beat.fields["prev_log_index"] + 5
     fields = {"term": 2, "last_log_index": last, "last_log_term": 2}
@@ -64,7 +64,7 @@ def has_lost_what_it_acknowledged(talk: Transcript) -> Utterance:
 @mutant("MON-04", "s1-cowsql-0.22.1.pcap", after=6)
 @mutant("MON-04", CANONICAL, after=6)
 def refuses_what_it_acknowledged(talk: Transcript) -> Utterance:
-    """A follower that has acknowledged all refuses a heartbeat, and says that its log ends ten entries earlier."""
+    """A follower that has acknowledged everything rejects a heartbeat, with a last index that is ten lower."""
     beat = talk.find("AppendEntries", 40, receiver=1, n_entries=0)
     last = beat.fields["prev_log_index"]
     return talk.find("AppendEntriesResult", sender=1, after=beat).set(rejected=last, last_log_index=last - 10)
@@ -80,7 +80,7 @@ def takes_back_an_acknowledgement(talk: Transcript) -> Utterance:
 
 @mutant("MON-05", "s1-cowsql-0.22.1.pcap", before=8, after=6)
 def takes_back_five_entries(talk: Transcript) -> Utterance:
-    """A follower acknowledges five entries less than before, up to an index that a request ended at long ago."""
+    """A follower acknowledges five entries fewer than before, up to the end of an old request."""
     answer = talk.find("AppendEntriesResult", 60, sender=1)
     return answer.set(last_log_index=answer.fields["last_log_index"] - 5)
 

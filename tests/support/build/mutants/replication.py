@@ -1,4 +1,4 @@
-"""Followers that answer wrongly, and leaders that do not heed the answers."""
+"""Followers that respond wrongly, and leaders that ignore the responses."""
 
 from __future__ import annotations
 
@@ -23,13 +23,13 @@ MEMBERS = "s6-canon-0.18.1.pcap"
 
 @mutant("REPL-01", CANONICAL, before=4)
 def refuses_what_was_never_asked(talk: Transcript) -> Utterance:
-    """A follower refuses entry 7777, which its leader has not named."""
+    """A follower rejects index 7777, which its leader has never sent."""
     return talk.find("AppendEntriesResult", 20, sender=2).set(rejected=7777)
 
 
 @mutant("REPL-02", CANONICAL)
 def cannot_store(talk: Transcript) -> Utterance:
-    """A follower cannot write the entries behind 2 to its disk and refuses 3; they are sent again."""
+    """A follower cannot persist the entries after 2 and rejects 3, and they are resent."""
     request, answer = next(each for each in exchanges(talk, 3, 1) if ends(each[0]) == 10)
     talk.duplicate(request, delay_ns=50 * MILLISECOND)
     talk.duplicate(answer, delay_ns=51 * MILLISECOND)
@@ -38,13 +38,13 @@ def cannot_store(talk: Transcript) -> Utterance:
 
 @mutant("REPL-03", "s1-hostnames-cowsql-0.22.1.pcap", before=10)
 def hints_at_the_refused_index(talk: Transcript) -> Utterance:
-    """A follower refuses entry 129 and names it as the last one of its log, not 9."""
+    """A follower rejects index 129, and reports it as its last index instead of 9."""
     return talk.find("AppendEntriesResult", rejected=129, last_log_index=9).set(last_log_index=129)
 
 
 @mutant("REPL-04", MEMBERS, before=8)
 def does_not_go_back(talk: Transcript) -> Utterance:
-    """A leader goes on to ask a server with an empty log what it has of entry 32."""
+    """A leader keeps probing a server with an empty log at entry 32."""
     refused = talk.find("AppendEntriesResult", sender=4, rejected=32)
     for request in talk.all("AppendEntries", sender=3, receiver=4, after=refused):
         request.set_entries([]).set(prev_log_index=32, prev_log_term=2)
@@ -56,7 +56,7 @@ def does_not_go_back(talk: Transcript) -> Utterance:
 
 @mutant("REPL-05", CANONICAL, before=4)
 def acknowledges_what_was_never_sent(talk: Transcript) -> Utterance:
-    """A follower acknowledges entries up to 7777, of which its leader has sent it few."""
+    """A follower acknowledges entries up to 7777, although its leader has sent it only a few."""
     return talk.find("AppendEntriesResult", 20, sender=2).set(last_log_index=7777)
 
 
@@ -69,13 +69,13 @@ def acknowledges_what_comes_later(talk: Transcript) -> Utterance:
 
 @mutant("REPL-11", CANONICAL, before=30, after=6)
 def answers_twice(talk: Transcript) -> Utterance:
-    """A follower sends a result once more, a millisecond later."""
+    """A follower repeats a result a millisecond later."""
     return talk.duplicate(talk.find("AppendEntriesResult", 45, sender=2), delay_ns=MILLISECOND)
 
 
 @mutant("REPL-06", CANONICAL, before=30)
 def leads_on(talk: Transcript) -> Utterance:
-    """A follower tells its leader of a higher term at once, and the leader goes on for eight seconds."""
+    """A follower reports a higher term to its leader, which continues to lead for eight seconds."""
     wait(talk, talk.find("AppendEntries", -1, sender=3, receiver=1), SECOND // 2, 3, 1, 2)
     for request, answer in exchanges(talk, 3, 2):
         answer.set(term=3, rejected=request.fields["prev_log_index"], last_log_index=1)
@@ -122,7 +122,7 @@ def sends_the_same_again(talk: Transcript) -> Utterance:
 
 @mutant("REPL-10", COWSQL, before=4)
 def sends_more_than_the_window(talk: Transcript) -> Utterance:
-    """A leader sends a follower ever more entries, though it has not acknowledged the 33rd last one."""
+    """A leader keeps sending entries to a follower that has not acknowledged the 33rd from last."""
     pairs = exchanges(talk, 1, 3)
     slow = next(number for number, (_, answer) in enumerate(pairs) if answer.fields["last_log_index"] >= 20)
     acknowledged = pairs[slow - 1][1].fields["last_log_index"]

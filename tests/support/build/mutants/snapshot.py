@@ -1,4 +1,4 @@
-"""Snapshots that say what is not so, or are sent and installed as they should not be."""
+"""Snapshots with false contents, or that are sent or installed incorrectly."""
 
 from __future__ import annotations
 
@@ -60,27 +60,27 @@ def has_another_configuration(talk: Transcript) -> Utterance:
 
 @mutant("SN-02", CANONICAL)
 def is_sent_again(talk: Transcript) -> Utterance:
-    """A leader sends a snapshot once more, two milliseconds later and before it is answered."""
+    """A leader resends a snapshot two milliseconds later, before it is answered."""
     return talk.duplicate(snapshot(talk), delay_ns=2 * MILLISECOND)
 
 
 @mutant("SN-03", CANONICAL)
 def is_sent_to_a_silent_server(talk: Transcript) -> Utterance:
-    """A leader sends a second snapshot to a follower that it has heard nothing of for two seconds."""
+    """A leader sends a second snapshot to a follower that has been silent for two seconds."""
     wait(talk, answer(talk), 2500 * MILLISECOND, 3, 2)
     return talk.duplicate(snapshot(talk), delay_ns=2 * SECOND)
 
 
 @mutant("SN-04", CANONICAL, after=1)
 def is_followed_by_no_heartbeats(talk: Transcript) -> Utterance:
-    """A follower takes a second to install a snapshot, in which its leader sends heartbeats to the other one alone."""
+    """A follower takes a second to install a snapshot, and gets no heartbeats meanwhile."""
     wait(talk, answer(talk), SECOND, 3, 2)
     return snapshot(talk)
 
 
 @mutant("SN-05", CANONICAL)
 def is_cut_off(talk: Transcript) -> Utterance:
-    """A snapshot ends after 1000 bytes, when its connection is reset; its follower is sent nothing any more."""
+    """A snapshot is cut off by a reset after 1000 bytes, and its follower is sent nothing more."""
     cut = snapshot(talk)
     for each in [*talk.all(sender=3, receiver=1, after=cut), *talk.all(sender=1, receiver=3, after=cut)]:
         talk.drop(each)
@@ -91,7 +91,7 @@ def is_cut_off(talk: Transcript) -> Utterance:
 
 @mutant("SN-06", CANONICAL)
 def is_accepted_with_less(talk: Transcript) -> Utterance:
-    """A follower that has answered all before accepts a snapshot up to 168, and says that its log ends at 167."""
+    """A follower that has answered everything accepts a snapshot up to 168, and reports 167 as its last index."""
     first, *_ = (each for each in talk.openings if each.channel is snapshot(talk).channel)
     talk.drop(talk.find("AppendEntries", -1, sender=3, receiver=1, where=lambda each: each.time_ns < first.time_ns))
     return answer(talk).set(last_log_index=167)

@@ -19,7 +19,7 @@ COWSQL = "s2-cowsql-0.22.1.pcap"
 CANONICAL = "s1-canon-0.18.1.pcap"
 SNAPSHOT = "s1-hostnames-cowsql-0.22.1.pcap"
 FOLLOWER, LEADER = 1, 3
-"""Of CANONICAL."""
+"""The servers' roles in CANONICAL."""
 
 
 def of_another_port(channel: Channel, more: int) -> Endpoint:
@@ -35,7 +35,7 @@ def has_protocol_2(talk: Transcript) -> Utterance:
 
 @mutant("HS-02", CANONICAL)
 def has_no_end_of_its_address(talk: Transcript) -> Utterance:
-    """The address of a handshake goes on where its NUL must stand."""
+    """The address of a handshake has no terminating NUL."""
     return talk.opening(FOLLOWER, LEADER).patch(-1, b"x")
 
 
@@ -72,7 +72,7 @@ def answers_on_the_same_connection(talk: Transcript) -> Utterance:
 
 @mutant("HS-05", CANONICAL)
 def uses_an_older_connection(talk: Transcript) -> Utterance:
-    """The leader opens a second connection to a follower, and goes on using the first one."""
+    """The leader opens a second connection to a follower, but keeps using the first."""
     begun = talk.find("AppendEntries", 40, sender=LEADER, receiver=FOLLOWER)
     handshake = talk.opening(LEADER, FOLLOWER).data
     client = of_another_port(begun.channel, 1)
@@ -109,7 +109,7 @@ def is_no_member(talk: Transcript) -> Utterance:
 
 @mutant("HS-08", CANONICAL, after=1)
 def opens_a_connection_for_each_message(talk: Transcript) -> Utterance:
-    """The leader's connection to a follower is reset by it after each of six heartbeats, and opened again."""
+    """The leader resets and reopens its connection to a follower after each of six heartbeats."""
     first, *others = talk.all("AppendEntries", sender=LEADER, receiver=FOLLOWER, n_entries=0)[-12:]
     old, handshake = first.channel, talk.opening(LEADER, FOLLOWER).data
     ending, said = old.ending, [each for each in talk.messages if each.channel is old]
