@@ -30,6 +30,7 @@ _COMMANDS = (
     "databases",
     "anonymize",
     "live",
+    "record",
     "wireshark",
 )
 """Each is added by the module of `commands/` that has its name, and has its task and examples in `guide.py`."""

@@ -69,6 +69,9 @@ class Capturing(ABC):
         """Why the followed processes may have yielded no traffic; None if they have yielded some, or there are none."""
         return None
 
+    def read_in_batches(self) -> None:  # noqa: B027 - processes alone are always read so
+        """Save CPU time by letting light traffic wait in the kernel for up to half a second."""
+
     def blocks(self) -> Iterator[LiveItem]:
         """Yield packets as they come, in blocks each of which is valid until the next item is asked for.
 

@@ -76,6 +76,19 @@ def run(options: argparse.Namespace) -> int:
     return DAMAGED if source.problems else FINE
 
 
+def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
+    """Return the pieces of the anonymized pcapng file of an undamaged capture."""
+    from raft_dissect.anonymous import Anonymizer  # as above
+    from raft_dissect.capture.packet_files import pcapng_file
+
+    anonymizer, source = Anonymizer(), _Source(files)
+    for item in source.items():
+        anonymizer.look(item)
+    anonymizer.finish()
+    link_type = min(source.link_types, default=_ETHERNET) if source.has_process else None
+    return pcapng_file(map(source.marked, anonymizer.rewritten(_Source(files).items())), link_type)
+
+
 def _check(options: argparse.Namespace) -> None:
     """Refuse what cannot work before the capture is read."""
     if STANDARD_INPUT in options.files:

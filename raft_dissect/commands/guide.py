@@ -10,7 +10,7 @@ if TYPE_CHECKING:
 
 TASKS = {
     "diagnose a cluster": ("health", "report", "explain"),
-    "follow what happens": ("live", "events"),
+    "follow what happens": ("live", "record", "events"),
     "inspect the protocol": ("messages", "ladder", "audit"),
     "inspect SQL and data": ("sql", "databases"),
     "share and set up": ("anonymize", "wireshark", "completion"),
@@ -42,6 +42,11 @@ EXAMPLES: dict[str, dict[str, str]] = {
         "watch an encrypted cluster from inside a server": "sudo raft-dissect live --process auto",
         "watch an interface on a full screen": "sudo raft-dissect live -i eth0 --screen",
         "record for a minute": "sudo raft-dissect live -i eth0 --for 60 --write raft.pcapng",
+    },
+    "record": {
+        "record the server on this host, and save each incident": "sudo raft-dissect record",
+        "list the incidents": "sudo raft-dissect record list",
+        "write the last five minutes as a capture to share": "sudo raft-dissect record dump --last 5m --anonymize",
     },
     "events": {
         "list the events of a capture": "raft-dissect events raft.pcap",

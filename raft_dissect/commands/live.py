@@ -81,7 +81,7 @@ def add(commands: Commands) -> None:
     showing.add_argument("--screen", action="store_true", help="show it on a full screen; ? lists its keys")
     command.add_argument(
         "--metrics",
-        type=_address,
+        type=metrics_address,
         metavar="[ADDR]:PORT",
         help="serve metrics for Prometheus, at 127.0.0.1 where ADDR is left out",
     )
@@ -91,14 +91,14 @@ def add(commands: Commands) -> None:
         help="with --process: read what clients of the database ask, for sql, --screen and --metrics; it holds content",
     )
     command.add_argument(
-        "--ring-size", type=_size, metavar="SIZE", help="the kernel's room for packets that wait, 64M by default"
+        "--ring-size", type=byte_size, metavar="SIZE", help="the kernel's room for packets that wait, 64M by default"
     )
     replaying = command.add_argument_group("replay")
     replaying.add_argument("files", nargs="*", metavar="FILE", help="with --screen: replay this capture")
     replaying.add_argument("--speed", type=_speed, metavar="FACTOR", help="replay so many times faster (default: 1)")
     writing = command.add_argument_group("keeping the packets")
     writing.add_argument("--write", metavar="FILE", help="write them to FILE.pcapng or FILE.pcap")
-    writing.add_argument("--rotate-size", type=_size, metavar="SIZE", help="begin the next file at this size: 100M")
+    writing.add_argument("--rotate-size", type=byte_size, metavar="SIZE", help="begin the next file at this size: 100M")
     writing.add_argument("--rotate-seconds", type=seconds, metavar="N", help="begin the next file after so long")
     writing.add_argument("--rotate-files", type=_files, metavar="N", help="keep the last N files of this run")
 
@@ -128,7 +128,7 @@ def run(options: argparse.Namespace) -> int:
             if options.process or detected:
                 capture.shutdown.lower_priority()
             running = RunningTime()
-            metrics = _metrics(options, running, stack)  # the port may be one that only root may open
+            metrics = open_metrics(options, running, stack)  # the port may be one that only root may open
             key_log = open_key_log(options)
             import_all((*_IMPORTED_LATER, *(_SCREEN if options.screen else ())))
             drop_privileges(options.user, is_loaded=not (options.screen or options.metrics))
@@ -143,7 +143,7 @@ def run(options: argparse.Namespace) -> int:
     return code
 
 
-def _metrics(options: argparse.Namespace, running: RunningTime, stack: ExitStack) -> list[MetricsView]:
+def open_metrics(options: argparse.Namespace, running: RunningTime, stack: ExitStack) -> list[MetricsView]:
     if options.metrics is None:
         return []
     from raft_dissect.capture.errors import UnavailableError
@@ -206,7 +206,7 @@ def _watch(
         return Loop(dissection, views, ports=ports, sources=capture.statistics, now_ns=running.present_ns).run()
 
     # Where nobody takes the lines any more, which is an error of the output, the file still gets all that was captured.
-    with closing(recording), _ended_after(options.seconds, capture):
+    with closing(recording), ended_after(options.seconds, capture):
         if options.screen:
             _show(clock, capture, run, dict(options.name))
         else:
@@ -279,7 +279,7 @@ def _ended_by_signals(capture: Capturing, lines: LiveLines) -> Iterator[None]:
 
 
 @contextmanager
-def _ended_after(seconds: float | None, capture: Capturing) -> Iterator[None]:
+def ended_after(seconds: float | None, capture: Capturing) -> Iterator[None]:
     if seconds is None:
         yield
         return
@@ -294,7 +294,7 @@ def _ended_after(seconds: float | None, capture: Capturing) -> Iterator[None]:
         timer.cancel()
 
 
-def _address(text: str) -> Address:
+def metrics_address(text: str) -> Address:
     from raft_dissect.live.metrics.address import parse_address  # here because most runs do without it
 
     try:
@@ -316,7 +316,7 @@ def _speed(text: str) -> float:
         raise argparse.ArgumentTypeError(f"not a positive number: {text}") from None
 
 
-def _size(text: str) -> int:
+def byte_size(text: str) -> int:
     match = _SIZE.fullmatch(text)
     size = int(float(match[1]) * _UNITS[match[2]]) if match else 0
     if size <= 0:

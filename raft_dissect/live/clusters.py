@@ -18,6 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.server_states import State
     from raft_dissect.diagnosis import Finding
     from raft_dissect.events import Watch
+    from raft_dissect.live.unaudited import Unaudited
     from raft_dissect.results.condition import Condition
 
 _POLL_NS = SECOND_NS
@@ -27,7 +28,7 @@ _OF_ABSENCES = ("server_down", "server_gone", "server_unresponsive", "silent_fol
 class ClusterPoller:
     """Reads the counters of the servers at each call, and evaluates the conditions once a second."""
 
-    def __init__(self, audit: AuditBuilder, watch: Watch, ports: Collection[int]) -> None:
+    def __init__(self, audit: AuditBuilder | Unaudited, watch: Watch, ports: Collection[int]) -> None:
         """`ports` are those that are known to carry Raft."""
         self._audit = audit
         self._watch = watch

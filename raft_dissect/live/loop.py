@@ -11,6 +11,7 @@ from raft_dissect.events import Watch
 from raft_dissect.events.certain import begun_snapshot
 from raft_dissect.events.watch import BEAT_NS
 from raft_dissect.live.clusters import ClusterPoller
+from raft_dissect.live.unaudited import Unaudited
 from raft_dissect.live.view import LiveState, SnapshotInFlight
 from raft_dissect.wire import table
 
@@ -35,6 +36,7 @@ class Loop:
         dissection: Dissection,
         views: Sequence[View],
         *,
+        audits: bool = True,
         rules_off: Collection[str] = (),
         ports: Collection[int] = (),
         sources: Callable[[], Sequence[SourceStatistics]] = tuple,
@@ -49,7 +51,7 @@ class Loop:
         self._views = views
         self._sources = sources
         self._now_ns = now_ns
-        self._audit = AuditBuilder(rules_off, self._found)
+        self._audit = AuditBuilder(rules_off, self._found) if audits else Unaudited()
         self._watch = Watch(self._audit, dissection)
         self._happened: Counter[str] = Counter()
         self._findings: Counter[tuple[str, str]] = Counter()
@@ -75,7 +77,8 @@ class Loop:
                 for view in self._views:
                     view.beat(snapshot)
         end_ns = self._dissection.statistics.last_ns or (0 if self._now_ns is None else self._now_ns())
-        self._audit.verdicts(self._dissection)
+        if isinstance(self._audit, AuditBuilder):
+            self._audit.verdicts(self._dissection)
         if self._clients is not None:
             self._executed(self._clients.close(self._dissection.take_clients()))
         self._tell(end_ns, (), is_last=True)

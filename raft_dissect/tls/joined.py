@@ -76,6 +76,9 @@ class JoinedCapture(Capturing):
     def explain_silence(self) -> str | None:
         return self._hearing.explain_silence()
 
+    def read_in_batches(self) -> None:
+        self._interfaces.read_in_batches()
+
     def _counted(self) -> list[SourceStatistics]:
         return [*self._interfaces.statistics(), SourceStatistics(self.files[-1], self._given, self._hearing.lost)]
 

@@ -21,6 +21,7 @@ from tests.support.build import canary_clients, canary_packets, canary_sql
 from tests.support.build.canaries import Canaries
 from tests.support.build.capture_files import pcap, read
 from tests.support.drive.command import run
+from tests.support.drive.recording import manifests, record, record_file, stored_bytes
 from tests.support.drive.scrapes import ANYWHERE, Scrape
 from tests.support.drive.screens import shown
 from tests.support.effort import EVERY
@@ -30,6 +31,8 @@ from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
     from pathlib import Path
+
+    from raft_dissect.values import Packet
 
 COMMANDS = (
     "report --full --html {0}/report.html --trace {0}/trace.json --csv {0}/csv",
@@ -60,6 +63,13 @@ COMMANDS = (
     "sql --top --json",
 )
 """Every command that reads a capture, with every format that it writes; `{0}` is a folder."""
+DAMAGES = ("late start", "loss", "reordering", "snaplen")
+IN_HEADERS = {
+    *("multicast MAC", "destination options", "VXLAN header", "Geneve VNI", "Geneve option", "GRE checksum and key"),
+    *("MD5 signature", "Fast Open cookie", "timestamps of a wrong length", "after the end of options"),
+    *("TLS random", "server name", "reserved field", "unknown flags"),
+}
+"""Places in the headers of the network, of TLS and of Raft, which hold no content, and which the recorder keeps."""
 SEEDS = range(8 if EVERY else 1)
 
 
@@ -136,9 +146,7 @@ def test_no_secret_or_address_is_in_the_anonymized_file(planted: Planted, tmp_pa
     assert run("databases", "--extract", str(tmp_path / "extracted"), str(out)).code == 0
 
 
-@pytest.mark.parametrize("damage", ["late start", "loss", "reordering", "snaplen"])
-def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, tmp_path: Path) -> None:
-    """Bytes from the middle of a message must not be mistaken for fields that are kept."""
+def damaged(planted: Planted, damage: str) -> list[Packet]:
     chance = random.Random(planted.seed)
     packets = [packet for packet in read(planted.file) if getattr(packet, "link_type", None) == 1]
     if damage == "late start":
@@ -149,9 +157,41 @@ def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, t
         packets.sort(key=lambda packet: packet.frame + chance.uniform(0, 6))
     else:
         packets = [packet._replace(data=packet.data[: chance.randrange(40, 200)]) for packet in packets]
+    return packets
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_no_secret_is_left_when_framing_is_lost(planted: Planted, damage: str, tmp_path: Path) -> None:
+    """Bytes from the middle of a message must not be mistaken for fields that are kept."""
     file = tmp_path / "damaged.pcap"
-    file.write_bytes(pcap(*packets))
+    file.write_bytes(pcap(*damaged(planted, damage)))
     assert leaks(planted.secret, file, tmp_path) == []
+
+
+def test_no_value_is_in_the_recorders_ring_without_asking(planted: Planted, tmp_path: Path) -> None:
+    record_file(planted.file, tmp_path / "default")
+    assert set(planted.secret.found(stored_bytes(tmp_path / "default"), "value")) <= IN_HEADERS
+    record_file(planted.file, tmp_path / "content", content=True)
+    assert set(planted.secret.found(stored_bytes(tmp_path / "content"), "value")) - IN_HEADERS
+
+
+@pytest.mark.parametrize("damage", DAMAGES)
+def test_no_value_is_in_the_ring_when_framing_is_lost(planted: Planted, damage: str, tmp_path: Path) -> None:
+    record(damaged(planted, damage), tmp_path)
+    assert set(planted.secret.found(stored_bytes(tmp_path), "value")) <= IN_HEADERS
+
+
+@pytest.mark.parametrize("kind", canary_clients.FINDINGS)
+def test_a_bundle_about_clients_has_their_finding_and_no_value(kind: str, tmp_path: Path) -> None:
+    secret = Canaries(0)
+    packets = canary_clients.troubled(kind, f"DELETE FROM t WHERE w = '{secret.text('literal')}'", secret)
+    record(packets, tmp_path / "recorder")
+    assert manifests(tmp_path / "recorder")[0]["first_finding"]["kind"] == kind
+    assert secret.found(stored_bytes(tmp_path / "recorder"), "value") == []
+    run("record", "dump", "--dir", str(tmp_path / "recorder"), "--output", str(tmp_path / "dump.pcapng"))
+    (tmp_path / "whole.pcap").write_bytes(pcap(*packets))
+    whole, dumped = ([one.text for one in analyze(tmp_path / name).findings] for name in ("whole.pcap", "dump.pcapng"))
+    assert dumped == whole
 
 
 def outputs_of(file: Path, folder: Path) -> dict[str, bytes]:

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.drops import PendingDrops, discarded, dropped
 from raft_dissect.capture.errors import UnavailableError
+from raft_dissect.capture.interfaces.batching import Batching
 from raft_dissect.capture.interfaces.names import InterfaceNames
 from raft_dissect.capture.shutdown import Shutdown
 from raft_dissect.util.units import NEVER_NS, counted
@@ -84,6 +85,7 @@ class LiveCapture(Capturing):
         self._sources = sources
         self._devices = devices
         self._drops = PendingDrops()
+        self._batching: Batching | None = None
         self._counted_ns = time.time_ns()
         """When the kernel's drop counters were last read."""
         self._read_ns = self._counted_ns
@@ -101,6 +103,9 @@ class LiveCapture(Capturing):
     @property
     def link_types(self) -> set[int]:
         return set().union(*(source.link_types for source in self._sources))
+
+    def read_in_batches(self) -> None:
+        self._batching = Batching()
 
     def _counted(self) -> list[SourceStatistics]:
         counts = ((source.name, source.ring.counts()) for source in self._sources)
@@ -138,6 +143,8 @@ class LiveCapture(Capturing):
     def _in_order(self, block: PacketBlock) -> Generator[PacketBlock | CaptureProblem, None, None]:
         """Yield a block, after the reports of the drops that start before its end."""
         self._read_ns = block.columns.times[block.end - 1]
+        if self._batching is not None:
+            self._batching.note(block)
         yield from self._drops.due(self._read_ns, block.frame - 1)
         yield block
 
@@ -185,6 +192,8 @@ class LiveCapture(Capturing):
         if any(source.head() is not None for source in self._sources):
             time.sleep(_SETTLE_SECONDS)  # it is held back: waiting for more would end at once
             return
+        if self._batching is not None:
+            self._batching.pause()
         for number, event in self._poll.poll(_POLL_MILLISECONDS):
             if number == self._devices.changes:
                 self._next_look = max(time.monotonic(), self._looked + _LEAST_BETWEEN_LOOKS)

@@ -27,6 +27,18 @@ MOST_CLUSTERS = 32
 K = TypeVar("K", bound="Hashable")
 
 
+class RecorderState(NamedTuple):
+    """What `record` adds to the metrics."""
+
+    incidents: Mapping[str, int]
+    """By the kind of their trigger."""
+    folded: Mapping[str, int]
+    """Findings that repeated a recent incident, by kind."""
+    ring_bytes: int
+    ring_seconds: float
+    is_writing: bool
+
+
 class Beat(NamedTuple):
     """What there is at a beat; nobody changes it afterwards."""
 
@@ -41,6 +53,7 @@ class Beat(NamedTuple):
     """Whether no more packets will come."""
     clients: ClientsKnown | None = None
     """None where nobody listens to clients."""
+    recorder: RecorderState | None = None
 
 
 class Known:
@@ -48,7 +61,7 @@ class Known:
 
     def __init__(self, beat: Beat, now_ns: int | None, rules_off: Collection[str]) -> None:
         """`now_ns` is the present time in nanoseconds since the epoch; None where that of the capture counts."""
-        self.snapshot, self.counts, self.acknowledged, self.committed, self.is_over, self.clients = beat
+        self.snapshot, self.counts, self.acknowledged, self.committed, self.is_over, self.clients, self.recorder = beat
         self.rules_off = rules_off
         clusters = () if beat.snapshot is None else beat.snapshot.clusters[:MOST_CLUSTERS]
         beat_ns, begun_ns = (0, 0) if beat.snapshot is None else (beat.snapshot.now_ns, beat.snapshot.begun_ns)

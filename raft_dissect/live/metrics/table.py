@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.live.metrics.clients import ClientsKnown
-    from raft_dissect.live.metrics.known import Known
+    from raft_dissect.live.metrics.known import Known, RecorderState
     from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Cumulated
 
@@ -70,6 +70,16 @@ def _one(value: Callable[[Known], float | None]) -> Callable[[Known], Iterator[S
             yield (), found
 
     return read
+
+
+def _of_recorder(samples: Callable[[RecorderState], Iterable[Sample]]) -> Callable[[Known], Iterable[Sample]]:
+    """A metric that has series only under `record`."""
+    return lambda known: () if known.recorder is None else samples(known.recorder)
+
+
+def _by_finding(counts: Mapping[str, int]) -> Iterator[Sample]:
+    """Every kind has a series from the start, so that `increase()` sees its first occurrence."""
+    return (((name,), counts.get(name, 0)) for name, kind in FINDING_KINDS.items() if not kind.of_capture)
 
 
 def _of_clusters(value: Callable[[ClusterState], float | None]) -> Callable[[Known], Iterator[Sample]]:
@@ -610,6 +620,41 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
         "they come from a file.",
         (),
         _one(lambda known: _age(None if known.snapshot is None else known.snapshot.now_ns, known)),
+    ),
+    Metric(
+        "raft_dissect_incidents_total",
+        "counter",
+        "Incidents that `record` has opened, by the kind of the finding that triggered them.",
+        ("kind",),
+        _of_recorder(lambda recorder: _by_finding(recorder.incidents)),
+    ),
+    Metric(
+        "raft_dissect_incident_repeats_total",
+        "counter",
+        "Findings that `record` has folded into an incident of the last hour, by kind.",
+        ("kind",),
+        _of_recorder(lambda recorder: _by_finding(recorder.folded)),
+    ),
+    Metric(
+        "raft_dissect_ring_bytes",
+        "gauge",
+        "Disk space that the ring of `record` occupies.",
+        (),
+        _of_recorder(lambda recorder: [((), recorder.ring_bytes)]),
+    ),
+    Metric(
+        "raft_dissect_ring_seconds",
+        "gauge",
+        "Recorded time that the ring of `record` holds.",
+        (),
+        _of_recorder(lambda recorder: [((), recorder.ring_seconds)]),
+    ),
+    Metric(
+        "raft_dissect_ring_writing",
+        "gauge",
+        "1 while `record` writes its ring, 0 while it is paused by a full or failing disk.",
+        (),
+        _of_recorder(lambda recorder: [((), recorder.is_writing)]),
     ),
     Metric(
         "raft_dissect_build_info",

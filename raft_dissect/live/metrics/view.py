@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.clients import Statement
     from raft_dissect.events import ClusterEvent
     from raft_dissect.live.metrics.address import Address
+    from raft_dissect.live.metrics.known import RecorderState
     from raft_dissect.live.view import LiveState
 
 
@@ -53,6 +54,8 @@ class MetricsView(View):
                 raise
             line = f"requires the prometheus-client package: {install_command('prometheus-client>=0.20')}"
             raise MetricsError(line) from error
+        self.recorder: Callable[[], RecorderState | None] = lambda: None
+        """`record` replaces it to add its own metrics."""
         self._clock = clock
         self._rules_off = frozenset(rules_off)
         self._counts = EventCounts()
@@ -112,7 +115,7 @@ class MetricsView(View):
             ((cluster.number, str(leader)), times) for cluster in clusters for leader, times in cluster.commits
         )
         counts, clients = self._counts.present(clusters), self._clients.present()
-        self._beat = Beat(snapshot, counts, acknowledged, committed, is_over, clients)
+        self._beat = Beat(snapshot, counts, acknowledged, committed, is_over, clients, self.recorder())
 
     def _known(self) -> Known:
         """What is known now; another thread asks."""

@@ -1,0 +1,119 @@
+"""The bundles on disk. Each is built in `pending/`, and enters and leaves `incidents/` by a rename."""
+
+from __future__ import annotations
+
+import errno
+import os
+import re
+import shutil
+from itertools import count
+from typing import TYPE_CHECKING
+
+from raft_dissect.recorder.directory import create_folder, folder_size
+from raft_dissect.recorder.manifest import CAPTURE, MANIFEST, MEMBERS, read_manifest, time_in_name
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from raft_dissect.recorder.directory import Directory
+
+_NAME = re.compile(r"\d{8}T\d{6}Z-\w+(-\d+)?", re.ASCII)
+_REMOVED = ".removed"
+
+
+def bundles_in(folder: Path) -> list[Path]:
+    """The bundles in `incidents/` or `pending/`, oldest first. One that the user has renamed is no longer ours."""
+    return sorted(path for path in folder.iterdir() if _NAME.fullmatch(path.name) and path.is_dir())
+
+
+def remove_reports(bundle: Path) -> None:
+    """Delete what an interrupted attempt to finish a pending bundle has left."""
+    for path in bundle.iterdir():
+        if path.name not in (CAPTURE, MANIFEST, MEMBERS):
+            path.unlink()
+
+
+class Bundles:
+    """Keeps all bundles, finished or not, within a number and a size by deleting the oldest. Methods raise OSError."""
+
+    def __init__(self, directory: Directory, max_count: int, max_size: int) -> None:
+        self.directory = directory
+        self._max_count, self._max_size = max_count, max_size
+        self.in_use: set[str] = set()
+        """Names of the bundles that are being written, which are not deleted."""
+        shutil.rmtree(directory.pending / _REMOVED, ignore_errors=True)
+        for bundle in bundles_in(directory.pending):
+            if (bundle / MANIFEST).exists() and (bundle / CAPTURE).exists():
+                remove_reports(bundle)
+            else:
+                shutil.rmtree(bundle)
+        self._sizes: dict[str, int] = {}
+        self._scan()
+        self._trim(0, 0)
+
+    def path(self, name: str) -> Path:
+        """Where a bundle is now."""
+        pending = self.directory.pending / name
+        return pending if pending.exists() else self.directory.incidents / name
+
+    def names(self) -> list[str]:
+        """Those of all bundles, oldest first."""
+        return sorted(self._sizes)
+
+    def create(self, time_ns: int, kind: str) -> Path:
+        """Start a pending bundle, which is `in_use`."""
+        self.directory.space().require(1)
+        self._scan()
+        stem = f"{time_in_name(time_ns)}-{kind}"
+        name = next(name for n in count(1) if (name := stem if n == 1 else f"{stem}-{n}") not in self._sizes)
+        self._trim(0, 1)
+        create_folder(self.directory.pending / name)
+        self._sizes[name] = 0
+        self.in_use.add(name)
+        return self.directory.pending / name
+
+    def reserve(self, name: str, size: int) -> None:
+        """Make room for so many more bytes in a bundle."""
+        self.directory.space().require(size)
+        self._trim(size, 0)
+        if sum(self._sizes.values()) + size > self._max_size:
+            raise OSError(errno.EFBIG, "--max-size is reached")
+        self._sizes[name] += size
+
+    def publish(self, name: str) -> Path:
+        """Move a whole bundle into `incidents/`."""
+        target = self.directory.incidents / name
+        os.rename(self.directory.pending / name, target)
+        self._sizes[name] = folder_size(target)
+        self._trim(0, 0)
+        return target
+
+    def count_repeats(self, name: str, repeats: int) -> None:
+        """Add to the number of repeats in a bundle that is not `in_use`, if it still exists."""
+        bundle = self.path(name)
+        if manifest := read_manifest(bundle):
+            manifest.repeats += repeats
+            manifest.write(bundle, self.directory.pending)
+
+    def remove(self, name: str) -> None:
+        """Delete a bundle, so that it is whole or absent at any time."""
+        bundle, removed = self.path(name), self.directory.pending / _REMOVED
+        if bundle.exists():
+            shutil.rmtree(removed, ignore_errors=True)
+            bundle.rename(removed)
+            shutil.rmtree(removed)
+        self._sizes.pop(name, None)
+
+    def _scan(self) -> None:
+        """The user may have deleted bundles. Those in use keep what was reserved for them."""
+        found = (*bundles_in(self.directory.incidents), *bundles_in(self.directory.pending))
+        reserved = {name: size for name, size in self._sizes.items() if name in self.in_use}
+        self._sizes = {bundle.name: folder_size(bundle) for bundle in found} | reserved
+
+    def _trim(self, size: int, number: int) -> None:
+        """Delete the oldest bundles until so many more bytes and bundles fit."""
+        for name in self.names():
+            if sum(self._sizes.values()) + size <= self._max_size and len(self._sizes) + number <= self._max_count:
+                return
+            if name not in self.in_use:
+                self.remove(name)

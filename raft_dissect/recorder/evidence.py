@@ -1,0 +1,103 @@
+"""Records the bundle of an open incident: the ring's chunks from before the trouble, then each new one."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+from typing import TYPE_CHECKING
+
+from raft_dissect.recorder.directory import append, create_file, replace_file
+from raft_dissect.recorder.manifest import CAPTURE, MEMBERS, time_text
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+    from raft_dissect.recorder.bundles import Bundles
+    from raft_dissect.recorder.chunks import Chunk
+    from raft_dissect.recorder.incidents import ClosedBy
+    from raft_dissect.recorder.manifest import FindingRecord, Manifest
+    from raft_dissect.recorder.ring import Segment
+
+LEAD_IN_NS = 60 * SECOND_NS
+"""How long before the first evidence of its trigger a bundle begins, at least, if the ring reaches back so far."""
+_SMALL_FILES = 128 * 1024
+"""Bytes for the folder, the manifest and the member list."""
+_COPY_STEP = 1 << 20
+
+
+class Evidence:
+    """The pending bundle of the open incident. Its manifest is on disk throughout, so it survives a crash."""
+
+    def __init__(self, bundles: Bundles, manifest: Manifest, time_ns: int, max_size: int) -> None:
+        """`max_size` bounds the capture, in bytes. Raises OSError."""
+        self._bundles, self._manifest, self._max_size = bundles, manifest, max_size
+        self._path = bundles.create(time_ns, manifest.trigger["kind"])
+        self.name = self._path.name
+        self._file: int | None = None
+        self._size = 0
+
+    def begin(self, run: Sequence[Segment], since_ns: int, members: bytes | None) -> None:
+        """Copy the ring from a time on, up to half of the bound. Raises OSError, and then leaves nothing."""
+        try:
+            self._bundles.reserve(self.name, _SMALL_FILES)
+            self._file = create_file(self._path / CAPTURE)
+            for segment in _lead_in(run, since_ns, min(self._max_size, self._bundles.directory.space().usable) // 2):
+                self._copy(segment, self._file)
+            if members is not None:
+                replace_file(self._path / MEMBERS, members)
+            self._manifest.write(self._path)
+        except OSError:
+            self._release()
+            self._bundles.remove(self.name)
+            raise
+
+    def add(self, chunk: Chunk | None) -> None:
+        """Append a chunk. The capture ends at a lost one, None, because a gap would look like an outage."""
+        if self._manifest.truncated:
+            return
+        self._manifest.truncated = True
+        if self._file is not None and chunk is not None and self._size + len(chunk.data) <= self._max_size:
+            with suppress(OSError):
+                self._append(self._file, chunk.data)
+                self._manifest.truncated = False
+        if self._manifest.truncated:
+            self._save()
+
+    def note(self, finding: FindingRecord) -> None:
+        self._manifest.findings.append(finding)
+        self._save()
+
+    def close(self, time_ns: int, closed_by: ClosedBy) -> None:
+        self._manifest.closed, self._manifest.closed_by = time_text(time_ns), closed_by
+        self._save()
+        self._release()
+
+    def _copy(self, segment: Segment, target: int) -> None:
+        with segment.path.open("rb") as file:
+            for offset in range(0, segment.extent.size, _COPY_STEP):
+                self._append(target, file.read(min(_COPY_STEP, segment.extent.size - offset)))
+
+    def _append(self, file: int, data: bytes) -> None:
+        self._bundles.reserve(self.name, len(data))
+        append(file, self._size, data)
+        self._size += len(data)
+
+    def _save(self) -> None:
+        with suppress(OSError):  # on a full disk the earlier manifest stays
+            self._manifest.write(self._path)
+
+    def _release(self) -> None:
+        file, self._file = self._file, None
+        if file is not None:
+            os.close(file)
+        self._bundles.in_use.discard(self.name)
+
+
+def _lead_in(run: Sequence[Segment], since_ns: int, room: int) -> Sequence[Segment]:
+    """The latest segments. The last is always among them, because the next chunk continues it."""
+    first, size = len(run) - 1, run[-1].extent.size
+    while first and run[first].extent.first_ns > since_ns and size + run[first - 1].extent.size <= room:
+        first -= 1
+        size += run[first].extent.size
+    return run[first:]

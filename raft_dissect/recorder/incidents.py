@@ -1,0 +1,86 @@
+"""Decides when an incident opens and closes, and which findings only repeat a recent one."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, Literal, NamedTuple
+
+from raft_dissect.diagnosis.kinds import KINDS
+from raft_dissect.util.units import SECOND_NS
+
+if TYPE_CHECKING:
+    from raft_dissect.diagnosis import Finding
+    from raft_dissect.recorder.manifest import FindingRecord
+
+AFTER_RECOVERY_NS = 30 * SECOND_NS
+MAX_OPEN_NS = 300 * SECOND_NS
+FOLD_NS = 3600 * SECOND_NS
+_MAX_FINDINGS = 100
+_MAX_FOLDED = 1000
+
+ClosedBy = Literal["recovery", "timeout", "shutdown", "crash"]
+
+
+class Signature(NamedTuple):
+    """What a repeat has in common with the original. A warning that returns as a problem is no repeat."""
+
+    kind: str
+    severity: str
+    subject: str | None
+    """The finding's first server. The others are often only witnesses."""
+
+    @classmethod
+    def of(cls, finding: FindingRecord) -> Signature:
+        has_subject = finding["servers"] and finding["kind"] != "no_leader"
+        return cls(finding["kind"], finding["severity"], finding["servers"][0] if has_subject else None)
+
+
+class Incident:
+    """One period of trouble. Findings that begin while it is open belong to it."""
+
+    def __init__(self, now_ns: int) -> None:
+        self._opened_ns = self._changed_ns = now_ns
+        self._lasting: list[Finding] = []
+        self._findings = 0
+
+    def begin(self, finding: Finding, now_ns: int) -> bool:
+        """Add a finding; return False if there are too many to list it."""
+        self._changed_ns = now_ns
+        self._findings += 1
+        if self._findings > _MAX_FINDINGS:
+            return False
+        if KINDS[finding.kind].tracks_end:
+            self._lasting.append(finding)
+        return True
+
+    def end(self, finding: Finding, now_ns: int) -> None:
+        """Note a recovery. Its server may have been known by its address when the finding began."""
+        same_kind = [begun for begun in self._lasting if begun.kind == finding.kind]
+        same_server = [begun for begun in same_kind if begun.servers[:1] == finding.servers[:1]]
+        renamed = [begun for begun in same_kind if any(isinstance(name, str) for name in begun.servers[:1])]
+        for begun in (same_server or renamed or same_kind)[:1]:
+            self._lasting.remove(begun)
+            self._changed_ns = now_ns
+
+    def closes_by(self, now_ns: int) -> ClosedBy | None:
+        """Why the incident is over now; None if it is not."""
+        if not self._lasting and now_ns - self._changed_ns >= AFTER_RECOVERY_NS:
+            return "recovery"
+        return "timeout" if now_ns - self._opened_ns >= MAX_OPEN_NS else None
+
+
+class Folding:
+    """Remembers for an hour which bundle has each signature. Times are those of the wall clock."""
+
+    def __init__(self) -> None:
+        self._bundles: dict[Signature, tuple[str, int]] = {}
+
+    def remember(self, signature: Signature, bundle: str, time_ns: int) -> None:
+        self._bundles.pop(signature, None)
+        self._bundles[signature] = bundle, time_ns
+        if len(self._bundles) > _MAX_FOLDED:
+            del self._bundles[next(iter(self._bundles))]
+
+    def bundle_of(self, signature: Signature, time_ns: int) -> str | None:
+        """The name of the bundle that a finding repeats; None if it is new."""
+        bundle, since_ns = self._bundles.get(signature, (None, 0))
+        return bundle if abs(time_ns - since_ns) < FOLD_NS else None

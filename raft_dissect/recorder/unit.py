@@ -1,0 +1,90 @@
+"""The systemd unit that `record unit` prints."""
+
+from __future__ import annotations
+
+import re
+from typing import TYPE_CHECKING
+
+if TYPE_CHECKING:
+    from collections.abc import Sequence
+
+USER = "raft-dissect"
+CAPABILITIES = (
+    *("CAP_NET_RAW", "CAP_NET_ADMIN"),  # packets
+    *("CAP_BPF", "CAP_PERFMON", "CAP_SYS_RESOURCE", "CAP_IPC_LOCK"),  # the program in the kernel and its ring
+    *("CAP_SYS_PTRACE", "CAP_DAC_READ_SEARCH", "CAP_SYS_ADMIN"),  # the server's sockets, files and network namespace
+    *("CAP_SETUID", "CAP_SETGID"),  # to give up all of these
+)
+_UNIT = """\
+# Save this as /etc/systemd/system/raft-dissect.service, then run:
+{useradd}#   systemctl enable --now raft-dissect
+
+[Unit]
+Description=Flight recorder for the Raft traffic of dqlite
+After=network.target
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+ExecStartPre=+/usr/bin/install -d -m 0700 -o {user} {folder}
+ExecStart={command}
+Restart=always
+RestartSec=10
+KillMode=mixed
+TimeoutStopSec=30
+MemoryMax=1G
+TasksMax=64
+OOMScoreAdjust=500
+LimitCORE=0
+UMask=0077
+
+# It starts as root, opens the capture, and continues as {user} without any capability.
+CapabilityBoundingSet={capabilities}
+NoNewPrivileges=yes
+ProtectSystem=strict
+ReadWritePaths={writable}
+ProtectHome=read-only
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+LockPersonality=yes
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+RestrictNamespaces=net
+RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
+SystemCallArchitectures=native
+SystemCallFilter=@system-service bpf perf_event_open
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+"""
+_PLAIN = re.compile(r"[\w@+=:,./-]+", re.ASCII)
+
+
+def unit_text(command: Sequence[str], folder: str, user: str) -> str:
+    """A unit that runs a command line as a service that can write only to a folder, which `user` owns."""
+    return _UNIT.format(
+        useradd=f"#   useradd --system --shell /usr/sbin/nologin {USER}\n" if user == USER else "",
+        user=_argument(user),
+        folder=_argument(folder),
+        writable=_quoted(f"-{folder}"),
+        command=" ".join(map(_argument, command)),
+        capabilities=" ".join(CAPABILITIES),
+    )
+
+
+def _argument(word: str) -> str:
+    """A word of a command line, in which systemd would expand variables."""
+    return _quoted(word).replace("$", "$$")
+
+
+def _quoted(word: str) -> str:
+    """Quote a word as systemd.syntax(7) requires, and escape specifiers."""
+    if _PLAIN.fullmatch(word):
+        return word
+    escaped = re.sub(r'[\\"]', r"\\\g<0>", word).replace("%", "%%")
+    return '"' + re.sub(r"[\x00-\x1f\x7f]", lambda found: f"\\x{ord(found[0]):02x}", escaped) + '"'

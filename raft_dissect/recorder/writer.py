@@ -1,0 +1,120 @@
+"""Writes a live capture into the ring on its way to the analysis, one chunk a second."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING, cast
+
+from raft_dissect.capture.record_writing import rows_before
+from raft_dissect.capture.written_formats import Pcapng
+from raft_dissect.recorder.chunks import ChunkBuilder
+from raft_dissect.recorder.redaction import Redactor
+from raft_dissect.util.units import NEVER_NS, SECOND_NS
+from raft_dissect.values import Place, ProcessEvent, TimePassed
+from raft_dissect.values.batches import PacketBlock
+
+if TYPE_CHECKING:
+    from collections.abc import Callable, Iterator
+
+    from raft_dissect.capture.capturing import Capturing, LiveItem
+    from raft_dissect.capture.interfaces.ring_scan import RingColumns
+    from raft_dissect.recorder.chunks import Chunk
+    from raft_dissect.recorder.ring import Ring
+
+_CHUNK_NS = SECOND_NS
+"""A crash loses at most this much."""
+_CHUNK_SIZE = 128 * 1024
+"""Compressed bytes at which a chunk ends earlier."""
+_RECORDS_SIZE = 256 * 1024
+"""Bytes of packets between two checks of that size."""
+
+
+class RingWriter:
+    """A `PacketSource` that passes on all items of a capture unchanged."""
+
+    def __init__(self, capture: Capturing, ring: Ring, log: Callable[[str], object], *, content: bool) -> None:
+        self._capture = capture
+        self._ring = ring
+        self._log = log
+        self._format = Pcapng(capture)
+        self._redactor = None if content else Redactor()
+        self._chunk: ChunkBuilder | None = None
+        self._written_ns = 0
+        self._running: list[tuple[str, ...]] = []
+        """The addresses of each followed process that has not exited."""
+        self.is_writing = True
+        """Whether the latest chunk was stored."""
+        self.follower: Callable[[Chunk | None], None] | None = None
+        """Gets each stored chunk, and None for one that was lost."""
+
+    def blocks(self) -> Iterator[LiveItem]:
+        """Yield the items of the capture, each after it was recorded."""
+        for item in self._capture.blocks():
+            self._write(item)
+            yield item
+
+    def flush(self) -> None:
+        """Store the current chunk."""
+        if self._chunk is None:
+            return
+        chunk, self._chunk = self._chunk.finish(), None
+        was_writing = self.is_writing
+        try:
+            self._ring.append(chunk)
+        except OSError as error:
+            self.is_writing = False
+            if was_writing:
+                self._log(f"recording paused: {error.strerror}")
+        else:
+            self.is_writing = True
+            if not was_writing:
+                self._log("recording resumed")
+        if self.follower is not None:
+            self.follower(chunk if self.is_writing else None)
+
+    def close(self) -> None:
+        self.flush()
+        self._capture.close()
+
+    def _write(self, item: LiveItem) -> None:
+        if isinstance(item, PacketBlock):
+            self._write_block(item if self._redactor is None else self._redactor.block(item))
+        elif isinstance(item, ProcessEvent):
+            self._add(self._format.process_record(item), item.time_ns)
+            self._running = [hosts for hosts in self._running if not {*hosts} <= {*item.hosts}]
+            if item.kind != "exited" and item.hosts:
+                self._running.append(item.hosts)
+        elif isinstance(item, TimePassed):
+            self._add(self._format.process_record(item), item.time_ns)
+            self._flush_if_due(item.time_ns)
+        elif item.kind == "dropped":
+            time_ns = self._written_ns or item.time_ns or 0
+            chunk = self._open_chunk(time_ns)  # first, because a new segment resets the format
+            chunk.add(self._format.drop_record(item), time_ns)
+            chunk.dropped += item.size or 0
+
+    def _write_block(self, block: PacketBlock) -> None:
+        row, columns = block.begin, cast("RingColumns", block.columns)
+        while row < block.end:
+            self._open_chunk(columns.times[row])  # first, because a new segment resets the format
+            end = rows_before(columns, row, block.end, 0, _RECORDS_SIZE, NEVER_NS)
+            records, row = self._format.records(block, row, max(end, row + 1))
+            self._add(records, columns.times[row - 1])
+
+    def _add(self, records: bytes, time_ns: int) -> None:
+        if records:
+            self._open_chunk(time_ns).add(records, time_ns)
+            self._written_ns = time_ns
+            self._flush_if_due(time_ns)
+
+    def _flush_if_due(self, time_ns: int) -> None:
+        chunk = self._chunk
+        if chunk is not None and (chunk.size >= _CHUNK_SIZE or abs(time_ns - chunk.first_ns) >= _CHUNK_NS):
+            self.flush()
+
+    def _open_chunk(self, time_ns: int) -> ChunkBuilder:
+        if self._chunk is None:
+            self._chunk = ChunkBuilder(time_ns)
+            if self._ring.is_segment_due():
+                attached = (ProcessEvent("attached", Place(time_ns, 0), hosts) for hosts in self._running)
+                self._chunk.add(self._format.begin() + b"".join(map(self._format.process_record, attached)), time_ns)
+        return self._chunk

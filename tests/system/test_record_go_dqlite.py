@@ -1,0 +1,39 @@
+"""`record` beside a real encrypted cluster."""
+
+from __future__ import annotations
+
+import subprocess
+
+from tests.support.drive.command import COMMAND, environment
+from tests.support.drive.recording import manifests
+from tests.support.rig.go_dqlite import GoCluster
+from tests.support.rig.live_watching import shared_folder
+from tests.support.rig.needs import missing_for_go, skip_module
+from tests.support.rig.private_proc import seeing_only
+from tests.support.rig.public_python import NOBODY
+from tests.support.rig.waiting import wait_for
+
+skip_module(missing_for_go())
+
+
+def test_the_recorder_finds_an_encrypted_server_and_saves_its_incident_without_root() -> None:
+    with GoCluster(traced=False) as cluster, shared_folder() as parent:
+        cluster.start()
+        leader, folder, log = cluster.wait_for_leader(), parent / "new", parent / "log"
+        hook = f"sh -c 'id -u > {parent}/user'"
+        command = [*seeing_only(cluster.servers[leader].pid), *COMMAND, "record", f"--dir={folder}"]
+        command += ["--on-incident", hook]
+        with log.open("w") as errors, subprocess.Popen(command, stderr=errors, env=environment()) as process:
+            try:
+                wait_for("the start", lambda: " into " in log.read_text())
+                wait_for("some traffic", lambda: any(folder.glob("ring/*.gz")))
+                cluster.kill(leader % 3 + 1)
+                wait_for("the incident", lambda: any(folder.glob("pending/*/manifest.json")))
+            finally:
+                process.terminate()
+        assert process.returncode == 0, log.read_text()
+        assert [manifest["first_finding"]["kind"] for manifest in manifests(folder)] == ["server_down"]
+        assert {path.stat().st_uid for path in folder.rglob("*")} == {NOBODY.pw_uid}
+        wait_for("the hook", lambda: (parent / "user").exists() and (parent / "user").read_text())
+        assert int((parent / "user").read_text()) == NOBODY.pw_uid
+        assert "shares a file system with the database" in log.read_text()  # both are temporary folders
