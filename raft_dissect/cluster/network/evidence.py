@@ -350,7 +350,23 @@ class Evidence:
             common = {client, listener} if common is None else common & {client, listener}
             if not common:
                 break
-        return common.pop() if common is not None and len(common) == 1 else None
+        if common is None or len(common) != 1:
+            return None
+        name = common.pop()
+        # A switch floods the packets for a lost host to all others, so that every contact may end at that host.
+        return None if self._shows_refusal_without(name) else name
+
+    def _shows_refusal_without(self, name: ServerName) -> bool:
+        """Whether one member refused another, neither being `name`. Only those two hosts capture such a reset."""
+        own = self.hosts(name)
+        ours = {
+            host: clients
+            for address, clients in self._observations.routes.items()
+            for host, port in [split(address)]
+            if int(port) in self._where.ports and host not in own
+        }
+        routes = (clients[host] for listener, clients in ours.items() for host in (ours.keys() & clients) - {listener})
+        return self._signs(routes, "refused").last_until(self.end.time_ns) is not None
 
     @cached_property
     def _listeners(self) -> dict[str, ServerName]:
