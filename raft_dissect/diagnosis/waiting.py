@@ -48,14 +48,12 @@ def _blocking(
     outages = [
         absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, gap.last)
     ]
-    meanwhile = (
-        absence
-        for absence in facts.absences
-        if absence.server == name and absence.overlaps(gap.first, resumed or gap.last)
-    )
-    if any(absence.kind not in ("hung", "unresponsive") for absence in (*outages, *meanwhile)):
-        return None
     until_ns = silent_ns + min(HUNG_NS, 2 * round(facts.election_timeout_seconds * 1e9)) - _QUEUED_NS
+    # A leader that transfers leadership before it exits is replaced at once, and goes down only afterwards.
+    last = max(resumed or gap.last, gap.last, gap.first._replace(time_ns=until_ns))
+    meanwhile = (absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, last))
+    if any(absence.kind not in ("hung", "unresponsive") for absence in meanwhile):
+        return None
     if (resumed or evidence.end).time_ns < until_ns:
         return None
     # The next heartbeat was not due yet, and the leader responded to nothing from then on.
@@ -76,6 +74,8 @@ def _blocking(
     # After the client has given up, a capture on another server may never show the end.
     is_out_of_sight = all(absence.ended for absence in outages) if outages else wait.closed is not None
     ended = wait.answered or resumed or (gap.last if is_out_of_sight else None)
+    if ended is not None and ended <= wait.request.place:
+        return None
     return _blocked(name, wait, ended, evidence.end, is_certain=is_running)
 
 
