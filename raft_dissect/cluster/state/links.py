@@ -133,12 +133,18 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
         return True  # the capture runs on its host
     packets = evidence.packets(outage.receiver)
     failed_ns = max(_last_failure_ns(sign, evidence.end) for sign in outage.signs)
-    if packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
-        return True
+    if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
+        return not _is_recovery(seen, outage)
     # A single retransmission belongs to an outage that began before the capture.
     first = outage.signs[0]
     is_older = first.kind == "unacknowledged" and first.times == 1
     return is_older and packets.last_until(first.place.time_ns) is not None
+
+
+def _is_recovery(seen: Place, outage: Outage) -> bool:
+    """Whether a host's first packet in a long outage is its return. Earlier attempts may still time out after that."""
+    was_silent = seen.time_ns - outage.first.time_ns >= thresholds.CAMPAIGN_NS
+    return was_silent and outage.ended is not None and outage.ended.time_ns - seen.time_ns <= thresholds.HANDSHAKE_NS
 
 
 def _last_failure_ns(sign: Unreached, end: Place) -> int:
