@@ -10,7 +10,7 @@ ROOT = Path(__file__).resolve().parent.parent
 sys.path.insert(0, str(ROOT))
 
 from raft_dissect import __version__, cli  # noqa: E402 (the checkout must be found first)
-from raft_dissect.commands.guide import EXAMPLES  # noqa: E402 (as above)
+from raft_dissect.commands.guide import EXAMPLES, EXIT_CODES  # noqa: E402 (as above)
 from raft_dissect.commands.interface import arguments_of, commands_of, options_of, summaries_of  # noqa: E402 (as above)
 
 if TYPE_CHECKING:
@@ -35,7 +35,7 @@ def _lines(parser: argparse.ArgumentParser) -> Iterator[str]:
     yield r"[\fICOMMAND\fR] [\fIOPTION\fR]... \fIFILE\fR..."
     yield ".SH DESCRIPTION"
     yield _text(parser.description or "")
-    yield _text("A FILE without a command asks for its report.")
+    yield _text("Without a command, FILE is passed to report.")
     yield ".SH COMMANDS"
     for name, command in commands_of(parser).items():
         yield f".SS {name}"
@@ -45,6 +45,8 @@ def _lines(parser: argparse.ArgumentParser) -> Iterator[str]:
         if command.epilog:
             yield ".PP"
             yield _text(" ".join(command.epilog.split()))
+        for code, meaning in sorted(EXIT_CODES.get(name, {}).items()):
+            yield from (".TP", f"exit code {code}", _text(meaning))
         for purpose, line in EXAMPLES[name].items():
             yield ".TP"
             yield rf"\fB{_text(line)}\fR"

@@ -87,7 +87,7 @@ def _run(arguments: Sequence[str]) -> int:
     except OSError as error:
         drop_output()
         name = f"{error.filename}: " if isinstance(error.filename, str) else ""
-        return complain(f"the output cannot be written: {name}{error.strerror or error}", MISSING)
+        return complain(f"cannot write output: {name}{error.strerror or error}", MISSING)
     return code
 
 
@@ -115,9 +115,11 @@ def _parser(wanted: str | None = None) -> ArgumentParser:
     parser = ProgramParser(
         prog="raft-dissect",
         usage="%(prog)s [-h] [--version] COMMAND ...",
-        description="Read the Raft traffic between servers of dqlite, cowsql, LXD, Incus, MicroK8s or Juju clusters.",
+        description="Dissect and diagnose the Raft traffic of dqlite, cowsql, LXD, Incus, MicroK8s and Juju clusters.",
     )
-    parser.add_argument("--version", action=Version, nargs=0, help="show the version and the form, and exit")
+    parser.add_argument(
+        "--version", action=Version, nargs=0, help="show the version and whether it is compiled, and exit"
+    )
     kind: type[ArgumentParser] = CommandParser
     commands = parser.add_subparsers(
         prog=parser.prog, help=SUPPRESS, required=True, metavar="COMMAND", parser_class=kind

@@ -41,7 +41,7 @@ def add(commands: Commands) -> None:
         "anonymize", help="write an anonymized capture that is safe to share", description=_DESCRIPTION
     )
     command.set_defaults(run=run)
-    command.add_argument("files", metavar="IN", nargs="+", help="capture files; several become one capture")
+    command.add_argument("files", metavar="IN", nargs="+", help="capture files; several are merged")
     command.add_argument("out", metavar="OUT", help="the file to write, .pcapng or .pcap; never overwritten")
 
 
@@ -60,15 +60,15 @@ def run(options: argparse.Namespace) -> int:
     if options.out.endswith(_PCAPNG):
         parts = pcapng_file(map(source.marked, rewritten), link_type if source.has_process else None)
     elif len(source.link_types) > 1:
-        usage(f"packets of several link types need a {_PCAPNG} file")
+        usage(f"packets with different link types require a {_PCAPNG} file")
     else:
         parts = pcap_file((item for item in rewritten if isinstance(item, Packet)), link_type)
     write_private(options.out, parts)
-    print(f"{options.out}: {counted(source.packets, 'packet')} without names and contents")
+    print(f"{options.out}: {counted(source.packets, 'packet')} anonymized")
     if others := {kind: number for kind, number in streams.items() if kind not in _READ}:
-        print(f"only lengths are kept of other traffic{other_connections(others)}")
+        print(f"other traffic keeps only its lengths{other_connections(others)}")
     if source.has_process and options.out.endswith(_PCAP):
-        complain(f"process events were left out, because only {_PCAPNG} can hold them")
+        complain(f"process events were omitted, because they require {_PCAPNG}")
     for problem in source.problems:
         complain(
             f"{options.files[problem.file]}: after frame {problem.frame}, at byte {problem.offset}: {problem.detail}"
@@ -94,7 +94,7 @@ def _check(options: argparse.Namespace) -> None:
     if STANDARD_INPUT in options.files:
         usage("IN is read twice, so it must be a file")
     if not options.out.endswith((_PCAP, _PCAPNG)):
-        usage(f"the name of OUT must end in {_PCAPNG} or {_PCAP}, which is the format")
+        usage(f"OUT must end in {_PCAPNG} or {_PCAP}, which selects the format")
     os.stat(os.path.dirname(options.out) or os.curdir)
     if os.path.lexists(options.out):
         usage(f"{options.out} already exists, and is not overwritten")

@@ -20,18 +20,9 @@ if TYPE_CHECKING:
     Commands = argparse._SubParsersAction[argparse.ArgumentParser]
     Options = argparse.ArgumentParser | argparse._ArgumentGroup
 
-_FILES = """\
-FILE is a pcap or pcapng file, plain or compressed (gzip, xz, bzip2, zstd, lz4); "-" is standard input. Several files
-are one capture: parts of a rotation, or several capture points of one cluster."""
-_EPILOG = f"""\
-{_FILES} Exit codes: 0 fine, 2 wrong usage, 3 a
-capture could not be read or is damaged (what could be decoded is printed), 4 the output cannot be written, or
-something outside is missing, such as tshark or the secrets of TLS, 70 internal error."""
-AUDIT_EPILOG = f"""\
-{_FILES} Exit codes: 0 nothing found that --fail-on names,
-also where there is no Raft unless --require-raft is given; 1 something was found that it names, whatever else is wrong;
-2 wrong usage; 3 a capture could not be read or is damaged (what could be decoded is audited), and in that nothing was
-found that it names; 4 the output cannot be written, or something outside is missing; 70 internal error."""
+_EPILOG = """\
+FILE is a pcap or pcapng file, plain or compressed (gzip, xz, bzip2, zstd, lz4). Several files are merged into one
+capture: parts of a rotation, or several capture points of one cluster."""
 
 
 class CommandParser(argparse.ArgumentParser):
@@ -44,22 +35,29 @@ class CommandParser(argparse.ArgumentParser):
         return found, unknown
 
     def format_help(self) -> str:
-        from raft_dissect.commands.guide import examples_text  # start-up counts: only the help needs it
+        from raft_dissect.commands.guide import (
+            examples_text,
+            exit_codes_text,
+        )  # start-up counts: only the help needs it
 
-        return super().format_help() + examples_text(self.prog.split()[-1])
+        command = self.prog.split()[-1]
+        return super().format_help() + exit_codes_text(command, _help_width()) + examples_text(command)
+
+
+def _help_width() -> int:
+    from shutil import get_terminal_size
+
+    return max(get_terminal_size().columns - 2, 40)
 
 
 class ProgramParser(argparse.ArgumentParser):
     """The parser of all commands, whose help groups them by task."""
 
     def format_help(self) -> str:
-        from shutil import get_terminal_size
-
         from raft_dissect.commands.guide import commands_text, examples_text  # as above
         from raft_dissect.commands.interface import summaries_of
 
-        width = max(get_terminal_size().columns - 2, 40)
-        return super().format_help() + commands_text(summaries_of(self), width) + examples_text("")
+        return super().format_help() + commands_text(summaries_of(self), _help_width()) + examples_text("")
 
 
 class Version(argparse.Action):
@@ -84,17 +82,15 @@ def add_command(
     command.add_argument(
         "--follow",
         action="store_true",
-        help="wait at the end of FILE, one plain file, for what is still being written to it, until it is removed or "
-        "Ctrl-C is pressed",
+        help="keep reading one uncompressed FILE as it grows, until it is removed or Ctrl-C is pressed",
     )
     command.add_argument(
         "--via-tshark",
         action="store_true",
-        help="let tshark unwrap packets of link types and tunnels that are not understood otherwise; it does that by "
-        "itself where the first packets are in one",
+        help="unwrap unsupported link types and tunnels with tshark (default: only if the first packets need it)",
     )
-    command.add_argument("--no-progress", action="store_true", help="show no progress on standard error")
-    command.add_argument("--quiet", action="store_true", help="say nothing on standard error but errors")
+    command.add_argument("--no-progress", action="store_true", help="do not show progress on standard error")
+    command.add_argument("--quiet", action="store_true", help="print only errors on standard error")
     return command
 
 
@@ -105,25 +101,26 @@ def add_reading(command: argparse.ArgumentParser) -> None:
         action="extend",
         type=meanings.ports,
         metavar="N[,N|-N]",
-        help="the TCP ports that carry Raft, such as 9001-9003; without it Raft is recognised by its content",
+        help="TCP ports that carry Raft, such as 9001-9003 (default: detect Raft by content)",
     )
     command.add_argument(
         "--layout",
         choices=[layout.label for layout in LAYOUTS],
         metavar="LABEL",
-        help="prefer this layout where the same bytes belong to several",
+        help="wire format version to assume when a message is ambiguous",
     )
     command.add_argument(
         "--tls-keys",
         metavar="FILE",
-        help="decrypt TLS with this key log (SSLKEYLOGFILE), through tshark; secrets in a pcapng file need no option",
+        help="decrypt TLS with this key log (SSLKEYLOGFILE); requires tshark. Keys embedded in a pcapng file are used "
+        "automatically",
     )
     command.add_argument(
         "--tz",
         type=meanings.zone,
         default=timezone.utc,
         metavar="ZONE",
-        help="time zone of all times, such as Europe/Rome or +01:00; UTC by default",
+        help="time zone for input and output, such as Europe/Rome or +01:00 (default: UTC)",
     )
     command.add_argument(
         "--name",
@@ -142,16 +139,16 @@ def add_json(command: Options) -> None:
 
 def add_selection(command: argparse.ArgumentParser) -> None:
     """Add the options that choose messages between servers."""
-    selecting = command.add_argument_group("which messages")
-    add_server(selecting, "sent or received by this server: id, host or address; several with commas")
-    _add_peer(selecting, "and this server at the other end")
+    selecting = command.add_argument_group("filters")
+    add_server(selecting, "only messages sent or received by this server")
+    _add_peer(selecting, "only messages with this server at the other end")
     selecting.add_argument(
         "--term",
         action="extend",
         type=meanings.terms,
         default=[],
         metavar="N[-M]",
-        help="of this term, of these, or from this one on: 3, 3-5, 3-",
+        help="only these terms, such as 3, 3-5 or 3-; comma-separated",
     )
     add_period(selecting)
     selecting.add_argument(
@@ -160,21 +157,22 @@ def add_selection(command: argparse.ArgumentParser) -> None:
         type=meanings.kinds,
         default=[],
         metavar="NAME[,NAME]",
-        help="these messages or diagnostics, such as RequestVote or gap",
+        help="only these message types or diagnostics, such as RequestVote or gap; comma-separated",
     )
 
 
 def add_statement_selection(command: argparse.ArgumentParser) -> None:
     """Add the options that choose what clients ask of servers."""
-    selecting = command.add_argument_group("which statements")
-    add_server(selecting, "of this client or this server: id, host or address; several with commas")
-    _add_peer(selecting, "and this one at the other end")
+    selecting = command.add_argument_group("filters")
+    add_server(selecting, "only statements of this client or server")
+    _add_peer(selecting, "only statements with this client or server at the other end")
     add_period(selecting)
     command.set_defaults(term=[], type=[])
 
 
 def add_server(selecting: Options, text: str) -> None:
     """Add the option that names servers to look at."""
+    text += " (id, host, address or name); comma-separated"
     selecting.add_argument("--server", action="extend", type=meanings.names, default=[], metavar="ID[,ID]", help=text)
 
 
@@ -188,9 +186,9 @@ def add_period(selecting: Options) -> None:
         "--from",
         dest="begin",
         metavar="TIME",
-        help="at or after this time: 2026-11-23T04:46:26.2, 04:46:26.2, or seconds since the beginning or the epoch",
+        help="start at this time: 2026-11-23T04:46:26.2, 04:46:26.2, or seconds since the capture start or the epoch",
     )
-    selecting.add_argument("--to", dest="end", metavar="TIME", help="before this time")
+    selecting.add_argument("--to", dest="end", metavar="TIME", help="end before this time")
 
 
 def selection_of(options: argparse.Namespace) -> Selection:

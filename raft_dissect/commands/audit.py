@@ -9,7 +9,7 @@ from functools import partial
 from itertools import chain
 from typing import TYPE_CHECKING
 
-from raft_dissect.commands.arguments import AUDIT_EPILOG, add_command, add_json
+from raft_dissect.commands.arguments import add_command, add_json
 from raft_dissect.commands.each_options import add_each, wants_each
 from raft_dissect.commands.exits import FAILED, FINE, for_whoever_reads, usage
 from raft_dissect.commands.members import load_members
@@ -32,7 +32,6 @@ def add(commands: Commands) -> None:
     command = add_command(
         commands, "audit", "violations of the rules of Raft and of its wire protocol", run, needs_files=False
     )
-    command.epilog = AUDIT_EPILOG
     add_json(command)
     command.add_argument("--full", action="store_true", help="also list how often each rule was evaluated, or why not")
     command.add_argument(

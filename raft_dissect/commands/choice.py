@@ -97,7 +97,7 @@ def listed(names: Collection[str]) -> str:
 
 def times(run: Run) -> str:
     """When the packets of a run came."""
-    return f"times from {run.clock.iso(run.begin_ns)} to {run.clock.iso(run.end_ns)}"
+    return f"packets from {run.clock.iso(run.begin_ns)} to {run.clock.iso(run.end_ns)}"
 
 
 class Printer:

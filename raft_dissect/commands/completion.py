@@ -21,7 +21,7 @@ with a FOLDER of $fpath. fish: raft-dissect completion fish > ~/.config/fish/com
 
 def add(commands: Commands, parser: argparse.ArgumentParser) -> None:
     """Add the command; `parser` is what it completes."""
-    summary = "the script that completes commands and options in a shell"
+    summary = "a shell completion script"
     command = commands.add_parser("completion", help=summary, description=f"Print {summary}.", epilog=_EPILOG)
     command.add_argument("shell", choices=[*_SCRIPTS])
     command.set_defaults(run=lambda options: _run(options, parser))

@@ -23,12 +23,11 @@ if TYPE_CHECKING:
 def add(commands: Commands) -> None:
     command = add_command(commands, "databases", "the databases that dqlite's servers replicate", run)
     add_json(command)
-    command.add_argument("--at", metavar="TIME", help="as they were at this time; times are those of messages --from")
+    command.add_argument("--at", metavar="TIME", help="show their state at this time (format as for report --from)")
     command.add_argument(
         "--extract",
         metavar="DIR",
-        help="write each database that is whole into this folder, as a file that only you can read; it is made if it "
-        "is not there, and no file is written over",
+        help="write each complete database into DIR, with mode 0600; creates DIR, and never overwrites a file",
     )
 
 
@@ -57,9 +56,9 @@ def run(options: argparse.Namespace) -> int:
     if not contents:
         run.say_nothing_found(0)
     elif not any(contents):
-        run.remark("no database is known: no entry is known to have been committed by then")
+        run.remark("no databases found: no entry is known to be committed by that time")
     elif not found:
-        run.remark("no database is known: the entries in the capture hold no pages of one")
+        run.remark("no databases found: the captured entries contain no database pages")
     code = run.finish()
     existing = sum(not database.is_deleted for database in found)
     return code or (MISSING if options.extract is not None and len(written) < existing else code)
@@ -82,14 +81,14 @@ def _write(database: Database, path: str) -> bool:
     from raft_dissect.report.databases import state  # start-up counts
 
     if not database.is_whole:
-        complain(f"{database.name} is not written: {state(database)}")
+        complain(f"{database.name} was not extracted: {state(database)}")
     elif os.path.lexists(path):
-        complain(f"{path} is there already, and is not written over")
+        complain(f"{path} already exists, and was not overwritten")
     else:
         try:
             write_private(path, database.content())
         except OSError as error:
-            complain(f"{database.name} is not written: {error.strerror}")
+            complain(f"{database.name} was not extracted: {error.strerror}")
         else:
             return True
     return False

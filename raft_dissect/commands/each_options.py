@@ -16,7 +16,7 @@ def add_each(command: argparse.ArgumentParser) -> None:
     many.add_argument(
         "--each",
         action="store_true",
-        help="treat each FILE, or folder of files, as a capture of its own; print one row for each, the worst first",
+        help="treat each FILE, or folder of files, as a separate capture; print one row for each, worst first",
     )
     many.add_argument("--csv", action="store_true", help="with --each: print CSV instead of text")
     where = many.add_mutually_exclusive_group()
@@ -38,7 +38,7 @@ def wants_each(options: argparse.Namespace, excluded: Iterable[str]) -> bool:
         if getattr(options, "seconds" if name == "--for" else name.removeprefix("--")):
             usage(f"--each cannot be combined with {name}")
     if options.csv and options.json:
-        usage("give --csv or --json")
+        usage("--csv cannot be combined with --json")
     if not options.files or "-" in options.files:
         usage("--each requires files or folders, and cannot read standard input")
     return True

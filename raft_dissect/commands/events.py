@@ -31,9 +31,9 @@ _CERTAIN_NS = 10_000_000_000
 def add(commands: Commands) -> None:
     command = add_command(commands, "events", "one line for each cluster event", run)
     add_table_formats(command, "events")
-    looking = command.add_argument_group("which events")
+    looking = command.add_argument_group("filters")
     add_period(looking)
-    add_server(looking, "about this server: id, host or address; several with commas")
+    add_server(looking, "only events about this server")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -131,7 +131,7 @@ class _Asked:
         if self.chosen or not self.all:
             return self._meant.unknown()
         first, last = (self._run.clock.iso(time_ns) for time_ns in (self._run.begin_ns, self._run.end_ns))
-        return f"none of {counted(self.all, 'event')} is what was asked for; there are times from {first} to {last}"
+        return f"none of {counted(self.all, 'event')} matches the filters; the capture covers {first} to {last}"
 
 
 def _line_maker(options: argparse.Namespace, run: Run) -> tuple[LineMaker, Folding | None]:

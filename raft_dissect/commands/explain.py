@@ -13,14 +13,13 @@ if TYPE_CHECKING:
     from raft_dissect.commands.arguments import Commands
     from raft_dissect.report.text.terminal import Style
 
-_EPILOG = "Exit codes: 0 success, 2 wrong usage or an unknown NAME, 70 internal error."
 _MAX_WIDTH = 80
 _MAX_SUGGESTIONS = 5
 
 
 def add(commands: Commands) -> None:
     summary = "the meaning of a finding, event or audit rule, and troubleshooting steps"
-    command = commands.add_parser("explain", help=summary, description=f"Print {summary}.", epilog=_EPILOG)
+    command = commands.add_parser("explain", help=summary, description=f"Print {summary}.")
     command.set_defaults(run=run)
     command.add_argument(
         "names",

@@ -1,4 +1,4 @@
-"""The parts of the help that argparse cannot lay out: the commands grouped by task, and the examples."""
+"""The parts of the help that argparse cannot lay out: commands by task, exit codes and examples."""
 
 from __future__ import annotations
 
@@ -88,6 +88,30 @@ EXAMPLES: dict[str, dict[str, str]] = {
 }
 """Command lines by their purpose, for each command; those under "" are for the program as a whole."""
 
+_USAGE_OR_BUG = {0: "success", 2: "usage error", 70: "internal error"}
+_READING = _USAGE_OR_BUG | {
+    3: "a capture is unreadable or damaged; partial results are printed",
+    4: "cannot write output, or a requirement is missing (tshark, TLS keys)",
+}
+_NO_PERMISSION = "cannot write output, or a requirement is missing (permission to capture)"
+EXIT_CODES: dict[str, dict[int, str]] = {
+    **dict.fromkeys(("report", "events", "messages", "ladder", "sql", "anonymize"), _READING),
+    "databases": _READING | {4: "a database was not extracted, or a requirement is missing (tshark, TLS keys)"},
+    "audit": _READING | {1: "a finding reached --fail-on (precedes 3), or --require-raft found no Raft"},
+    "health": _READING
+    | {
+        0: "healthy",
+        4: _NO_PERMISSION,
+        10: "degraded: a server is missing or lagging, or a fault is ongoing",
+        11: "no leader",
+        12: "unknown: the capture does not show the state",
+    },
+    "live": _USAGE_OR_BUG | {3: "no such interface or process, or cannot write the capture", 4: _NO_PERMISSION},
+    "explain": _USAGE_OR_BUG | {2: "usage error, or unknown NAME"},
+    "wireshark": _USAGE_OR_BUG | {4: "tshark is missing or too old, or cannot install or load the dissector"},
+}
+"""The meaning of each exit code, by command."""
+
 
 def commands_text(summaries: Mapping[str, str], width: int) -> str:
     """Return the commands with their summaries, grouped by task."""
@@ -99,6 +123,15 @@ def commands_text(summaries: Mapping[str, str], width: int) -> str:
             label = f"  {name:<{column}}  "
             lines += textwrap.wrap(summaries[name], width, initial_indent=label, subsequent_indent=" " * len(label))
     return "\n".join(lines) + "\n"
+
+
+def exit_codes_text(command: str, width: int) -> str:
+    """Return the exit codes of a command as a list; empty if `EXIT_CODES` has none."""
+    lines = [
+        textwrap.fill(meaning, width, initial_indent=f"  {code:<2}  ", subsequent_indent=" " * 6)
+        for code, meaning in sorted(EXIT_CODES.get(command, {}).items())
+    ]
+    return "\nexit codes:\n" + "\n".join(lines) + "\n" if lines else ""
 
 
 def examples_text(command: str) -> str:

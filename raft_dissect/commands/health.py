@@ -33,11 +33,8 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
 
 _EPILOG = """\
-Without FILE, -i and --process, it finds the server on this host: sudo raft-dissect health
-FILE is a capture as for the other commands, IFACE the name of an interface, a shell pattern such as 'veth*', or any.
-Exit codes: 0 healthy; 10 degraded: somebody leads, and servers are missing or not up to date; 11 no leader; 12 unknown,
-as the capture does not show it; of several clusters that of the worst one. 2 wrong usage, 3 a capture could not be read
-or is damaged, 4 something outside is missing, such as the permission to capture, 70 internal error."""
+Without FILE, -i and --process, it finds the server on this host. FILE is a pcap or pcapng file. IFACE is an interface
+name, a shell pattern such as 'veth*', or any. With several clusters, the worst one decides the exit code."""
 _LOOK_NS = 1_000_000_000
 """Nanoseconds between one look at the clusters and the next."""
 _LEAST_SECONDS = 4.0
@@ -97,10 +94,10 @@ def add(commands: Commands) -> None:
         type=int,
         default=3,
         metavar="N",
-        help="how many servers follow one leader when all is well, the leader included; 3 by default",
+        help="expected number of servers that replicate the log, including the leader (default: 3)",
     )
     add_each(command)
-    watching = command.add_argument_group("instead of FILE")
+    watching = command.add_argument_group("live capture, instead of FILE")
     add_sources(watching)
     watching.add_argument(
         "--wait",
@@ -108,7 +105,7 @@ def add(commands: Commands) -> None:
         nargs="?",
         const=_WAIT_SECONDS,
         metavar="SECONDS",
-        help=f"wait until all is well, for so long at most, {_WAIT_SECONDS:.0f} by default",
+        help=f"wait up to SECONDS for the cluster to become healthy (default: {_WAIT_SECONDS:.0f})",
     )
 
 
@@ -127,7 +124,7 @@ def run(options: argparse.Namespace) -> int:
     if options.follow or options.via_tshark:
         usage("--follow and --via-tshark require FILE")
     if options.seconds and options.wait:
-        usage("give --for or --wait")
+        usage("--for cannot be combined with --wait")
     return _capture(options)
 
 

@@ -1,4 +1,4 @@
-"""The command `ladder`: the messages as arrows between the servers."""
+"""The command `ladder`: the messages as a sequence diagram."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ _STEPS = 100
 
 
 def add(commands: Commands) -> None:
-    command = add_command(commands, "ladder", "the messages as arrows between the servers", run)
+    command = add_command(commands, "ladder", "the messages as a sequence diagram", run)
     command.add_argument("--mermaid", action="store_true", help="print a Mermaid sequence diagram")
     command.add_argument(
         "--limit",
         type=count,
         default=_STEPS,
         metavar="N",
-        help=f"show the first N messages, {_STEPS} by default; 0 shows them all",
+        help=f"show at most N messages, or all with 0 (default: {_STEPS})",
     )
-    command.add_argument("--all", action="store_true", help="show heartbeats that say nothing new as well")
+    command.add_argument("--all", action="store_true", help="do not collapse repeated heartbeats")
     add_selection(command)
 
 
@@ -59,7 +59,7 @@ def run(options: argparse.Namespace) -> int:
             raise
         if telling_ns is not None:
             events = _from_shortly_before(events, telling_ns, min(_BEFORE, options.limit // 4))
-            run.remark("the ladder begins where most is to be seen; --from 0 begins it with the capture")
+            run.remark("showing the most eventful interval; use --from 0 to start at the beginning")
     for event in events:
         ladder.add(event)
     several = len(run.files) > 1

@@ -42,9 +42,7 @@ _EPILOG = """\
 Without -i and --process, it finds the server on this host: sudo raft-dissect live
 IFACE is the name of an interface, a shell pattern such as 'veth*', or any. With --process the traffic of LXD and other
 programs that encrypt it is read without keys, on the host of a server. Ctrl-C ends it with a summary, and with complete
-files. Exit codes: 0 fine, 2 wrong usage, 3 there is no such interface or process, or what was captured could not be
-written, 4 something outside is missing, such as the permission to capture (it is said how to get it),
-70 internal error."""
+files."""
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)([kMG]?)i?B?")
 _UNITS = {"": 1, "k": 1 << 10, "M": 1 << 20, "G": 1 << 30}
 _PATIENCE_SECONDS = 3.0

@@ -18,7 +18,7 @@ def ports(text: str) -> list[int]:
     for part in text.split(","):
         ends = [int(port) if port.strip().isdecimal() else 0 for port in part.split("-")]
         if len(ends) > 2 or not 0 < ends[0] <= ends[-1] < 65536:
-            raise argparse.ArgumentTypeError(f"no TCP ports: {text}")
+            raise argparse.ArgumentTypeError(f"invalid TCP port or range: {text}")
         found += range(ends[0], ends[-1] + 1)
     return found
 
@@ -27,7 +27,7 @@ def names(text: str) -> list[str]:
     """Servers, as ids, hosts, addresses or the names that they are given."""
     found = [name.strip() for name in text.split(",")]
     if not all(found):
-        raise argparse.ArgumentTypeError(f"a server is missing between the commas: {text}")
+        raise argparse.ArgumentTypeError(f"empty item in the list of servers: {text}")
     return found
 
 
@@ -37,7 +37,7 @@ def named_servers(text: str) -> list[tuple[str, str]]:
     for part in text.split(","):
         server, _, name = part.partition("=")
         if not server or not name:
-            raise argparse.ArgumentTypeError(f"no server and its name: {text}; it is like 1=db-1 or 10.0.0.1=db-1")
+            raise argparse.ArgumentTypeError(f"expected ID=NAME, such as 1=db-1 or 10.0.0.1=db-1: {text}")
         found.append((server.strip(), name.strip()))
     return found
 
@@ -52,7 +52,7 @@ def terms(text: str) -> list[range]:
         except ValueError:
             found.append(range(0))
     if not all(found):
-        raise argparse.ArgumentTypeError(f"no term or range of terms: {text}")
+        raise argparse.ArgumentTypeError(f"invalid term or range: {text}")
     return found
 
 
@@ -61,7 +61,7 @@ def kinds(text: str) -> list[str]:
     found = []
     for name in text.split(","):
         if name.strip().lower() not in KINDS:
-            raise argparse.ArgumentTypeError(f"no such type: {name}; there are {', '.join(KINDS.values())}")
+            raise argparse.ArgumentTypeError(f"unknown type: {name}; choose from {', '.join(KINDS.values())}")
         found.append(KINDS[name.strip().lower()])
     return found
 
@@ -73,7 +73,7 @@ def count(text: str) -> int:
     except ValueError:
         count = -1
     if count < 0:
-        raise argparse.ArgumentTypeError(f"no number of messages: {text}")
+        raise argparse.ArgumentTypeError(f"expected a number, 0 or greater: {text}")
     return count
 
 
@@ -90,4 +90,4 @@ def zone(text: str) -> tzinfo:
     try:
         return zoneinfo.ZoneInfo(text)
     except (zoneinfo.ZoneInfoNotFoundError, ValueError, OSError):
-        raise argparse.ArgumentTypeError(f"no time zone is called {text}") from None
+        raise argparse.ArgumentTypeError(f"unknown time zone: {text}") from None

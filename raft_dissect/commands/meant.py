@@ -47,7 +47,7 @@ class Meant:
         if not self._wanted or any(map(self, self._names)):
             return None
         there = ", ".join(sorted(map(str, self._names), key=lambda name: (len(name), name)))
-        return f"no server is called {' or '.join(self._wanted)}; there are {there}"
+        return f"no server matches {' or '.join(self._wanted)}; the capture has servers {there}"
 
 
 def about(report: Report, meant: Meant) -> Report:

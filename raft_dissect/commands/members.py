@@ -19,7 +19,7 @@ def add_members(command: argparse.ArgumentParser) -> None:
     command.add_argument(
         "--members",
         metavar="FILE",
-        help="read the roles and names of the servers from go-dqlite's cluster.yaml, or from the saved output of "
+        help="read server roles and names from go-dqlite's cluster.yaml, or from the saved output of "
         "`lxc cluster list` or `incus cluster list`",
     )
 

@@ -24,7 +24,7 @@ _BLOCK = 500
 def add(commands: Commands) -> None:
     command = add_command(commands, "messages", "one line for each RPC message", run)
     add_table_formats(command, "messages")
-    command.add_argument("--hash", action="store_true", help="with --json: the SHA-256 of each payload")
+    command.add_argument("--hash", action="store_true", help="with --json: add the SHA-256 of each payload")
     add_selection(command)
 
 

@@ -55,7 +55,7 @@ class Output(Generic[R]):
 def add_force(command: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
     """Add the option that lets files be written over."""
     command.add_argument(
-        "--force", action="store_true", help="write also over files that raft-dissect has not written, but for captures"
+        "--force", action="store_true", help="overwrite files not created by raft-dissect (never captures)"
     )
 
 
@@ -129,7 +129,7 @@ def check_targets(paths: Iterable[str | None], options: argparse.Namespace) -> N
         real = os.path.realpath(path)
         if real in seen and (os.path.isfile(real) or not os.path.exists(real)):
             names = path if path == seen[real] else f"{seen[real]} and {path}"
-            usage(f"two outputs would go into one file, {names}: give each its own")
+            usage(f"two outputs would be written to the same file: {names}")
         seen[real] = path
         _check_target(path, options.files, force=options.force)
 
@@ -142,9 +142,9 @@ def _check_target(path: str, captures: Sequence[str], *, force: bool) -> None:
     if reader_class(head[:HEAD_SIZE]) or any(
         os.path.exists(name) and os.path.samefile(path, name) for name in captures
     ):
-        usage(f"{path} is a capture; it is not written over")
+        usage(f"{path} is a capture, and captures are never overwritten")
     if head and not force and not _is_ours(head) and not _is_our_parquet(path):
-        usage(f"{path} exists, and raft-dissect has not written it; --force writes over it")
+        usage(f"{path} exists and was not created by raft-dissect; use --force to overwrite it")
 
 
 def _is_our_parquet(path: str) -> bool:

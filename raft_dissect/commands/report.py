@@ -34,28 +34,31 @@ _PIECES = 10_000
 def add(commands: Commands) -> None:
     command = add_command(commands, "report", "findings, leaders, elections and replication", run)
     add_json(command)
-    looking = command.add_argument_group("what of the capture")
+    looking = command.add_argument_group("filters")
     add_period(looking)
-    add_server(looking, "findings and facts about this server: id, host or address; several with commas")
-    command.add_argument("--full", action="store_true", help="print all tables on a terminal as well")
+    add_server(looking, "only findings and rows about this server")
     command.add_argument(
-        "--values", action="store_true", help="show what is in databases: for each table the row that is written most"
+        "--full", action="store_true", help="print all tables (default: only if the output is not a terminal)"
     )
-    command.add_argument("--at", metavar="TIME", help="print who led at this time; times are those of messages --from")
+    command.add_argument(
+        "--values", action="store_true", help="show database content: the most written row of each table"
+    )
+    command.add_argument("--at", metavar="TIME", help="print only the leader at this time (format as for --from)")
     writing = command.add_argument_group(
-        "written beside what is printed", 'FILE is "-" for standard output, where it then stands instead of the report.'
+        "output files", 'With "-" as FILE, the output replaces the report on standard output.'
     )
-    writing.add_argument("--html", metavar="FILE", help="a page with all of it, a timeline and plots")
-    writing.add_argument("--ladder-from", metavar="TIME", help="the page shows each message from this time on")
-    writing.add_argument("--ladder-to", metavar="TIME", help="and before this time; without both, telling ones")
-    writing.add_argument("--trace", metavar="FILE", help="a timeline for ui.perfetto.dev")
+    writing.add_argument("--html", metavar="FILE", help="write an HTML page with a timeline, plots and all tables")
+    writing.add_argument("--ladder-from", metavar="TIME", help="start the page's message ladder at this time")
+    writing.add_argument(
+        "--ladder-to", metavar="TIME", help="end the ladder before this time (default: the most eventful interval)"
+    )
+    writing.add_argument("--trace", metavar="FILE", help="write a timeline for ui.perfetto.dev")
     writing.add_argument(
         "--csv",
         metavar="WHERE",
-        help="a folder, which gets a file for each table; or the name of one table, which is printed: "
-        f"{', '.join(TABLES)}",
+        help=f"write one CSV file per table into this folder, or print one of these tables: {', '.join(TABLES)}",
     )
-    add_parquet(writing, "a Parquet file for each of these tables into DIR")
+    add_parquet(writing, "one Parquet file per table into DIR")
     add_force(writing)
 
 
@@ -146,7 +149,7 @@ def _watcher(options: argparse.Namespace) -> Watcher | None:
     begin, end = options.ladder_from, options.ladder_to
     if options.html is None:
         if begin or end:
-            usage("--ladder-from and --ladder-to belong to the page that --html FILE writes")
+            usage("--ladder-from and --ladder-to require --html")
         return None
     from raft_dissect.report.html import Watcher  # start-up counts: only this option needs it
 
@@ -164,7 +167,9 @@ def _outputs(options: argparse.Namespace, watcher: Watcher | None) -> list[Outpu
         outputs.append(Output(partial(_write_page, watcher, options), path_of(options.html), shows_all=True))
     printed = sum(output.path is None for output in outputs)
     if printed + bool(printed and (options.json or options.at)) > 1:
-        usage("only one result can go to standard output: choose of --json, --at, --html -, --trace - and --csv TABLE")
+        usage(
+            "only one output can go to standard output: choose one of --json, --at, --html -, --trace - and --csv TABLE"
+        )
     check_targets([output.path for output in outputs], options)
     return outputs
 
@@ -179,7 +184,10 @@ def _tables(where: str) -> list[Output[Report]]:
         return [Output(writer(where), None)]
     if not os.path.isdir(where):
         if os.sep not in where:
-            usage(f"--csv {where}: no such folder (./{where} makes it), and no table: {', '.join(TABLES)}")
+            usage(
+                f"--csv {where}: no such folder or table; use ./{where} to create the folder, or one of "
+                f"{', '.join(TABLES)}"
+            )
         os.mkdir(where)
     return [Output(writer(name), os.path.join(where, f"{name}.csv")) for name in TABLES]
 

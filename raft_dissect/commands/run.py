@@ -58,7 +58,7 @@ class Run:
         `digest_data`.
         """
         if options.follow and len(options.files) > 1:
-            usage("only one file can be followed: --follow takes one FILE")
+            usage("--follow requires a single FILE")
         time = RunningTime() if analyzes else None
         self.clock = Clock(options.tz) if time is None else Clock(options.tz, time.clock_ns)
         self.style, self.width = screen()
@@ -207,10 +207,10 @@ class Run:
         period = self._period
         if period is None or period.first_ns is None or self.begin_ns:
             return
-        there = f"begins at {self.clock.iso(period.first_ns)}"
+        there = f"starts at {self.clock.iso(period.first_ns)}"
         if not period.has_begun:
             there += f" and ends at {self.clock.iso(period.newest_ns)}"
-        self.remark(f"there is no packet between --from and --to; the capture {there}")
+        self.remark(f"no packets between --from and --to; the capture {there}")
 
     def remark(self, line: str) -> None:
         """Say something on standard error that is no error."""
@@ -221,8 +221,8 @@ class Run:
         """Say why there is no line at all: no Raft, or nothing of what was asked for, and what is there instead."""
         statistics = self.dissection.statistics
         if statistics.streams["raft"]:
-            line = f"none of {counted(messages, 'message')} is what was asked for"
-            line += f"; there are {there}" if there else ""
+            line = f"none of {counted(messages, 'message')} matches the filters"
+            line += f"; the capture has {there}" if there else ""
         else:
             ports = [port for port, _ in statistics.tls_ports.most_common()]
             others = other_connections(statistics.streams, ports)
@@ -230,7 +230,7 @@ class Run:
             where = f" on port {', '.join(map(str, self._ports[:3]))}" if self._ports else ""
             line = f"no Raft traffic found{where} in {counted(statistics.packets, 'packet')}{others}{wrappers}"
             if self._ports:
-                line += "; without --port it is recognised by its content"
+                line += "; omit --port to detect Raft by content"
             if ports:
-                line += "; `raft-dissect report` estimates who leads and says who is missing"
+                line += "; `raft-dissect report` estimates the leader and the missing servers"
         self.remark(line)

@@ -31,18 +31,20 @@ _BLOCK = 500
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "sql", "one line for each SQL statement of a client", run)
-    command.add_argument("--top", action="store_true", help="add up statements that differ only in their values")
+    command.add_argument(
+        "--top", action="store_true", help="group statements that differ only in their values, slowest in total first"
+    )
     command.add_argument(
         "--limit",
         type=count,
         default=_TOP,
         metavar="N",
-        help=f"with --top: show the first N, {_TOP} by default; 0 shows them all",
+        help=f"with --top: show at most N groups, or all with 0 (default: {_TOP})",
     )
     command.add_argument(
         "--values",
         action="store_true",
-        help="show content: the values in statements, of parameters and of the first rows",
+        help="show database content: literals, parameters and the first result rows",
     )
     add_table_formats(command, "statements")
     add_statement_selection(command)

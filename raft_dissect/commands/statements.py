@@ -66,13 +66,13 @@ class Statements:
         if self._chosen:
             return
         if self._heard:
-            line = f"none of {counted(self._heard, 'statement')} is what was asked for"
-            self._run.remark(f"{line}; there are {self._there()}")
+            line = f"none of {counted(self._heard, 'statement')} matches the filters"
+            self._run.remark(f"{line}; the capture has {self._there()}")
             return
         statistics = self._run.dissection.statistics
         ports = [port for port, _ in statistics.tls_ports.most_common()]
         others = other_connections(statistics.streams, ports)
-        self._run.remark(f"no SQL of clients found in {counted(statistics.packets, 'packet')}{others}")
+        self._run.remark(f"no client SQL found in {counted(statistics.packets, 'packet')}{others}")
 
     def _there(self) -> str:
         """What there is where something else was asked for."""

@@ -24,7 +24,7 @@ def understood(arguments: Sequence[str], commands: Collection[str]) -> list[str]
     for before, argument in pairwise(["", *arguments]):
         if argument == "" or _EMPTY_OPTION.fullmatch(argument):
             name = argument.rstrip("=") or (before if before.startswith("-") else "an argument")
-            usage(f"{name} is empty; is a variable of your shell not set?")
+            usage(f"{name} is empty; is a shell variable unset?")
     found = [*arguments]
     if "--tz" in found[:-1] and re.fullmatch(_WEST, found[found.index("--tz") + 1]):
         at = found.index("--tz")

@@ -11,22 +11,16 @@ if TYPE_CHECKING:
 
     from raft_dissect.commands.arguments import Commands
 
-_EPILOG = """\
-Exit codes: 0 fine, 2 wrong usage, 4 tshark is missing or too old, does not load the dissector, or its folder cannot be
-written, 70 internal error."""
-
 
 def add(commands: Commands) -> None:
     summary = "the dissector for Wireshark and tshark"
-    command = commands.add_parser(
-        "wireshark", help=summary, description=f"Install or remove {summary}.", epilog=_EPILOG
-    )
+    command = commands.add_parser("wireshark", help=summary, description=f"Install or remove {summary}.")
     command.set_defaults(run=run)
     command.add_argument(
         "what",
         choices=["install", "remove", "path"],
-        help="install: put it into your plugin folder, and check that tshark loads it; remove: take it out again; "
-        "path: print where it is, for tshark -X lua_script:FILE",
+        help="install: copy it into your plugin folder, and check that tshark loads it; remove: delete that copy; "
+        "path: print the script's path, for tshark -X lua_script:FILE",
     )
 
 
@@ -40,7 +34,7 @@ def run(options: argparse.Namespace) -> int:
             print(f"installed as {install()}")
         else:
             removed = remove()
-            print("it was not installed" if removed is None else f"removed {removed}")
+            print("the dissector is not installed" if removed is None else f"removed {removed}")
     except WiresharkError as error:
         return complain(str(error), MISSING)
     except OSError as error:

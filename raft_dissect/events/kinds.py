@@ -56,22 +56,22 @@ def _address_changed(fact: AddressChange) -> str:
 def _term_change(fact: TermChange) -> str:
     if fact.old is None:
         return "{server} is in term {new}"
-    return "{server} went from term {old} to {new}: {cause:term_cause}"
+    return "{server} moved from term {old} to {new}: {cause:term_cause}"
 
 
 def _catch_up_ended(fact: CatchUp) -> str:
-    way = "by a snapshot" if fact.snapshot else "with {rejections}"
+    way = "by snapshot" if fact.snapshot else "{rejections}"
     took = "[ after {seconds}]"
-    return "{follower} has caught up with {leader}" + took + " ([{behind:entries} behind, ]" + way + ")"
+    return "{follower} caught up with {leader}" + took + " ([{behind:entries} behind, ]" + way + ")"
 
 
 def _missing(fact: Absence) -> str:
     return {
-        "down": "{server} is down: its process is not running",
-        "gone": "{server} is unreachable: its host acknowledges nothing",
-        "hung": "{server} is hung: its host acknowledges requests, but it does not respond",
-        "cut_off": "{server} is cut off: it runs, but its link to the leader is blocked",
-        "unresponsive": "{server} does not respond",
+        "down": "{server} is down: host reachable, process not running",
+        "gone": "{server} is unreachable: its host sends no TCP ACKs",
+        "hung": "{server} is hung: its host sends TCP ACKs, but the process does not respond",
+        "cut_off": "{server} is cut off: it is running, but its link to the leader is blocked",
+        "unresponsive": "{server} is unresponsive",
     }[fact.kind]
 
 
@@ -82,13 +82,13 @@ def _diagnostic(fact: Diagnostic) -> str:
 
 KINDS: dict[str, Kind] = {
     "server": Kind("a server is seen for the first time, or its id becomes known", _server),
-    "restart": Kind("a server was restarted", "{server} was started anew", "problem", "restart", topics=("logs",)),
+    "restart": Kind("a server restarted", "{server} restarted", "problem", "restart", topics=("logs",)),
     "connection_opened": Kind("a server opened a connection to another", "{sender} connected to {receiver}"),
     "connection_closed": Kind(
-        "a connection between two servers was closed", "the connection from {sender} to {receiver} was closed"
+        "a connection between two servers was closed", "connection from {sender} to {receiver} closed"
     ),
     "connection_reset": Kind(
-        "a connection between two servers was reset", "the connection from {sender} to {receiver} was reset", "problem"
+        "a connection between two servers was reset", "connection from {sender} to {receiver} reset", "problem"
     ),
     "connection_refused": Kind(
         "a server refused a connection from another",
@@ -97,132 +97,128 @@ KINDS: dict[str, Kind] = {
         topics=("logs",),
     ),
     "connection_unanswered": Kind(
-        "an attempt to connect was not answered, and its sender has given it up",
-        "{receiver} does not answer {sender}, which tries to connect",
+        "a connection attempt timed out",
+        "connection attempt from {sender} to {receiver} timed out",
         "problem",
         topics=("network",),
     ),
-    "term_change": Kind("a server went to another term", _term_change, "warning"),
+    "term_change": Kind("a server's term changed", _term_change, "warning"),
     "election_begun": Kind(
-        "a server asks for votes or pre-votes",
-        "{candidate} asks for {pre_vote}s in term {term} ({cause:election_cause}"
-        "[, {silent_seconds:seconds} after the last message of leader {leader}])",
+        "a candidate requests votes or pre-votes",
+        "{candidate} requests {pre_vote}s in term {term} ({cause:election_cause}"
+        "[, {silent_seconds:seconds} after the last message from leader {leader:name}])",
         "warning",
         "candidacy",
     ),
     "election_ended": Kind(
-        "a round of votes or pre-votes has an outcome",
+        "an election or pre-vote round ended",
         "{pre_vote:round} of {candidate} in term {term}: {outcome} ({granted} of {requests} granted{refused})",
         "warning",
     ),
-    "leader": Kind("a server leads a term", "{leader} leads term {term}", "good", "leadership"),
+    "leader": Kind("a server acts as leader of a term", "{leader} is leader in term {term}", "good", "leadership"),
     "leader_estimated": Kind(
-        "a server seems to lead, judging by the sizes and times of TLS records",
-        "{leader} seems to lead (estimated from encrypted traffic)",
+        "the sizes and timing of TLS records suggest a leader",
+        "{leader} is probably leader (estimated from encrypted traffic)",
         "good",
         topics=("tls",),
     ),
     "leader_ended": Kind(
-        "a leader leads no longer, or fell silent", "{leader} no longer leads term {term}: {ended_by}", "problem"
+        "a leader stepped down, was replaced or went silent",
+        "{leader} is no longer leader in term {term}: {ended_by}",
+        "problem",
     ),
-    "leader_returned": Kind(
-        "a leader that fell silent is heard again", "{leader} is heard again as leader of term {term}", "good"
-    ),
+    "leader_returned": Kind("a silent leader resumed sending", "{leader} resumed as leader in term {term}", "good"),
     "follower_silent": Kind(
-        "a follower has answered nothing for two seconds, though its leader goes on to send to it",
-        "{follower} does not answer {leader} any more",
+        "a follower has not responded to its leader for two seconds",
+        "{follower} stopped responding to {leader}",
         "problem",
         each="silences",
         topics=("logs", "network"),
     ),
-    "follower_returned": Kind(
-        "a follower that was silent is heard again", "{follower} is heard again after {seconds}", "good"
-    ),
+    "follower_returned": Kind("a silent follower responds again", "{follower} responds again after {seconds}", "good"),
     "server_missing": Kind(
-        "a server has been down for two seconds, or missing in another way for four; for a hung follower whose "
-        "messages are readable, `follower_silent` is emitted instead",
+        "a server has been down for two seconds, or otherwise missing for four; a hung follower with readable "
+        "messages gives `follower_silent` instead",
         _missing,
         "problem",
         topics=("logs", "network"),
     ),
-    "server_back": Kind("a server that was missing is back", "{server} is back after {seconds}", "good"),
+    "server_back": Kind("a missing server is back", "{server} is back after {seconds}", "good"),
     "quorum_lost": Kind(
-        "so many voters are missing that the others cannot elect a leader",
-        "too few voters for a leader: {up} of {voters} can be reached, {needed} are needed",
+        "too few voters are reachable to elect a leader",
+        "quorum lost: {up}/{voters} voters reachable, {needed} needed",
         "problem",
         topics=("quorum",),
     ),
     "quorum_back": Kind(
-        "enough voters are back to elect a leader", "enough voters for a leader again: {up} of {voters}", "good"
+        "enough voters are back to elect a leader", "quorum restored: {up}/{voters} voters reachable", "good"
     ),
     "rejection": Kind(
         "a server rejected a request",
-        "{by} rejected {kind:request} of {of}[ at index {rejected}] in term {term}: {reason}",
+        "{by} rejected {kind:request} from {of}[ at index {rejected}] in term {term}: {reason}",
         "problem",
         "rejection",
         each="rejections",
     ),
     "catch_up_begun": Kind(
-        "a follower rejects entries, and its leader searches for the last entry that both have",
-        "{follower} lacks entries; {leader} looks for what both have",
+        "a follower rejected entries, so the leader probes for the last matching index",
+        "{follower} is behind; leader {leader:name} is probing for the last matching index",
         each="catch_ups",
         topics=("catch-up",),
     ),
-    "catch_up_ended": Kind("the follower has all entries of its leader again", _catch_up_ended),
+    "catch_up_ended": Kind("the follower caught up", _catch_up_ended),
     "truncation": Kind(
-        "a follower replaced entries of its log by those of the leader",
-        "{follower} gave up {entries} from index {first_index} for those of {leader}",
+        "the leader overwrote entries in a follower's log",
+        "{follower} truncated {entries} from index {first_index}, overwritten by {leader}",
         "problem",
         each="truncations",
     ),
     "snapshot_begun": Kind(
-        "a leader sends a snapshot",
-        "{leader} sends {follower} a snapshot[ of {bytes}] up to index {last_index}",
+        "a leader started sending a snapshot",
+        "{leader} is sending a snapshot[ of {bytes}] up to index {last_index} to {follower}",
         "note",
         "snapshot",
     ),
     "snapshot_sent": Kind(
         "the whole snapshot was sent",
-        "{leader} has sent {follower} a snapshot[ of {bytes}] up to index {last_index}[ in {seconds}]",
+        "{leader} sent a snapshot[ of {bytes}] up to index {last_index} to {follower}[ in {seconds}]",
         "note",
     ),
     "snapshot_ended": Kind(
-        "the snapshot has an outcome, such as installed",
+        "the snapshot was installed, or failed",
         "snapshot[ of {bytes}] up to index {last_index} for {follower}: {outcome:snapshot_outcome}",
         "note",
     ),
     "transfer_begun": Kind(
-        "a leader asks another server to take over",
-        "{leader} asks {target} to take over from term {term}",
+        "a leadership transfer started",
+        "{leader} started a leadership transfer to {target} in term {term}",
         "warning",
         each="transfers",
     ),
     "transfer_ended": Kind(
-        "the transfer of leadership has an outcome",
-        "transfer from {leader} to {target} {outcome}[ after {seconds}][: {reason:transfer_reason}]",
+        "a leadership transfer ended",
+        "leadership transfer from {leader} to {target} {outcome}[ after {seconds}][: {reason:transfer_reason}]",
         "warning",
     ),
     "configuration": Kind(
         "a configuration is seen for the first time", "configuration at index {conf_index}[ ({change})]: {servers}"
     ),
-    "configuration_committed": Kind(
-        "a configuration is committed", "the configuration at index {conf_index} is committed"
-    ),
+    "configuration_committed": Kind("a configuration is committed", "configuration at index {conf_index} committed"),
     "configuration_rolled_back": Kind(
-        "a configuration is void: another entry was committed at its index",
-        "the configuration at index {conf_index} is rolled back: {servers}",
+        "a configuration was rolled back: another entry was committed at its index",
+        "configuration at index {conf_index} rolled back: {servers}",
     ),
     "address_changed": Kind(
-        "a configuration gives a server another address",
+        "a configuration changed a server's address",
         _address_changed,
         "warning",
     ),
     "finding_begun": Kind(
-        "a warning or problem of the report has become certain; it has the keys of a finding",
+        "a warning or problem of the report was detected; it has the keys of a finding",
         "{severity}: {text} {advice}",
         "problem",
     ),
-    "finding_ended": Kind("what such a finding reported is over", "resolved: {text}", "good"),
+    "finding_ended": Kind("such a finding was resolved", "resolved: {text}", "good"),
     "diagnostic": Kind(
         "packets or bytes are missing from the capture, or are not valid Raft messages",
         _diagnostic,
@@ -244,21 +240,20 @@ BEGINNINGS = {
 }
 """By the events that end something, which one began it."""
 LIVE_KINDS: dict[str, Kind] = {
-    "finding": Kind("the audit has found something, with the keys of `audit --json`"),
+    "finding": Kind("an audit finding, with the keys of `audit --json`"),
     "snapshot_progress": Kind(
-        "each second, how much of a snapshot was sent: `received` of `bytes`, with `leader`, `follower` and "
-        "`last_index`",
+        "snapshot progress, once a second: `received` of `bytes`, with `leader`, `follower` and `last_index`",
         "snapshot from {fact.leader:server} to {fact.follower:server}: {received:bytes}[ of {fact.bytes:bytes}] sent"
         "[, {bytes_per_second:bytes}/s]",
         "note",
     ),
     "late": Kind(
-        "the analysis is more than two seconds behind the packets; `seconds` says how far",
-        "the analysis is {late_seconds:seconds} behind the packets",
+        "the analysis lags the capture by `seconds`, which is more than two",
+        "the analysis is {late_seconds:seconds} behind the capture",
         "problem",
     ),
     "on_time": Kind("the analysis has caught up", "the analysis has caught up", "good"),
-    "summary": Kind("the last line: totals, and how many packets were received and dropped on each interface"),
+    "summary": Kind("the last line: totals, and received and dropped packets per interface"),
 }
 """What `live` tells beside that: of its own work, and of facts that are not complete yet."""
 

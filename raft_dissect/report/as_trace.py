@@ -250,7 +250,7 @@ class _Process:
             cause = {"cause": TERM_CAUSES[change.cause]}
             yield self._instant(f"term {old} > {change.new}", change.place, change.server, cause)
         for rejection in facts.rejections:
-            name = f"rejects {REJECTIONS[rejection.kind]} of {self._name(rejection.of)}: {REASONS[rejection.reason]}"
+            name = f"rejects {REJECTIONS[rejection.kind]} from {self._name(rejection.of)}: {REASONS[rejection.reason]}"
             refused = {"term": rejection.term, "rejected": rejection.rejected}
             yield self._instant(name, rejection.place, rejection.by, refused)
         for transfer in facts.transfers:
@@ -258,10 +258,10 @@ class _Process:
             yield self._instant(name, transfer.place, transfer.leader, {"term": transfer.term})
         for fact in facts.truncations:
             replaced = {"term": fact.term, "first_index": fact.first_index, "entries": fact.entries}
-            yield self._instant(f"gives up {fact.entries} entries", fact.place, fact.follower, replaced)
+            yield self._instant(f"truncates {fact.entries} entries", fact.place, fact.follower, replaced)
         for server in facts.servers:
             for place in server.restarts:
-                yield self._instant("started anew", place, server.name, {})
+                yield self._instant("restarted", place, server.name, {})
 
     def _instant(self, name: str, place: Place, server: ServerName, arguments: Event) -> Event:
         arguments["frame"] = self._frame(place)

@@ -34,7 +34,7 @@ def databases_text(
             continue
         which = f"Cluster {number + 1}: databases" if len(contents) > 1 else "Databases"
         when = f"{clock.day(content.place.time_ns)} (frame {content.place.frame})"
-        yield from wrapped(f"{which} with entry {content.last_index:,}, committed by {when}", width, "", "  ")
+        yield from wrapped(f"{which} at log index {content.last_index:,}, committed by {when}", width, "", "  ")
         yield from table(_HEAD, map(_row, content.databases), style, frozenset((1, 2)), width=width, flexible=3)
         if content.missing is not None:
             yield from wrapped(_lacks(content, content.missing), width)
@@ -51,17 +51,17 @@ def _row(database: Database) -> tuple[str, ...]:
 def state(database: Database) -> str:
     """Whether a database is whole, or why it is not."""
     if database.is_whole or database.is_deleted:
-        return "deleted" if database.is_deleted else "whole"
+        return "deleted" if database.is_deleted else "complete"
     if database.is_invalid:
         return "not an SQLite database: invalid header"
     if database.n_pages is None and database.page_size is not None:
-        return f"page count unknown: page 1 gives 0; {counted(len(database.pages), 'page')} known"
+        return f"page count unknown (0 in the header); {counted(len(database.pages), 'page')} known"
     if database.n_pages is None:
-        return f"lacks page 1, which says how many there are; {len(database.pages):,} are known"
+        return f"header page missing; {counted(len(database.pages), 'other page')} known"
     runs = [str(first) if first == last else f"{first}-{last}" for first, last in database.missing]
     more = " ..." if len(runs) > _MOST_RUNS else ""
     lacking = sum(last - first + 1 for first, last in database.missing)
-    return f"lacks {counted(lacking, 'page')}: {', '.join(runs[:_MOST_RUNS])}{more}"
+    return f"{counted(lacking, 'page')} missing: {', '.join(runs[:_MOST_RUNS])}{more}"
 
 
 def _lacks(content: Content, missing: tuple[int, int]) -> str:
@@ -69,12 +69,12 @@ def _lacks(content: Content, missing: tuple[int, int]) -> str:
     first, last = missing
     entries = f"Entry {last:,} is" if first == last else f"Entries {first:,} to {last:,} are"
     if last == content.last_index:
-        return f"{entries} committed, but not whole in the capture; --at an earlier time may have more."
+        return f"{entries} committed, but not fully captured. Try --at with an earlier time."
     if all(database.is_whole or database.is_deleted for database in content.databases):
-        return f"{entries} not whole in the capture: a database to which nobody has written since is not listed."
+        return f"{entries} not fully captured, so only databases with later writes are listed."
     return (
-        f"{entries} not whole in the capture, nor is a later snapshot: pages that were not written since are missing, "
-        "and so are databases."
+        f"{entries} not fully captured, and no later snapshot is. Only the pages and databases that were written "
+        "afterwards are known."
     )
 
 

@@ -51,13 +51,14 @@ def _line(one: Condition, clock: Clock) -> str:
     estimate = ESTIMATED if one.estimated else ""
     if one.state == "unknown":
         return f"unknown: {one.reason}; {one.next_step}{estimate}"
-    since = "" if one.since is None else f" since {clock.time(one.since.time_ns, 0)}"
+    since = "" if one.since is None else f"since {clock.time(one.since.time_ns, 0)}"
     parts = [] if one.members is None else [members_up(one.members, leads=one.leader is not None)]
     if one.leader is None:
-        head = f"no leader{since}: "
+        head = f"no leader {since}".rstrip() + ": "
     else:
-        term = "" if one.term is None else f" (term {one.term})"
-        head = f"{one.state}: server {one.leader} {'seems to lead' if one.estimated else 'leads'}{since}{term}; "
+        details = ", ".join(filter(None, ("" if one.term is None else f"term {one.term}", since)))
+        role = "is probably leader" if one.estimated else "is leader"
+        head = f"{one.state}: server {one.leader} {role}{details and f' ({details})'}; "
     if one.next_step is not None:
         parts.append(one.next_step)
     return head + "; ".join(parts) + estimate

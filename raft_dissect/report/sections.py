@@ -38,6 +38,7 @@ from raft_dissect.report.words import (
     TERM_CAUSES,
     TRANSFER_REASONS,
     UNREACHED,
+    roles,
 )
 from raft_dissect.util import units
 from raft_dissect.util.addresses import is_place
@@ -74,8 +75,6 @@ class Section(NamedTuple):
     """The HTML page has the sections in the order of `TOPICS`."""
     note: str = ""
     """What the columns of text mean."""
-    html_title: str = ""
-    """The title in HTML, where it is another one."""
     html_note: str = ""
     """What the columns of HTML mean."""
 
@@ -101,7 +100,7 @@ def _granted(fact: Election, *_: object) -> str:
 
 
 def _granted_by(fact: Election, context: Context, _: object) -> str:
-    return context.servers(fact.granted) + (f", unread {context.servers(fact.unread)}" if fact.unread else "")
+    return context.servers(fact.granted) + (f"; not captured: {context.servers(fact.unread)}" if fact.unread else "")
 
 
 def _refused_by(refused: Sequence[Refusal], context: Context) -> str:
@@ -160,7 +159,7 @@ def refusals(refused: Sequence[Refusal], page: Page) -> list[str]:
     by_reason: dict[str, set[str]] = {}
     for refusal in refused:
         by_reason.setdefault(REASONS[refusal.reason], set()).add(page.server(refusal.voter))
-    return [f"refused by {' '.join(sorted(voters))} ({reason})" for reason, voters in sorted(by_reason.items())]
+    return [f"refused by {', '.join(sorted(voters))} ({reason})" for reason, voters in sorted(by_reason.items())]
 
 
 def _because(fact: Transfer, page: Page, _: object) -> str:
@@ -175,16 +174,16 @@ def _because_of(fact: Transfer, context: Context, _: object) -> str:
     return TRANSFER_REASONS[fact.reason] + (f" by {_refused_by(fact.refused, context)}" if fact.refused else "")
 
 
-def _by_role(fact: ConfigurationFact, writer: Writer) -> dict[str, list[str]]:
+def _by_role(fact: ConfigurationFact, writer: Writer) -> dict[str | int, list[str]]:
     """The servers of a configuration by role, in the order in which the roles first come."""
-    by_role: dict[str, list[str]] = {}
+    by_role: dict[str | int, list[str]] = {}
     for one in fact.servers:
-        by_role.setdefault(str(one.role_name), []).append(writer.server(one.id))
+        by_role.setdefault(one.role_name, []).append(writer.server(one.id))
     return by_role
 
 
 def _roles(fact: ConfigurationFact, page: Page, _: object) -> str:
-    return ", ".join(f"{role} {' '.join(names)}" for role, names in _by_role(fact, page).items())
+    return roles(_by_role(fact, page))
 
 
 def _in_role(role: str) -> Cell:
@@ -245,14 +244,14 @@ def _real_address(address: str) -> str:
 
 
 def _endpoint(name: str) -> Cell:
-    """A server inside TLS: the user's name for its host, or else its address; `all` where there is none."""
+    """A server that is estimated from TLS; its address if it shares a host, and `all` if there is none."""
 
-    def cell(fact: Any, page: Page, _: object) -> str:
+    def cell(fact: Any, page: Page, facts: Any) -> str:
         endpoint = getattr(fact, name)
         if endpoint is None:
             return "all"
-        called = page.server(endpoint.host)
-        return str(endpoint) if called == endpoint.host else called
+        shares_host = sum(peer.address.host == endpoint.host for peer in facts.peers) > 1
+        return page.server(str(endpoint) if shares_host else endpoint.host)
 
     return cell
 
@@ -281,7 +280,7 @@ _TIME = column("time", time("place"))
 _TERM = column("#term", text("term"))
 _FRAME = column("#frame", frame("place"))
 _REPLICATION = attrgetter("replication")
-_WHO = column("~who|", pair("leader", "follower"))
+_WHO = column("~link|", pair("leader", "follower"))
 _LEADER_AND_FOLLOWER = (_WHO, *_columns(server, leader="|leader", follower="|follower"))
 
 TOPICS = ("leadership", "log", "network")
@@ -289,17 +288,17 @@ SECTIONS: dict[str, Section] = {
     "servers": _section(
         "Servers",
         "servers",
-        *_columns(server, name="id|"),
+        *_columns(server, name="server|"),
         column("~address|", lambda fact, *_: " ".join(addresses_of(fact))),
-        column("|id", lambda fact, context, _: context.titled_server(fact.name)),
+        column("|server", lambda fact, context, _: context.titled_server(fact.name)),
         column("|addresses", lambda fact, context, _: " ".join(addresses_of(fact)) or context.nothing),
         column("role", _role),
         *_columns(text, family="family"),
-        column("sent messages|", _seen),
+        column("active|", _seen),
         column("|first seen", lambda fact, page, _: page.time(fact.first_seen) if fact.first_seen else "never"),
         *_columns(time, last_seen="|last seen"),
         column("|restarts", lambda fact, context, _: context.frames(fact.restarts)),
-        *_columns(text, known_by="|known by"),
+        *_columns(text, known_by="|id from"),
         *_columns(frame, first_seen="|#frame"),
         topic="leadership",
     ),
@@ -309,18 +308,18 @@ SECTIONS: dict[str, Section] = {
         _TERM,
         *_columns(server, leader="leader"),
         *_columns(time, first="from", last="to"),
-        *_columns(duration, seconds="#for"),
+        *_columns(duration, seconds="#duration"),
         *_columns(frame, first="#frame"),
         topic="leadership",
     ),
     "leaderless": _section(
-        "Without a leader",
+        "Leaderless periods",
         "leaderless",
         *_columns(time, first="from"),
         *_columns(time, last="|to"),
-        *_columns(duration, seconds="#for"),
-        *_columns(worded(LEADERLESS_CAUSES), cause="~because|because of"),
-        *_columns(text, elections="#votes|"),
+        *_columns(duration, seconds="#duration"),
+        *_columns(worded(LEADERLESS_CAUSES), cause="~cause"),
+        *_columns(text, elections="#rounds|"),
         *_columns(worded(LEADERLESS_ENDS), ended_by="ended by"),
         *_columns(text, elections="|#elections"),
         *_columns(frame, first="#frame"),
@@ -330,7 +329,7 @@ SECTIONS: dict[str, Section] = {
         "Missing servers",
         "absences",
         *_columns(server, server="server"),
-        *_columns(worded(ABSENCES), kind="~how"),
+        *_columns(worded(ABSENCES), kind="~state"),
         *_columns(time, begun="from", ended="to"),
         *_columns(frame, place="#frame"),
         topic="leadership",
@@ -352,10 +351,10 @@ SECTIONS: dict[str, Section] = {
         *_columns(server, candidate="server|candidate"),
         _TERM,
         column("round", lambda fact, *_: "pre-vote" if fact.pre_vote else "vote"),
-        *_columns(worded(ELECTION_CAUSES), cause="~because of|"),
-        column("|because of", _absence),
+        *_columns(worded(ELECTION_CAUSES), cause="~cause|"),
+        column("|cause", _absence),
         column("granted|", _granted),
-        column("|asked", lambda fact, context, _: context.servers(fact.requests)),
+        column("|requested from", lambda fact, context, _: context.servers(fact.requests)),
         column("|granted by", _granted_by),
         column("|refused by", lambda fact, context, _: _refused_by(fact.refused, context) or context.nothing),
         *_columns(text, outcome="outcome"),
@@ -371,42 +370,40 @@ SECTIONS: dict[str, Section] = {
         column("#per s|#per second", _per_second),
         column("#data", _data),
         column("#per s|#per second", _data_per_second),
-        *_columns(count, again="#again|#sent again"),
-        column("#lag|#most behind", _most_behind),
+        *_columns(count, again="#resent"),
+        column("#lag|#max lag", _most_behind),
         _FRAME,
-        note="per s: entries and their data per second that the leader led; again: entries that had been sent before; "
-        "lag: entries behind at most",
-        html_note="Per second: of the time that the leader led, from its first request to the follower to the last "
-        "one. Sent again: entries that had been sent before. Most behind: entries, at most.",
+        note="per s: rate while leader; resent: entries sent more than once; lag: maximum, in entries",
+        html_note="Rates cover the time as leader between the first and the last request to the follower. Resent and "
+        "max lag count entries.",
     ),
     "heartbeats": _section(
         "Heartbeats",
         _REPLICATION,
         *_LEADER_AND_FOLLOWER,
         *_columns(count, requests="#sent|#requests", heartbeats="#empty|#without entries"),
-        *_columns(part_of("heartbeat_seconds"), p50="#p50", p95="#p95", p99="#p99", max="#longest"),
+        *_columns(part_of("heartbeat_seconds"), p50="#p50", p95="#p95", p99="#p99", max="#max"),
         _FRAME,
-        note="sent: AppendEntries messages; empty: those without entries; p50 to longest: from one of them to the "
-        "next in the same term; the further p99 and longest are above p50, the more jitter",
-        html_note="Requests are AppendEntries messages; the times are those from one to the next in the same term. "
-        "The further p99 and longest are above p50, the more jitter.",
+        note="sent: AppendEntries; empty: those without entries; p50 to max: interval between them within a term",
+        html_note="Requests are AppendEntries messages. The times are the intervals between them within a term; a p99 "
+        "far above p50 indicates jitter.",
     ),
     "answers": _section(
-        "Answer times",
+        "Latency",
         _REPLICATION,
         *_LEADER_AND_FOLLOWER,
-        *_columns(count, answered="#answers", unanswered="#none"),
+        *_columns(count, answered="#acked|#responses", unanswered="#none|#no response"),
         *_columns(part_of("ack_seconds"), p50="#p50", p99="#p99"),
         *_columns(duration, network_seconds="#network"),
-        *_columns(part_of("store_seconds"), p50="#store p50|#store p50", p99="#store p99|#p99"),
-        *_columns(_commit, p50="#commit|#commit p50", p99="|#p99"),
+        *_columns(part_of("store_seconds"), p50="#disk p50", p99="#disk p99"),
+        *_columns(_commit, p50="#commit|#commit p50", p99="|#commit p99"),
         *_columns(frame, place="|#frame"),
-        note="p50, p99: until the answer; network: the part of it that is TCP's shortest round trip; store: until the "
-        "answer to new entries, which the follower stores before; commit: p50 until an entry is committed, < where "
-        "only a later message shows it",
-        html_note="The first p50 and p99 are of the time from a request to its answer. Network: the part of it that is "
-        "TCP's shortest round trip. Store: the time until the answer to new entries, which the follower stores before. "
-        "Commit: from the first sending of an entry until it is committed, with < where only a later message shows it.",
+        note="acked, none: requests with and without a response; p50, p99: response time; network: minimum TCP "
+        "round-trip time; disk: response time for new entries, including the follower's disk write; commit: median "
+        "commit latency (<: upper bound)",
+        html_note="p50 and p99 are response times of AppendEntries. Network is the minimum TCP round-trip time. Disk "
+        "is the response time for new entries, which includes the follower's disk write. Commit latency runs from "
+        "when an entry is first sent until it is committed; < marks an upper bound.",
     ),
     "catchups": _section(
         "Catch-ups",
@@ -414,7 +411,7 @@ SECTIONS: dict[str, Section] = {
         _TIME,
         *_LEADER_AND_FOLLOWER,
         _TERM,
-        *_columns(count, rejections="#steps|#rejections"),
+        *_columns(count, rejections="#probes|#rejections"),
         *_columns(text, matched="#matched|#matched index"),
         *_columns(count, behind="#behind|"),
         column("by|", lambda fact, *_: "snapshot" if fact.snapshot else "entries"),
@@ -425,27 +422,26 @@ SECTIONS: dict[str, Section] = {
         _FRAME,
     ),
     "truncations": _section(
-        "Entries given up",
+        "Log truncations",
         "truncations",
         _TIME,
         _WHO,
         *_columns(server, follower="|follower", leader="|leader"),
         _TERM,
-        column("replaced|", lambda fact, *_: _range(fact.first_index, fact.first_index + fact.entries - 1)),
+        column("overwritten|", lambda fact, *_: _range(fact.first_index, fact.first_index + fact.entries - 1)),
         *_columns(text, first_index="|#from index"),
         _FRAME,
-        html_title="Entries that were given up",
     ),
     "snapshots": _section(
         "Snapshots",
         "snapshots",
         *_columns(time, started="time"),
-        column("who|", pair("leader", "follower")),
+        column("link|", pair("leader", "follower")),
         *_columns(server, leader="|leader", follower="|follower"),
         column("up to|#up to", _up_to),
         *_columns(size, bytes="#size"),
         *_columns(duration, seconds="#sent in"),
-        column("#answer|#answered after", lambda fact, writer, _: writer.between(fact.started, fact.answered)),
+        column("#response|#response after", lambda fact, writer, _: writer.between(fact.started, fact.answered)),
         *_columns(worded(SNAPSHOT_OUTCOMES), outcome="~outcome"),
         *_columns(frame, started="#frame"),
     ),
@@ -460,36 +456,35 @@ SECTIONS: dict[str, Section] = {
         *_columns(lambda name: text(name, lambda value: f"~{units.size(value)}"), changed_bytes="#changed"),
         column("|most written row", _row),
         _FRAME,
-        note="entries: those that changed it; data: the whole pages that were replicated for that; changed: the bytes "
-        "in them that were other than before",
-        html_note="Entries: those that changed it. Data: the whole pages that were replicated for that. Changed: the "
-        "bytes in them that were other than before.",
+        note="entries: log entries that modified the table or index; data: replicated pages; changed: bytes that "
+        "differ from the previous version of these pages",
+        html_note="Entries are the log entries that modified the table or index. Data is the size of the replicated "
+        "pages, and changed counts the bytes that differ from their previous version.",
     ),
     "paths": _section(
         "TCP connections",
         "paths",
-        column("~who|", pair("sender", "receiver")),
-        *_columns(some, opened="#open|", refused="#refused|", unanswered="#silent|", resets="#reset|", closed="#end|"),
-        column("#resent|", _resent),
-        *_columns(some, zero_windows="#full|"),
+        column("~link|", pair("sender", "receiver")),
+        *_columns(some, opened="#open|", refused="#refused|", unanswered="#silent|", resets="#reset|", closed="#fin|"),
+        column("#retrans|", _resent),
+        *_columns(some, zero_windows="#win0|"),
         *_columns(server, sender="|from", receiver="|to"),
         *_columns(count, opened="|#opened", refused="|#refused", unanswered="|#unanswered", resets="|#reset"),
-        *_columns(count, closed="|#closed", segments="|#segments", retransmissions="|#sent again"),
+        *_columns(count, closed="|#closed", segments="|#segments", retransmissions="|#retransmitted"),
         *_columns(count, zero_windows="|#zero windows"),
-        *_columns(part_of("round_trip_seconds"), p50="#rtt p50|#round trip p50", p99="#p99"),
+        *_columns(part_of("round_trip_seconds"), p50="#rtt p50|#RTT p50", p99="#p99|#RTT p99"),
         _FRAME,
         topic="network",
-        note="attempts refused or left silent, connections reset or ended, segments sent again, full: windows of 0",
-        html_title="Connections",
+        note="silent: connection attempts without a response; retrans: retransmitted segments; win0: zero windows",
     ),
     "unreached": _section(
-        "Not reached",
+        "Delivery failures",
         "unreached",
         _TIME,
         *_columns(server, sender="|from", receiver="|to"),
-        column("~who|", pair("sender", "receiver")),
+        column("~link|", pair("sender", "receiver")),
         *_columns(text, address="address"),
-        *_columns(worded(UNREACHED), kind="how"),
+        *_columns(worded(UNREACHED), kind="symptom"),
         *_columns(count, times="#times"),
         *_columns(time, last="last"),
         _FRAME,
@@ -499,12 +494,12 @@ SECTIONS: dict[str, Section] = {
         "Leadership transfers",
         "transfers",
         _TIME,
-        column("who|", pair("leader", "target")),
+        column("link|", pair("leader", "target")),
         *_columns(server, leader="|leader", target="|target"),
         _TERM,
         *_columns(text, outcome="outcome"),
-        column("~because|", _because),
-        column("|because of", _because_of),
+        column("~reason|", _because),
+        column("|reason", _because_of),
         _FRAME,
     ),
     "configurations": _section(
@@ -519,11 +514,11 @@ SECTIONS: dict[str, Section] = {
         column("|standbys", _in_role("standby")),
         column("|spares", _spares),
         column("committed", lambda fact, *_: COMMITTED[fact.committed]),
-        column("|#known by", lambda fact, context, _: context.frame(fact.decided_at, row=False)),
+        column("|#decided in", lambda fact, context, _: context.frame(fact.decided_at, row=False)),
         _FRAME,
     ),
     "addresses": _section(
-        "Addresses that changed",
+        "Address changes",
         "address_changes",
         _TIME,
         *_columns(server, server="server"),
@@ -538,7 +533,7 @@ SECTIONS: dict[str, Section] = {
         *_columns(server, server="server"),
         column("term|", lambda fact, page, _: f"{page.unknown if fact.old is None else fact.old} > {fact.new}"),
         *_columns(text, old="|#old", new="|#new"),
-        column("~why|why", _why),
+        column("~cause", _why),
         _FRAME,
         topic="leadership",
     ),
@@ -547,12 +542,12 @@ SECTIONS: dict[str, Section] = {
         _rejected,
         _TIME,
         *_columns(count, times="#n|#times"),
-        column("who|", pair("by", "of")),
-        *_columns(server, by="|by", of="|of"),
+        column("link|", pair("by", "of")),
+        *_columns(server, by="|rejected by", of="|sender"),
         _TERM,
-        *_columns(worded(REJECTIONS), kind="rejected|what"),
+        *_columns(worded(REJECTIONS), kind="rejected|request"),
         column("index|#index", _indexes),
-        *_columns(worded(REASONS), reason="~because"),
+        *_columns(worded(REASONS), reason="~reason"),
         _FRAME,
         topic="leadership",
     ),
@@ -580,17 +575,17 @@ ESTIMATED: dict[str, Section] = {
     "estimated_leaders": _section(
         "Leaders (estimated)",
         attrgetter("leaders"),
-        *_columns(server, leader="|seems to lead"),
+        *_columns(server, leader="|leader"),
         *_columns(time, first="|from", last="|to"),
-        *_columns(duration, seconds="|#for"),
+        *_columns(duration, seconds="|#duration"),
         *_columns(frame, first="|#frame"),
         topic="leadership",
     ),
     "leaderless": _section(
-        "Without a leader (estimated)",
+        "Leaderless periods (estimated)",
         attrgetter("leaderless"),
         *_columns(time, first="from", last="to"),
-        *_columns(duration, seconds="#for"),
+        *_columns(duration, seconds="#duration"),
         *_columns(worded(LEADERLESS_ENDS), ended_by="~ended by"),
         *_columns(frame, first="#frame"),
         topic="leadership",
@@ -600,25 +595,25 @@ ESTIMATED: dict[str, Section] = {
 """The same for a cluster without readable Raft messages. Text has its servers and leaders in `SEALED`."""
 SEALED: dict[str, Section] = {
     "sealed_servers": _section(
-        "Inside TLS: servers, by estimate (~) from sizes and times of records alone",
+        "Encrypted traffic: servers (~: estimated from TLS record sizes and timing)",
         attrgetter("peers"),
         column("server", _endpoint("address")),
         *_columns(estimated(count), sent="#records"),
         *_columns(estimated(size), sent_bytes="#bytes"),
-        *_columns(estimated(count), connections="#opened", short_connections="#in vain"),
-        column("~sent", lambda fact, page, _: f"{page.time(fact.first)} - {page.time(fact.last)}"),
+        *_columns(estimated(count), connections="#opened", short_connections="#short-lived"),
+        column("~active", lambda fact, page, _: f"{page.time(fact.first)} - {page.time(fact.last)}"),
     ),
     "sealed_leaders": _section(
-        "Inside TLS: heartbeats and leaders, by estimate",
+        "Encrypted traffic: leaders (estimated)",
         attrgetter("leaders"),
-        column("seems to lead", _endpoint("leader")),
+        column("leader", _endpoint("leader")),
         *_columns(time, first="from", last="to"),
-        column("#for", _lasted),
-        *_columns(estimated(count), rounds="#answered"),
+        column("#duration", _lasted),
+        *_columns(estimated(count), rounds="#responses"),
         *_columns(frame, first="#frame"),
     ),
     "sealed_bursts": _section(
-        "Inside TLS: bursts, by estimate",
+        "Encrypted traffic: bursts (estimated)",
         attrgetter("bursts"),
         *_columns(time, first="time"),
         column(
@@ -630,11 +625,11 @@ SEALED: dict[str, Section] = {
         *_columns(frame, first="#frame"),
     ),
     "sealed_silences": _section(
-        "Inside TLS: silence, by estimate",
+        "Encrypted traffic: silent periods (estimated)",
         attrgetter("silences"),
-        column("silent", _endpoint("server")),
+        column("server", _endpoint("server")),
         *_columns(time, first="from", last="to"),
-        column("#for", _lasted),
+        column("#duration", _lasted),
         *_columns(frame, first="#frame"),
     ),
 }

@@ -130,7 +130,9 @@ FACTS: dict[str, Fact] = {
         _packet("last_seen"),
         _json("known_by", "restarts"),
         _csv(restarts="restarts.time"),
-        _everywhere("host", "other host", _unless_said, "where its last connection came from, whatever it advertises"),
+        _everywhere(
+            "host", "src host|source host", _unless_said, "where its last connection came from, whatever it advertises"
+        ),
         place="first_seen",
         placed=False,
     ),
@@ -142,7 +144,7 @@ FACTS: dict[str, Fact] = {
         _BEGIN,
         _END,
         _csv("seconds"),
-        _everywhere("ended_by", "~then", worded(LEADER_ENDS)),
+        _everywhere("ended_by", "~ended by", worded(LEADER_ENDS)),
         place="first",
     ),
     "leaderless": _fact(

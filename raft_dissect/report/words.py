@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 TERM_CAUSES: dict[str, str] = {
     "election": "started an election",
-    "vote_request": "was asked for a vote",
-    "append_entries": "heard from the leader",
-    "result": "was told by another server",
-    "snapshot": "was sent a snapshot",
+    "vote_request": "received a vote request",
+    "append_entries": "received AppendEntries",
+    "result": "higher term in a response",
+    "snapshot": "received a snapshot",
     "restart": "restarted",
     "unknown": "unknown",
 }
@@ -29,12 +29,12 @@ ELECTION_CAUSES: dict[str, str] = {
 REASONS: dict[str, str] = {
     "log_behind": "log is behind",
     "has_leader": "has a leader",
-    "already_voted": "voted already",
-    "stale_term": "old term",
-    "not_a_voter": "no voter",
+    "already_voted": "already voted",
+    "stale_term": "stale term",
+    "not_a_voter": "not a voter",
     "busy": "busy",
-    "no_such_entry": "no such entry",
-    "term_mismatch": "other term",
+    "no_such_entry": "missing entry",
+    "term_mismatch": "term mismatch",
     "write_failed": "write failed",
     "unknown": "unknown",
 }
@@ -46,42 +46,42 @@ REJECTIONS: dict[str, str] = {
 }
 TRANSFER_REASONS: dict[str, str] = {
     "log_behind": "log is behind",
-    "not_a_voter": "no voter",
-    "stale_term": "old term",
+    "not_a_voter": "not a voter",
+    "stale_term": "stale term",
     "connection_lost": "connection lost",
     "refused": "refused",
-    "other_leader": "another leads",
-    "old_leader_went_on": "old leader went on",
+    "other_leader": "another server won",
+    "old_leader_went_on": "old leader continued",
     "unknown": "unknown",
 }
 LEADER_ENDS: dict[str, str] = {
     "new_leader": "new leader",
     "step_down": "stepped down",
     "connection_lost": "connections closed",
-    "capture_end": "still leads",
-    "unknown": "fell silent",
+    "capture_end": "still leader",
+    "unknown": "went silent",
 }
 LEADERLESS_CAUSES: dict[str, str] = {
     "start": "no leader yet",
-    "heartbeats_absent": "leader fell silent",
+    "heartbeats_absent": "leader went silent",
     "connection_lost": "connections closed",
     "transfer": "transfer",
     "step_down": "leader stepped down",
     "unknown": "unknown",
 }
 LEADERLESS_ENDS: dict[str, str] = {
-    "elected": "an election",
-    "returned": "its return",
+    "elected": "election",
+    "returned": "leader's return",
     "capture_end": "end of capture",
 }
 LEADER_UNKNOWN: dict[str, str] = {
-    "one_sender": "one server alone sent what is in it",
-    "unseen_leader": "a leader that was answered is not in it",
-    "begun_midway": "somebody may have led before it began",
-    "one_place": "all packets are with one server, which may have missed a leader",
-    "voter_has_leader": "a voter says that it has a leader",
+    "one_sender": "the capture has only one server's messages",
+    "unseen_leader": "followers respond to a leader that is not in the capture",
+    "begun_midway": "a leader may have been elected before the capture",
+    "one_place": "the capture is from one server, which may be cut off from the leader",
+    "voter_has_leader": "a voter follows a leader that is not in the capture",
+    "unreadable": "the last leader's messages could not be decoded",
     "dropped": "the capture dropped packets",
-    "unreadable": "what the last leader sent could not be read",
 }
 ABSENCES: dict[str, str] = {
     "down": "down: process not running",
@@ -100,22 +100,22 @@ LINK_FAULTS: dict[str, str] = {
 }
 UNREACHED: dict[str, str] = {
     "refused": "refused",
-    "unanswered": "no answer",
-    "unacknowledged": "no acknowledgement",
-    "untaken": "nothing taken",
-    "unresolved": "no such machine (ARP)",
-    "unreachable": "no way there (ICMP)",
+    "unanswered": "no response",
+    "unacknowledged": "no TCP ACK",
+    "untaken": "zero window",
+    "unresolved": "no ARP reply",
+    "unreachable": "unreachable (ICMP)",
     "rejected": "firewall (ICMP)",
     "too_big": "too large (ICMP)",
 }
 BURSTS: dict[str, str] = {"appends": "appends", "snapshot": "snapshot or catch-up"}
-COMMITTED: dict[bool | None, str] = {True: "yes", False: "rolled back", None: "not known"}
+COMMITTED: dict[bool | None, str] = {True: "yes", False: "rolled back", None: "unknown"}
 SNAPSHOT_OUTCOMES: dict[str, str] = {
     "installed": "installed",
-    "already_had": "had it",
+    "already_had": "not needed",
     "refused": "refused",
-    "cut": "cut off",
-    "unanswered": "no answer",
+    "cut": "interrupted",
+    "unanswered": "no response",
     "in_progress": "in progress",
 }
 SKIPPED: dict[str, str] = {
@@ -134,6 +134,16 @@ SKIPPED: dict[str, str] = {
 _MOST_PORTS = 3
 
 
+def roles(by_role: Mapping[str | int, Sequence[str]]) -> str:
+    """List the names of servers by role, as in "voters 1, 2; spare 3". An undefined role is a number."""
+    return "; ".join(
+        f"{role}{'s' * (len(names) > 1)} {', '.join(names)}"
+        if isinstance(role, str)
+        else f"role {role}: {', '.join(names)}"
+        for role, names in by_role.items()
+    )
+
+
 def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -> str:
     """What else connections carry, as the end of a sentence; with TLS, what can be done about it.
 
@@ -148,14 +158,14 @@ def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -
 
 def about_wrappers(wrappers: Sequence[str]) -> str:
     """What to do about packets that are wrapped in something that tshark may unwrap, as the end of a sentence."""
-    return f"; with tshark installed, --via-tshark reads what is inside {' and '.join(wrappers)}" if wrappers else ""
+    return f"; install tshark and use --via-tshark to unwrap {' and '.join(wrappers)}" if wrappers else ""
 
 
 def about_tls(ports: Sequence[int]) -> str:
     """That there is TLS, on ports if they are known, and what opens it."""
     named = ", ".join(map(str, ports[:_MOST_PORTS])) + (" and others" if len(ports) > _MOST_PORTS else "")
-    where = "TLS is" if not ports else f"port {named} carries TLS," if len(ports) == 1 else f"ports {named} carry TLS,"
+    where = f"port {named} carries" if len(ports) == 1 else f"ports {named} carry" if ports else "the traffic is"
     return (
-        f"{where} to be read with --tls-keys FILE and a key log, or without one inside a server of LXD or another "
-        "program around dqlite, with live --process auto (see raft-dissect explain tls)"
+        f"{where} TLS: decrypt it with --tls-keys FILE, or read the plaintext on a server with live --process auto "
+        "(see raft-dissect explain tls)"
     )

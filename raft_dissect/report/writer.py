@@ -35,7 +35,7 @@ class Writer:
     def servers(self, names: Iterable[ServerName]) -> str:
         """The short names of several servers, in the order of their names, ids first."""
         ordered = sorted(names, key=lambda name: (isinstance(name, str), name))
-        return " ".join(map(self.server, ordered)) or self.nothing
+        return ", ".join(map(self.server, ordered)) or self.nothing
 
     def shortened(self, sentence: str, names: Iterable[ServerName]) -> str:
         return self._names.shortened(sentence, names)

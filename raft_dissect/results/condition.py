@@ -103,11 +103,11 @@ def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
 
 def _without_cluster(capture: CaptureFacts) -> Condition:
     if capture.tls_ports:
-        reason, step = "the capture has TLS, but none of it looks like Raft", "capture for longer, or use --process"
+        reason, step = "the capture has TLS traffic, but none resembles Raft", "capture for longer, or use --process"
     elif capture.wrappers:
         reason, step = f"packets are inside {' and '.join(capture.wrappers)}", "install tshark, and add --via-tshark"
     else:
-        reason = f"there is no Raft in {counted(capture.packets, 'packet')}"
+        reason = f"no Raft traffic in {counted(capture.packets, 'packet')}"
         step = "capture on an interface that carries the servers' traffic"
     return Condition("unknown", None, reason=reason, next_step=step)
 
@@ -147,7 +147,6 @@ def _why_followers_are_unknown(leader: ServerName, members: Quorum) -> str:
     absent = {leader, *members.unseen, *(absence.server for absence in members.missing)}
     followers = [name for name in members.voters if name not in absent]
     if not followers:
-        return f"{server(leader)} leads, but no follower is visible"
-    return (
-        f"{server(leader)} leads, but only {servers(followers)} {'are' if len(followers) > 1 else 'is'} seen to follow"
-    )
+        return f"{server(leader)} is leader, but no follower is visible"
+    visible = "one follower" if len(followers) == 1 else f"{len(followers)} followers"
+    return f"{server(leader)} is leader, but the capture shows only {visible} ({servers(followers)})"

@@ -17,14 +17,14 @@ _NOT_SHOWN = ("parameters", "parameters32", "rows", "rows_before_error", "list")
 """Kinds that are shown by what is in them."""
 
 GENERATED = (
-    Filter("dqlite.request", "uint8", "type of the request", "requests"),
-    Filter("dqlite.response", "uint8", "type of the response", "responses"),
+    Filter("dqlite.request", "uint8", "request type", "requests"),
+    Filter("dqlite.response", "uint8", "response type", "responses"),
     Filter("dqlite.parameter", "string", "value of a parameter", "EXEC, QUERY, EXEC_SQL, QUERY_SQL"),
     Filter("dqlite.row", "string", "values of a row", "ROWS, FAILURE"),
     Filter("dqlite.n_rows", "uint64", "number of rows in this response", "ROWS, FAILURE"),
     Filter("dqlite.response_in", "framenum", "frame of the response", "requests", "Response in"),
     Filter("dqlite.response_to", "framenum", "frame of the request", "responses", "Response to"),
-    Filter("dqlite.response_time", "relative_time", "from the request to the response", "responses"),
+    Filter("dqlite.response_time", "relative_time", "time since the request", "responses"),
 )
 """What the dissector says beside the fields of the table."""
 NAMES = {

@@ -31,7 +31,7 @@ def plugin_folder(tshark: str = "tshark") -> Path:
         name, _, folder = line.partition(":")
         if name == _FOLDER and folder.strip():
             return Path(folder.strip())
-    raise TsharkMissingError(f"{tshark} knows no folder of {_FOLDER}: it was built without Lua")
+    raise TsharkMissingError(f"{tshark} was built without Lua: it has no folder for {_FOLDER}")
 
 
 def installed_version(tshark: str = "tshark") -> str | None:
@@ -50,7 +50,7 @@ def install(tshark: str = "tshark") -> Path:
     target = plugin_folder(tshark) / NAME
     before = target.read_bytes() if target.exists() else None
     if before is not None and _version_of(target) is None:
-        raise ForeignScriptError(f"{target} is not ours: move it away first")
+        raise ForeignScriptError(f"{target} was not created by raft-dissect; move it away first")
     target.parent.mkdir(parents=True, exist_ok=True)
     write_whole(target, script().encode())
     trouble = problem(tshark)
@@ -72,7 +72,7 @@ def remove(tshark: str = "tshark") -> Path | None:
     if not target.exists():
         return None
     if _version_of(target) is None:
-        raise ForeignScriptError(f"{target} is not ours: it is left as it is")
+        raise ForeignScriptError(f"{target} was not created by raft-dissect, so it was not removed")
     target.unlink()
     return target
 
@@ -81,9 +81,9 @@ def check_version(tshark: str) -> str:
     """The version of tshark, such as 4.0.17. Raises TsharkMissingError and TsharkTooOldError."""
     found = re.search(r"\b(\d+)\.(\d+)\.\d+", _run(tshark, "--version").stdout.partition("\n")[0])
     if found is None:
-        raise TsharkMissingError(f"{tshark} does not say its version: is it Wireshark's?")
+        raise TsharkMissingError(f"{tshark} does not report a version; is it Wireshark's tshark?")
     if (int(found[1]), int(found[2])) < OLDEST:
-        raise TsharkTooOldError(f"{tshark} is version {found[0]}; {OLDEST[0]}.{OLDEST[1]} or later is needed")
+        raise TsharkTooOldError(f"{tshark} is version {found[0]}; {OLDEST[0]}.{OLDEST[1]} or later is required")
     return found[0]
 
 
@@ -97,23 +97,23 @@ def problem(tshark: str, *options: str) -> str | None:
     if complaints:
         return complaints[0]
     if run.returncode:
-        return f"it ended with {run.returncode} when it was asked which protocols it knows"
+        return f"`-G protocols` exited with code {run.returncode}"
     if any(line.split("\t")[2:3] == ["craft"] for line in run.stdout.splitlines()):
         return None
     if os.geteuid() == 0:
-        return "it may run no scripts for root: do this as the user who runs Wireshark"
-    return "are Lua scripts switched off (enable_lua in init.lua)?"
+        return "Lua scripts may be disabled for root; run this as the user who runs Wireshark"
+    return "are Lua scripts disabled (enable_lua in init.lua)?"
 
 
 def _run(tshark: str, *arguments: str) -> subprocess.CompletedProcess[str]:
     if shutil.which(tshark) is None:
-        raise TsharkMissingError(f"{tshark} is not installed; on Debian and Ubuntu it is the package tshark")
+        raise TsharkMissingError(f"{tshark} is not installed; on Debian and Ubuntu, install the package tshark")
     try:
         return subprocess.run(
             [tshark, *arguments], capture_output=True, text=True, errors="replace", check=False, timeout=_PATIENCE
         )
     except (OSError, subprocess.TimeoutExpired) as error:
-        raise TsharkMissingError(f"{tshark} does not run: {error}") from error
+        raise TsharkMissingError(f"cannot run {tshark}: {error}") from error
 
 
 def _version_of(target: Path) -> str | None:

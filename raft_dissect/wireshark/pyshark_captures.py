@@ -115,7 +115,7 @@ class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
 
     async def packets_from_tshark(self, *arguments: object, **options: object) -> None:
         """Not offered: a capture is read in the caller's own thread; `asyncio.to_thread` gives it another one."""
-        raise NotImplementedError("read without asyncio: use asyncio.to_thread(capture.load_packets)")
+        raise NotImplementedError("asynchronous reading is not supported: use asyncio.to_thread(capture.load_packets)")
 
     def close(self) -> None:
         """End the processes and close what is open; iterating goes no further."""
@@ -190,4 +190,4 @@ def _check(xml: bytes) -> None:
     """Raise DissectorError when our script failed at this packet."""
     failure = _LUA_ERROR.search(xml)
     if failure:
-        raise DissectorError(f"the dissector failed at a packet: {failure[1].decode(errors='replace')}")
+        raise DissectorError(f"the dissector failed on a packet: {failure[1].decode(errors='replace')}")

@@ -64,7 +64,7 @@ def _layers(packet: Any) -> list[Any]:
 
     layers: list[Any] = getattr(packet, "layers", None) or [None]
     if not all(isinstance(layer, XmlLayer) for layer in layers):
-        raise ValueError("messages are read from pyshark's packets in XML mode, which is its usual one")
+        raise ValueError("messages() requires packets from pyshark's XML mode, which is the default")
     return layers
 
 

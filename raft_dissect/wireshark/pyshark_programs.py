@@ -36,7 +36,7 @@ class Programs:
                 self._start(command)
         except OSError as error:
             self.close()
-            raise TsharkMissingError(f"{command[0]} does not run: {error}") from error
+            raise TsharkMissingError(f"cannot run {command[0]}: {error}") from error
         except BaseException:
             self.close()
             raise
@@ -116,4 +116,4 @@ def _reason(program: str, code: int, complaints: IO[bytes]) -> str:
     lines = complaints.read().decode(errors="replace").splitlines()
     said = [line.strip() for line in lines if line.strip() and not line.startswith(_NOISE)]
     own = [line for line in said if line.startswith(f"{program}: ")]
-    return (own or said or [f"{program} ended with {code} and does not say why"])[0]
+    return (own or said or [f"{program} exited with code {code} and no error message"])[0]

@@ -29,13 +29,13 @@ _INSTALL = install_command("pyshark>=0.6")
 _LUA_ERRORS = '(_ws.lua.error && _ws.expert.message contains "craft.lua")'
 """Packets at which our script failed are shown whatever the filter is, so that nothing is lost in silence."""
 _REFUSED = {
-    "use_json": "pyshark's JSON mode keeps one message of each frame",
-    "use_ek": "pyshark's EK mode does not know the fields of Lua dissectors",
-    "include_raw": "it needs pyshark's JSON mode, which keeps one message of each frame",
-    "only_summaries": "summaries hold no messages",
-    "capture_filter": "the name of it is bpf_filter",
-    "eventloop": "these captures use none",
-    "tshark_path": "the name of it is tshark",
+    "use_json": "pyshark's JSON mode keeps only one message per frame",
+    "use_ek": "pyshark's EK mode does not support the fields of Lua dissectors",
+    "include_raw": "it requires pyshark's JSON mode, which keeps only one message per frame",
+    "only_summaries": "summaries contain no messages",
+    "capture_filter": "use bpf_filter",
+    "eventloop": "these captures use no event loop",
+    "tshark_path": "use tshark",
 }
 """Options of pyshark that are not taken, with the reason."""
 
@@ -129,14 +129,14 @@ def _check_pyshark() -> None:
         raise PysharkMissingError(_missing(error)) from error
     if tuple(map(int, re.findall(r"\d+", found)[:2])) < OLDEST_PYSHARK:
         oldest = ".".join(map(str, OLDEST_PYSHARK))
-        raise PysharkTooOldError(f"pyshark is version {found}; {oldest} or later is needed: {_INSTALL}")
+        raise PysharkTooOldError(f"pyshark is version {found}; {oldest} or later is required: {_INSTALL}")
 
 
 def _missing(error: Exception) -> str:
     if isinstance(error, ModuleNotFoundError) and error.name != "pyshark":
-        return f"pyshark does not work, since {error.name} is not installed: {_INSTALL}"
+        return f"pyshark requires {error.name}, which is not installed: {_INSTALL}"
     if sys.version_info >= (3, 14):
-        return "pyshark is not installed; its last release was made for Python up to 3.13: use such a one"
+        return "pyshark is not installed; its latest release requires Python 3.13 or earlier"
     return f"pyshark is not installed: {_INSTALL}"
 
 
@@ -165,7 +165,7 @@ def _preferences(
             preferences[name] = ",".join(map(str, sorted(numbers)))
     if tls_keys is not None:
         if not os.path.isfile(tls_keys):  # tshark would say nothing
-            raise FileNotFoundError(f"there is no key log file {os.fspath(tls_keys)}")
+            raise FileNotFoundError(f"no such key log file: {os.fspath(tls_keys)}")
         preferences["tls.keylog_file"] = os.path.abspath(tls_keys)
     return preferences
 
@@ -176,7 +176,7 @@ def _options(
     """The options of pyshark's captures."""
     for name, reason in _REFUSED.items():
         if options.get(name):
-            raise ValueError(f"{name} is not taken: {reason}")
+            raise ValueError(f"{name} is not supported: {reason}")
     given = options.get("custom_parameters") or []
     flat = [each for pair in given.items() for each in pair] if isinstance(given, dict) else list(given)
     return {

@@ -57,5 +57,5 @@ def _temporary_folder() -> Path:
     folder.mkdir(mode=0o700, exist_ok=True)
     found = folder.lstat()
     if found.st_uid != os.getuid() or found.st_mode & 0o022:
-        raise PermissionError(errno.EPERM, "others can write there", str(folder))
+        raise PermissionError(errno.EPERM, "folder is writable by other users", str(folder))
     return folder

@@ -13,7 +13,7 @@ from tests.support.build.scenarios import load, scenario
 from tests.support.drive.audits import accusations, accused, after_start, errors_at, findings, one, skipped, tally
 
 S6 = "s6-canon-0.18.1.pcap"
-"""Server 3 leads term 2; the configurations of its voters are on the wire."""
+"""Server 3 is leader in term 2; the configurations of its voters are on the wire."""
 OLD = "s5-canon-0.10.0.pcap"
 """A release that counts entries of earlier terms (B5)."""
 

@@ -25,7 +25,7 @@ ELECTION = [f"EL-{number:02}" for number in range(1, 14)]
 
 
 def three(release: str, text: str, *rules: str) -> list[AuditFinding]:
-    """What is found behind the start of three servers, of which server 1 leads term 1 with a log up to 5."""
+    """What is found behind the start of three servers, of which server 1 is leader in term 1 with a log up to 5."""
     return of_scenario(f"cluster 1 2 3 release {release}\ninclude start-of-three\n{text}", *rules)
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from tests.support.build.mutations import Transcript, Utterance
 
 S1 = "s1-canon-0.18.1.pcap"
-"""Server 3 leads term 2 and sends every entry to 1 and to 2."""
+"""Server 3 is leader in term 2 and sends every entry to 1 and to 2."""
 DISAGREE = """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=5/1 commit=5 entries={there}
 at 1003ms  2 -> 1  AppendEntriesResult term=1 last=6

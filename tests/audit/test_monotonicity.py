@@ -23,7 +23,7 @@ RESTARTED = """
 
 
 def three(text: str, *rules: str, release: str = "canonical-0.18.1") -> list[AuditFinding]:
-    """What is found behind the start of three servers, of which server 1 leads term 1 with a log up to 5."""
+    """What is found behind the start of three servers, of which server 1 is leader in term 1 with a log up to 5."""
     return of_scenario(f"cluster 1 2 3 release {release}\n{START}{text}", *rules)
 
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 S1 = "s1-canon-0.18.1.pcap"
-"""Server 3 leads term 2 and stood for it in the capture."""
+"""Server 3 is leader in term 2 and stood for it in the capture."""
 BEATS = """
 at {begin}ms..{end}ms every 100ms  1 -> 2,3  AppendEntries term=1 prev={prev}/1 commit={prev}
 at {begin}.5ms..{end}.5ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last={prev}
@@ -34,7 +34,7 @@ at 3602ms 3 -> 2  RequestVoteResult term=3 granted
 at 3604ms 2 -> 3  AppendEntries term=3 prev=5/1 commit=5
 at 3606ms 3 -> 2  AppendEntriesResult term=3 last=5
 """
-"""Server 2 leads term 3, and all that it and 3 say in it is in the capture."""
+"""Server 2 is leader in term 3, and all that it and 3 say in it is in the capture."""
 
 
 LOST = """

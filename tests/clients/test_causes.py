@@ -76,11 +76,13 @@ def test_a_locked_database_names_the_lock_holder(tmp_path: Path) -> None:
     path = tmp_path / "locked.pcap"
     path.write_bytes(pcap(*packets))
     line = run("sql", str(path)).lines[-1]
-    assert "database is locked perhaps by 10.0.0.8:40000 for 171 ms (tx 1, UPDATE t SET v = ?): INSERT" in line
+    assert "database is locked possibly by 10.0.0.8:40000 for 171 ms (tx 1, UPDATE t SET v = ?): INSERT" in line
     narrow = run_on_terminal("sql", str(path), columns=80).lines[-1]
-    assert "perhaps by ~.0.8:40000 for" in narrow
+    assert "possibly by ~.0.8:40000 for" in narrow
     top = " ".join(run("sql", "--top", str(path)).out.split())
-    assert "1 statement found the database locked, perhaps by 10.0.0.8:40000, which was still writing at the end" in top
+    assert (
+        "1 statement found the database locked, possibly by 10.0.0.8:40000, which still held the lock at the end" in top
+    )
     (record,) = (record for record in run("sql", "--json", str(path)).records if record["locked_by"])
     assert (record["locked_by"], record["locked_by_transaction"]) == ("10.0.0.8:40000", 1)
 
@@ -128,7 +130,7 @@ def test_commit_time_is_attributed_to_the_transactions_writes(tmp_path: Path) ->
     path = tmp_path / "commit.pcap"
     path.write_bytes(pcap(*talk.packets()))
     assert run("sql", str(path)).lines[-1].endswith("COMMIT (open for 7 ms)")
-    assert "The longest transaction was open for 7 ms: tx 1 of 10.0.0.1:40000" in run("sql", "--top", str(path)).out
+    assert "The longest transaction was open for 7 ms: tx 1 from 10.0.0.1:40000" in run("sql", "--top", str(path)).out
     groups = {
         group["statement"]: group["seconds"] for group in json.loads(run("sql", "--top", "--json", str(path)).out)
     }

@@ -54,7 +54,7 @@ def led_at(facts: ClusterFacts, milliseconds: float) -> tuple[object, int] | Non
 
 
 def led(last: float = 203) -> Script:
-    """Server 1 leads term 2; its last messages to 2 and 3 are at `last` - 3 and `last` - 2 ms."""
+    """Server 1 is leader in term 2; its last messages to 2 and 3 are at `last` - 3 and `last` - 2 ms."""
     return beat(beat(elect(Processes(), 1, 2).at(100), 1, 2).at(last - 3), 1, 2)
 
 
@@ -195,7 +195,7 @@ def test_of_two_that_speak_as_leaders_the_one_of_the_later_term_leads() -> None:
 
 
 def demoted(voter: int) -> Script:
-    """Server 1 leads term 2 and makes a voter a standby, which that one stores."""
+    """Server 1 is leader in term 2 and makes a voter a standby, which that one stores."""
     roles = {1: VOTER, 2: VOTER, 3: VOTER, voter: STANDBY}
     return led().append(1, voter, 2, (1, 1), change(2, roles)).result(voter, 1, 2, 2)
 

@@ -100,7 +100,7 @@ def test_text_says_how_many_rows_there_are_beside_those_it_shows() -> None:
     shown = list(takewhile(bool, lines[begin + 2 :]))
     rows = [line for line in shown if line.startswith("  22:")]
     assert len(shown) <= 42
-    assert f"  and {len(report.clusters[0].elections) - len(rows)} more; --json and --csv have them all" in shown
+    assert f"  and {len(report.clusters[0].elections) - len(rows)} more; --json and --csv list all" in shown
 
 
 def test_long_outage_of_a_restless_cluster_is_told_apart() -> None:

@@ -222,12 +222,12 @@ def test_all_formats_say_it() -> None:
     (time,) = cluster["leader_unknown"]
     assert (time["cause"], time["seconds"]) == ("unseen_leader", 5.001)
     text = "\n".join(report_text(report, Clock(), Style()))
-    assert "10.0.0.1 led term 2: answered from" in text
-    assert "for 5 s: a leader that was answered is not in it" in text
+    assert "server 10.0.0.1, term 2: responses from" in text
+    assert "for 5 s: followers respond to a leader that is not in the capture" in " ".join(text.split())
     tables = Tables(report.clusters[0], Context(Clock(), (), ServerNames()))
     page = " ".join(serialized(part) for section in tables.sections() for part in section.content)
-    assert "Server 10.0.0.1 led term 2: followers answered it" in page
-    assert "The capture does not show whether anybody led from" in page
+    assert "Server 10.0.0.1 was leader in term 2, but its messages are not" in page
+    assert "The leader is unknown from" in page
     for name, column, value in (("unseen_leaders", "leader", "10.0.0.1"), ("leader_unknown", "cause", "unseen_leader")):
         file = StringIO()
         write_table(report, Clock(), name, file)

@@ -229,8 +229,8 @@ WRONG = {
     "a group to explain": (["--explain", "MON"], "MON-01"),
     "two results": (["--json", "--sarif", "-", HEALTHY], "standard output"),
     "two files as results": (["--junit", "-", "--sarif", "-", HEALTHY], "standard output"),
-    "the capture as output": (["--sarif", HEALTHY, HEALTHY], "not written over"),
-    "the capture as trace": (["--trace", HEALTHY, HEALTHY], "not written over"),
+    "the capture as output": (["--sarif", HEALTHY, HEALTHY], "never overwritten"),
+    "the capture as trace": (["--trace", HEALTHY, HEALTHY], "never overwritten"),
     "two files to follow": (["--follow", HEALTHY, TLS], "--follow"),
 }
 

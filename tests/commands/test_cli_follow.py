@@ -152,7 +152,7 @@ def test_a_pipe_is_read_to_its_end() -> None:
 @pytest.mark.parametrize("command", ["messages", "report"])
 def test_several_files_cannot_be_followed(command: str) -> None:
     done = run(command, "--follow", str(WHOLE), str(WHOLE))
-    assert done == ("", "raft-dissect: only one file can be followed: --follow takes one FILE\n", 2)
+    assert done == ("", "raft-dissect: --follow requires a single FILE\n", 2)
 
 
 def test_a_compressed_file_cannot_be_followed(tmp_path: Path) -> None:

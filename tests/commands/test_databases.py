@@ -35,8 +35,8 @@ def capture_of(tmp_path: Path, commands: Sequence[bytes], first: int = 1) -> str
 def test_databases_are_listed_and_written(folder: Path) -> None:
     done = run_on_terminal("databases", str(REPLACED), "--extract", str(folder))
     assert (done.code, done.err) == (0, "")
-    assert done.out.startswith("Databases with entry 12, committed by ")
-    assert " ".join(done.lines[2].split()) == "test.db 8 KiB 2 whole"
+    assert done.out.startswith("Databases at log index 12, committed by ")
+    assert " ".join(done.lines[2].split()) == "test.db 8 KiB 2 complete"
     file = folder / "test.db"
     assert stat.S_IMODE(file.stat().st_mode) == 0o600
     with closing(sqlite3.connect(file)) as database:
@@ -54,7 +54,7 @@ def test_no_file_is_written_over(folder: Path) -> None:
     (folder / "test.db").write_text("mine")
     done = run("databases", str(REPLACED), "--extract", str(folder))
     assert done.code == 4
-    assert "is not written over" in done.err
+    assert "was not overwritten" in done.err
     assert (folder / "test.db").read_text() == "mine"
 
 
@@ -63,9 +63,9 @@ def test_incomplete_database_is_listed_and_not_written(tmp_path: Path, folder: P
     capture = capture_of(tmp_path, [found[2].frames()], first=3)
     done = run("databases", capture, "--extract", str(folder))
     assert done.code == 4
-    assert "lacks" in done.lines[2]
-    assert "Entries 1 to 2 are not whole in the capture" in done.out
-    assert "db is not written" in done.err
+    assert "1 page missing" in done.lines[2]
+    assert "Entries 1 to 2 are not fully captured" in done.out
+    assert "db was not extracted" in done.err
     assert list(folder.iterdir()) == []
 
 
@@ -82,7 +82,7 @@ def test_state_at_a_time(tmp_path: Path) -> None:
     (last,) = run("databases", capture, "--json").records
     (before,) = run("databases", capture, "--json", "--at", "22:13:20.002").records
     assert (last["last_index"], before["last_index"]) == (4, 2)
-    assert "no entry is known to have been committed by then" in run("databases", capture, "--at", "22:13:19").err
+    assert "no entry is known to be committed by that time" in run("databases", capture, "--at", "22:13:19").err
 
 
 def test_snapshots_may_be_larger_than_what_others_keep(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -94,7 +94,7 @@ def test_snapshots_may_be_larger_than_what_others_keep(monkeypatch: pytest.Monke
 def test_capture_without_databases_says_so() -> None:
     done = run("databases", "s1-canon-0.18.1.pcap")
     assert (done.code, done.out) == (0, "")
-    assert "no database is known" in done.err
+    assert "no databases found" in done.err
 
 
 def test_half_a_file_is_never_left(tmp_path: Path) -> None:
@@ -120,5 +120,5 @@ def test_name_that_no_file_can_have_does_not_stop_the_others(tmp_path: Path, fol
     done = run("databases", capture_of(tmp_path, [step.frames("a" * 300), step.frames("z")]), "--extract", str(folder))
     assert done.code == 4
     assert "aaa" in done.err
-    assert "is not written: File name too long" in done.err
+    assert "was not extracted: File name too long" in done.err
     assert [file.name for file in folder.iterdir()] == ["z"]

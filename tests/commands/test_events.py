@@ -56,7 +56,7 @@ def test_text_names_servers_and_frames() -> None:
     done = run("events", str(PCAPS / S2))
     lines = done.lines
     assert all(re.fullmatch(r"\d\d:\d\d:\d\d\.\d{3}  .* \(frame \d+\)", line) for line in lines)
-    led = [re.search(r"server (\d) leads term (\d)", line) for line in lines]
+    led = [re.search(r"server (\d) is leader in term (\d)", line) for line in lines]
     logged = captures.truth(captures.run_of(S2))["leaders_by_term"]
     assert {(one[2], int(one[1])) for one in led if one} == {
         (term, one["node"]) for term, ones in logged.items() for one in ones

@@ -28,46 +28,48 @@ if TYPE_CHECKING:
 
 LINES = {
     # All is well
-    "commit-time-healthy": "healthy: server 1 leads since 07:46:48 (term 2); 3 of 3 servers up, 1 more may fail",
-    "healthy-restart": "healthy: server 1 leads (term 2); 3 of 3 servers up, 1 more may fail",
-    "hung-leader": "healthy: server 1 leads since 13:22:36 (term 4); 3 of 3 servers up, 1 more may fail",
-    "joint-restarts": "healthy: server 3 leads since 13:18:27 (term 5); 3 of 3 servers up, 1 more may fail",
-    "leader-removed": "healthy: server 2 leads since 13:19:42 (term 4); 2 of 2 voters up, none more may fail",
-    "tls-joined-late": "healthy: server 10.77.0.1 seems to lead; 3 of 3 servers up, 1 more may fail (estimated: "
-    "Raft is inside TLS)",
-    "leader-disk-slow": "degraded: server 1 leads since 08:13:34 (term 3); 3 of 3 servers up, 1 more may fail; writes "
-    "are slow: check the disk of server 1",
+    "commit-time-healthy": "healthy: server 1 is leader (term 2, since 07:46:48); 3/3 servers up; can tolerate 1 "
+    "failure",
+    "healthy-restart": "healthy: server 1 is leader (term 2); 3/3 servers up; can tolerate 1 failure",
+    "hung-leader": "healthy: server 1 is leader (term 4, since 13:22:36); 3/3 servers up; can tolerate 1 failure",
+    "joint-restarts": "healthy: server 3 is leader (term 5, since 13:18:27); 3/3 servers up; can tolerate 1 failure",
+    "leader-removed": "healthy: server 2 is leader (term 4, since 13:19:42); 2/2 voters up; one more failure loses "
+    "quorum",
+    "tls-joined-late": "healthy: server 10.77.0.1 is probably leader; 3/3 servers up; can tolerate 1 failure "
+    "(estimated from encrypted traffic)",
+    "leader-disk-slow": "degraded: server 1 is leader (term 3, since 08:13:34); 3/3 servers up; can tolerate 1 "
+    "failure; writes are slow: check the disk of server 1",
     # Somebody is missing
-    "handover": "degraded: server 1 leads since 13:19:21 (term 3); 2 of 3 servers up, none more may fail; server "
-    "10.77.0.2 is down: start it",
-    "unplugged-same-network": "degraded: server 10.77.0.1 leads (term 2); 2 of 3 servers up, none more may fail; "
-    "server 10.77.0.2 is unreachable: check its host and its link",
-    "other-history": "degraded: server 1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 is "
-    "hung: check its process and its disk",
-    "firewall-reject": "degraded: server 10.77.0.1 leads (term 2); 2 of 3 servers up, none more may fail; server 2 is "
-    "behind a firewall: open its port",
-    "member-moved.leader": "degraded: server 1 leads (term 2); 2 of 3 servers up, 1 not to be seen in the "
+    "handover": "degraded: server 1 is leader (term 3, since 13:19:21); 2/3 servers up; one more failure loses "
+    "quorum; server 10.77.0.2 is down: start it",
+    "unplugged-same-network": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses "
+    "quorum; server 10.77.0.2 is unreachable: check its host and its link",
+    "other-history": "degraded: server 1 is leader (term 2); 2/3 servers up; one more failure loses quorum; server 2 "
+    "is hung: check its process and its disk",
+    "firewall-reject": "degraded: server 10.77.0.1 is leader (term 2); 2/3 servers up; one more failure loses quorum; "
+    "server 2 is behind a firewall: open its port",
+    "member-moved.leader": "degraded: server 1 is leader (term 2); 2/3 servers up; 1 not visible in the "
     "capture; server 2 seems to have moved: restore the old address of server 2, or reconfigure the cluster with the "
     "new one",
-    "crash-loop": "degraded: server 1 leads since 07:46:48 (term 2); 3 of 3 servers up, 1 more may fail; server 2 is "
-    "in a restart loop: check its log",
-    "same-id": "degraded: server 2 leads (term 2); 3 of 3 servers up, 1 more may fail; two hosts run as server 1: "
-    "stop the copy, "
+    "crash-loop": "degraded: server 1 is leader (term 2, since 07:46:48); 3/3 servers up; can tolerate 1 failure; "
+    "server 2 is in a restart loop: check its log",
+    "same-id": "degraded: server 2 is leader (term 2); 3/3 servers up; can tolerate 1 failure; two hosts run as "
+    "server 1: stop the copy, "
     "probably the one on 10.77.0.4",
-    "tls-unplugged": "degraded: server 10.77.0.1 seems to lead; 2 of 3 servers up, none more may fail; server "
-    "10.77.0.2 is unreachable: check its host and its link (estimated: Raft is inside TLS)",
-    "snapshot-loop": "degraded: server 1 leads (term 2); 3 of 3 voters up, 1 not up to date, none more may fail; "
+    "tls-unplugged": "degraded: server 10.77.0.1 is probably leader; 2/3 servers up; one more failure loses quorum; "
+    "server 10.77.0.2 is unreachable: check its host and its link (estimated from encrypted traffic)",
+    "snapshot-loop": "degraded: server 1 is leader (term 2); 3/3 voters up, 1 lagging; one more failure loses quorum; "
     "server 2 is not up to date: check its disk, its log and the bandwidth to it",
     # Nobody leads
-    "four-voters": "no leader since 13:19:04: 2 of 4 servers up, 3 needed; start server 1 or 3",
-    "quorum-lost-known-voters": "no leader since 07:39:55: 1 of 3 voters up, 2 needed; start server 1 or 2",
-    "tls-two-of-three-down": "no leader since 13:24:01: 1 of 3 servers up, 2 needed; start server 10.77.0.1 or "
-    "10.77.0.3 (estimated: Raft is inside TLS)",
+    "four-voters": "no leader since 13:19:04: 2/4 servers up; quorum needs 3; start server 1 or 3",
+    "quorum-lost-known-voters": "no leader since 07:39:55: 1/3 voters up; quorum needs 2; start server 1 or 2",
+    "tls-two-of-three-down": "no leader since 13:24:01: 1/3 servers up; quorum needs 2; start server 10.77.0.1 or "
+    "10.77.0.3 (estimated from encrypted traffic)",
     # The capture does not show it
     "two-voters": "unknown: no leader is visible from this server, but the others may have one; "
     "server 1 is down: start it",
-    "cable-pulled": "unknown: server 3 leads, but only server 2 is seen to follow; capture on the leader "
-    "(server 3), or for 2 minutes if this capture is from there",
+    "cable-pulled": "unknown: server 3 is leader, but the capture shows only one follower (server 2); capture on the "
+    "leader (server 3), or for 2 minutes if this capture is from there",
     "member-moved.moved": "unknown: a voter reports a leader that is not in the capture; server 2 seems to "
     "have moved: restore the old address of server 2, or reconfigure the cluster with the new one",
 }
@@ -100,11 +102,15 @@ def test_one_line_says_how_the_cluster_is_and_what_to_do(name: str) -> None:
 @pytest.mark.parametrize(
     ("name", "begin", "said"),
     [
-        ("hung-follower", 5, "2 of 3 servers up, none more may fail; server 10.77.0.2 is hung"),
-        ("firewall-one-way", 8, "2 of 3 servers up, none more may fail; server 1 is cut off"),
-        ("handover", 7, "2 of 3 servers up, none more may fail; server 10.77.0.2 is down: start it"),
-        ("firewall-reject", 7, "2 of 3 servers up, none more may fail; server 2 is behind a firewall"),
-        ("dead-member-half-open", 10, "unknown: server 10.77.0.1 leads, but only server 10.77.0.3 is seen"),
+        ("hung-follower", 5, "2/3 servers up; one more failure loses quorum; server 10.77.0.2 is hung"),
+        ("firewall-one-way", 8, "2/3 servers up; one more failure loses quorum; server 1 is cut off"),
+        ("handover", 7, "2/3 servers up; one more failure loses quorum; server 10.77.0.2 is down: start it"),
+        ("firewall-reject", 7, "2/3 servers up; one more failure loses quorum; server 2 is behind a firewall"),
+        (
+            "dead-member-half-open",
+            10,
+            "unknown: server 10.77.0.1 is leader, but the capture shows only one follower (server 10.77.0.3)",
+        ),
     ],
 )
 def test_who_was_missing_before_the_capture_is_not_taken_to_be_there(name: str, begin: float, said: str) -> None:
@@ -115,7 +121,7 @@ def test_who_was_missing_before_the_capture_is_not_taken_to_be_there(name: str, 
 def test_who_reaches_nobody_is_missing_and_not_those_that_it_looks_for() -> None:
     """Server 1 was parted from the others from 6.9 s to 9.9 s after the first packet."""
     said = line("dq7-dqlite-1.18.6", 5.5, 9.5)
-    assert "server 10.77.77.3 leads (term 2); 2 of 3 servers up" in said
+    assert "server 10.77.77.3 is leader (term 2); 2/3 servers up" in said
     assert "; server 10.77.77.1 is cut off" in said
 
 
@@ -140,13 +146,13 @@ def test_report_agrees_that_nobody_leads_inside_tls() -> None:
     """Two of three servers were killed at 13:24:01.956 and 13:24:02.002."""
     said = run("report", str(SITUATIONS / "tls-two-of-three-down.pcap")).out
     assert " ".join(said.split()).startswith(
-        "No leader since 13:24:01; 1 of 3 servers up, 2 needed (estimated: Raft is inside TLS)."
+        "No leader since 13:24:01. 1/3 servers up; quorum needs 2 (estimated from encrypted traffic)."
     )
 
 
 def test_leader_that_was_replaced_does_not_lead_when_its_last_words_arrive() -> None:
     """They had lain in TCP's queue until its cable was put in again."""
-    assert "server 3 leads" in line("cable-pulled", 9.3, 13.3)
+    assert "server 3 is leader" in line("cable-pulled", 9.3, 13.3)
 
 
 @pytest.mark.parametrize(
@@ -191,7 +197,7 @@ def test_several_clusters_have_a_line_each_and_the_worst_one_counts() -> None:
     report = analyze(numbered(by_time([*one, *begun_at(other, one[0].time_ns)])))
     found = conditions(report)
     lines = list(health_lines(found, Clock(), names_in(report.clusters)))
-    assert [one.partition(" leads")[0] for one in lines] == [
+    assert [one.partition(" is leader")[0] for one in lines] == [
         "cluster 1: degraded: server 1",
         "cluster 2: healthy: server 1",
     ]
@@ -246,7 +252,7 @@ def test_port_that_is_known_to_be_rafts_proves_that_nobody_leads() -> None:
     done = run("health", "--port", "9000", file)
     assert (done.code, done.lines) == (
         11,
-        ["no leader: 1 of 3 servers up, 2 needed; start server 10.77.0.2 or 10.77.0.3"],
+        ["no leader: 1/3 servers up; quorum needs 2; start server 10.77.0.2 or 10.77.0.3"],
     )
 
 
@@ -257,9 +263,12 @@ def test_fewer_servers_than_there_should_be_are_not_all_of_them(tmp_path: Path) 
     assert run("health", str(file)).code == 12
     two = run("health", "--servers", "2", str(file))
     assert two.code == 0
-    assert two.out.endswith("; 2 of 2 servers up, none more may fail\n")
+    assert two.out.endswith("; 2/2 servers up; one more failure loses quorum\n")
     voters = run("health", "--servers", "2", str(SITUATIONS / "two-voters.pcap"))
-    assert (voters.code, voters.out) == (11, "no leader since 13:18:04: 1 of 2 servers up, 2 needed; start server 1\n")
+    assert (voters.code, voters.out) == (
+        11,
+        "no leader since 13:18:04: 1/2 servers up; quorum needs 2; start server 1\n",
+    )
     healthy = str(SITUATIONS / "commit-time-healthy.pcap")
     assert [run("health", "--servers", each, healthy).code for each in "34"] == [0, 12]
 

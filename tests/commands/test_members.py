@@ -53,7 +53,7 @@ def test_server_is_selected_by_its_name(members: str) -> None:
 def test_names_label_servers_in_live(members: str) -> None:
     with new_namespace(), live("-i", "lo", "--members", members) as process:
         send("lo", [packet.data for packet in read(CAPTURE)[:200]])
-        assert "alpha" in line_with(process, "leads")
+        assert "alpha" in line_with(process, "is leader")
 
 
 @pytest.mark.parametrize("command", ["report", "health", "events", "live"])

@@ -40,7 +40,7 @@ def test_only_outputs_are_written_over_unless_it_is_forced(kind: str, tmp_path: 
     path.write_text("three weeks of work")
     done = run(*OPTIONS[kind], str(path), FILE)
     assert (done.code, done.out) == (2, "")
-    assert f"{path} exists, and raft-dissect has not written it; --force writes over it" in done.err
+    assert f"{path} exists and was not created by raft-dissect; use --force to overwrite it" in done.err
     assert path.read_text() == "three weeks of work"
     assert run(*OPTIONS[kind], str(path), "--force", FILE).code == 0
     first = path.read_text()
@@ -69,7 +69,7 @@ def test_two_outputs_do_not_go_into_one_file(options: list[str], tmp_path: Path)
     command, first, _, second = options
     done = run(command, first, str(tmp_path / "x"), second, f"{tmp_path}/./x", FILE)
     assert (done.code, done.out) == (2, "")
-    assert "two outputs would go into one file" in done.err
+    assert "two outputs would be written to the same file" in done.err
     assert not [*tmp_path.iterdir()]
 
 
@@ -80,7 +80,7 @@ def test_what_cannot_be_written_whole_leaves_the_old_file(kind: str, tmp_path: P
     path.write_text("")
     done = by_shell(f"ulimit -f 4; raft-dissect {shlex.join(OPTIONS[kind])} $path {FILE}", path)
     assert done.returncode == 4
-    assert done.stderr.splitlines()[-1] == f"raft-dissect: the output cannot be written: {path}: File too large"
+    assert done.stderr.splitlines()[-1] == f"raft-dissect: cannot write output: {path}: File too large"
     assert (path.read_text(), os.listdir(tmp_path)) == ("", ["result"])
 
 

@@ -135,4 +135,4 @@ def test_an_interval_of_too_many_messages_is_cut_and_says_so(tmp_path: Path) -> 
     messages = sum(1 for _ in raft_dissect.messages(PCAPS / f"{name}.pcap"))
     ladder = ladder_of(name, "--ladder-from", "00:00", tmp_path=tmp_path)
     assert "2,000 messages from" in ladder
-    assert f"{messages - 2000} messages after them are left out" in ladder
+    assert f"{messages - 2000} later messages omitted" in ladder

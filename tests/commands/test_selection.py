@@ -146,7 +146,7 @@ def test_diagnostics_are_a_type_and_of_a_server_but_of_no_term() -> None:
     assert run("messages", "--json", "--type", "unfinished", "--term", "2", GAPS).records == []
 
 
-TIMES = "times from 2026-11-23T02:47:05.895006000Z to 2026-11-23T02:47:23.033699000Z"
+TIMES = "packets from 2026-11-23T02:47:05.895006000Z to 2026-11-23T02:47:23.033699000Z"
 NOTHING = {
     "servers 1, 2, 3": ["--server", "99"],
     "terms 2 to 5": ["--term", "77"],
@@ -161,7 +161,7 @@ NOTHING = {
 @pytest.mark.parametrize("there", NOTHING)
 def test_where_nothing_fits_it_is_said_what_there_is(there: str) -> None:
     """The servers' logs have 739 messages."""
-    said = f"raft-dissect: none of 739 messages is what was asked for; there are {there}\n"
+    said = f"raft-dissect: none of 739 messages matches the filters; the capture has {there}\n"
     assert run("messages", *NOTHING[there], FILE) == ("", said, 0)
     assert run("messages", "--json", *NOTHING[there], FILE) == ("", said, 0)
 
@@ -182,7 +182,7 @@ def test_ports_may_be_several_and_a_range() -> None:
         assert len(run("messages", "--json", *options, FILE).records) == found
     assert run("messages", "--port", "9002-9004", FILE).err == (
         "raft-dissect: no Raft traffic found on port 9002, 9003, 9004 in 1,462 packets; "
-        "without --port it is recognised by its content\n"
+        "omit --port to detect Raft by content\n"
     )
 
 
@@ -208,7 +208,7 @@ def test_the_report_of_a_time_has_what_happened_in_it() -> None:
     assert [(one["leader"], one["target"]) for one in cluster["transfers"]] == [(3, 1)]
     assert {one["sender"] for one in cluster["traffic"]} == {1, 2, 3}
     text = run("report", "--from", "02:47:10", "--to", "02:47:18", FILE).out
-    assert text.startswith("Server 1 leads since 02:47:10, in term 4; 3 of 3 voters up, 1 more may fail.\n")
+    assert text.startswith("Leader: server 1 (term 4, since 02:47:10). 3/3 voters up; can tolerate 1")
 
 
 def test_the_report_of_a_server_has_the_facts_about_it_and_how_the_cluster_is() -> None:
@@ -217,14 +217,14 @@ def test_the_report_of_a_server_has_the_facts_about_it_and_how_the_cluster_is() 
     assert facts["transfers"] == [one for one in all_facts["transfers"] if 2 in (one["leader"], one["target"])]
     assert facts["elections"] == [one for one in all_facts["elections"] if 2 in (one["candidate"], one["leader"])]
     assert run("report", "--server", "2", FILE).lines[0] == run("report", FILE).lines[0]
-    assert "no server is called 9; there are 1, 2, 3" in run("report", "--server", "9", FILE).err
+    assert "no server matches 9; the capture has servers 1, 2, 3" in run("report", "--server", "9", FILE).err
 
 
 def test_where_no_event_fits_it_is_said_what_there_is() -> None:
-    assert run("events", "--server", "9", FILE).err.endswith("no server is called 9; there are 1, 2, 3\n")
+    assert run("events", "--server", "9", FILE).err.endswith("no server matches 9; the capture has servers 1, 2, 3\n")
     done = run("events", "--from", "05:00", FILE)
     assert (done.out, done.code) == ("", 0)
-    assert done.err.endswith("there are times from 2026-11-23T02:47:05.895006000Z to 2026-11-23T02:47:23.033699000Z\n")
+    assert done.err.endswith("the capture covers 2026-11-23T02:47:05.895006000Z to 2026-11-23T02:47:23.033699000Z\n")
 
 
 def test_the_parts_of_a_capture_have_all_of_its_messages() -> None:
@@ -244,7 +244,7 @@ def test_the_parts_of_a_capture_have_all_of_its_messages() -> None:
 def test_a_time_without_packets_is_said(options: list[str]) -> None:
     done = run("report", *options, FILE)
     assert "0 packets" in done.out
-    assert "there is no packet between --from and --to; the capture begins at 2026-11-23T02:47:05.8950" in done.err
+    assert "no packets between --from and --to; the capture starts at 2026-11-23T02:47:05.8950" in done.err
 
 
 # Times

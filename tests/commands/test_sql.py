@@ -36,7 +36,7 @@ def test_a_line_says_who_asked_what_and_what_came_of_it(tmp_path: Path) -> None:
         'SELEC "secret"', 1, 'near "SELEC": syntax error'
     )
     head, *lines = run("sql", _capture(tmp_path, talk)).lines
-    assert head.split() == ["frame", "time", "client", "database", "tx", "took", "mostly", "result", "statement"]
+    assert " ".join(head.split()) == "frame time client database tx took longest wait result statement"
     assert [" ".join(line.split()) for line in lines] == [
         "5 22:13:20.005000 10.0.0.1:40000 ? - 1 ms 3 changed UPDATE t SET a = ? WHERE b = ?",
         "7 22:13:20.007000 10.0.0.1:40000 ? - 1 ms locked database is locked: INSERT INTO t VALUES (?)",
@@ -104,7 +104,7 @@ def test_statements_that_differ_in_their_values_are_one_group(tmp_path: Path) ->
         talk.execute(f"INSERT INTO t VALUES ({number}, 'name {number}')")
     path = _capture(tmp_path, talk.execute("COMMIT"))
     first, head, group, *_ = run("sql", "--top", path).lines
-    assert first == "6 statements, 6 ms in all"
+    assert first == "6 statements, 6 ms in total"
     assert head.split() == ["count", "total", "slowest", "rows", "changed", "statement"]
     assert group.split(None, 7) == ["5", "5", "ms", "1", "ms", "0", "5", "INSERT INTO t VALUES (?, ...)"]
     assert run("sql", "--top", "--limit", "1", path).lines[-1] == "  and 1 other; --limit 0 shows all"
@@ -150,17 +150,17 @@ def test_lines_are_in_the_order_of_the_requests() -> None:
 def test_it_says_why_there_is_nothing() -> None:
     outcome = run("sql", "s1-canon-0.9.0.pcap")
     assert (outcome.out, outcome.code) == ("", 0)
-    assert "no SQL of clients found in" in outcome.err
+    assert "no client SQL found in" in outcome.err
 
 
 def test_a_selection_that_matches_nothing_is_told_what_there_is() -> None:
     """As tshark lists it: tshark -r locked.pcap -q -z conv,tcp."""
     outcome = run("sql", "--server", "9", LOCKED)
     assert outcome.out == ""
-    assert "none of 26 statements is what was asked for" in outcome.err
-    assert "there are clients 10.77.0.254:40826, 10.77.0.254:40842; servers 10.77.0.1:9000" in outcome.err
+    assert "none of 26 statements matches the filters" in outcome.err
+    assert "the capture has clients 10.77.0.254:40826, 10.77.0.254:40842; servers 10.77.0.1:9000" in outcome.err
     late = run("sql", "--top", "--from", "23:00:00", LOCKED).err
-    assert "none of 26 statements is what was asked for; there are times from 2026-12-20T20:44:" in late
+    assert "none of 26 statements matches the filters; the capture has packets from 2026-12-20T20:44:" in late
 
 
 def test_missing_bytes_are_told(tmp_path: Path) -> None:
@@ -168,7 +168,7 @@ def test_missing_bytes_are_told(tmp_path: Path) -> None:
     del talk.frames[6]
     lines = run("sql", _capture(tmp_path, talk)).lines
     assert (
-        sum("bytes are missing, 10.0.0.1:40000 > 10.0.0.2:9001: statements may be, too" in line for line in lines) == 1
+        sum("bytes missing on 10.0.0.1:40000 > 10.0.0.2:9001; statements may be missing" in line for line in lines) == 1
     )
 
 

@@ -121,7 +121,7 @@ def test_without_tshark_a_key_log_is_an_error_that_says_how_to_install_it(comman
 def test_without_tshark_secrets_in_the_capture_are_named_in_one_line() -> None:
     done = run("report", f"{RUN}.dsb.pcapng", env=NOWHERE)
     assert done.code == 0
-    assert "Inside TLS" in done.out
+    assert "Encrypted traffic" in done.out
     assert "the capture holds secrets for 33 TLS connections" in one_line(done.err)
 
 
@@ -267,7 +267,7 @@ def test_a_capture_that_is_wrapped_is_read_without_a_word(wrapped: str) -> None:
 
 
 def test_without_tshark_it_is_named_wherever_nothing_was_found(wrapped: str) -> None:
-    said = "with tshark installed, --via-tshark reads what is inside NFLOG"
+    said = "install tshark and use --via-tshark to unwrap NFLOG"
     assert said in one_line(run("messages", wrapped, env=NOWHERE).err)
     assert said in " ".join(run("report", wrapped, env=NOWHERE).out.split())
     health = run("health", wrapped, env=NOWHERE)

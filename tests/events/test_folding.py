@@ -54,11 +54,13 @@ class Reader:
 def test_a_storm_is_told_in_full_at_first_and_then_in_counts() -> None:
     reader = Reader()
     reader.storm(3600)
-    assert reader.lines[0] == "12:00:00.000  server 1 leads term 1 (frame 1)"
-    counts = [line for line in reader.lines if "more in" in line]
+    assert reader.lines[0] == "12:00:00.000  server 1 is leader in term 1 (frame 1)"
+    counts = [line for line in reader.lines if "more events in" in line]
     assert len(reader.lines) - len(counts) == 4 * 20
-    assert counts[1] == "12:02:40.000  120 more in this minute: 60 leader, 60 leader_ended (frames 200 to 319)"
-    assert "1,200 more in these 10 minutes" in counts[-1]
+    assert (
+        counts[1] == "12:02:40.000  120 more events in the last minute: 60 leader, 60 leader_ended (frames 200 to 319)"
+    )
+    assert "1,200 more events in the last 10 minutes" in counts[-1]
     assert len(counts) == 10 + 4
 
 
@@ -70,9 +72,9 @@ def test_a_leader_that_is_lost_for_good_is_told_after_ten_seconds_and_so_is_the_
     reader.wait(309)
     assert reader.lines == []
     reader.wait(310)
-    assert reader.lines == ["12:05:00.000  server 2 no longer leads term 300: new leader (frame 600)"]
+    assert reader.lines == ["12:05:00.000  server 2 is no longer leader in term 300: new leader (frame 600)"]
     reader.event("leader", 320, 1, 301)
-    assert reader.lines[1:] == ["12:05:20.000  server 1 leads term 301 (frame 601)"]
+    assert reader.lines[1:] == ["12:05:20.000  server 1 is leader in term 301 (frame 601)"]
 
 
 def test_a_program_gets_every_event_of_a_storm_and_a_person_a_fifth_of_the_lines(tmp_path: Path) -> None:
@@ -82,14 +84,14 @@ def test_a_program_gets_every_event_of_a_storm_and_a_person_a_fifth_of_the_lines
     lines = run("events", str(capture)).lines
     assert [one["term"] for one in records if one["event"] == "leader"] == list(range(2, 302))
     assert len(lines) < len(records) / 5
-    counted = sum(int(line.split()[1].replace(",", "")) for line in lines if "more in this minute" in line)
-    assert counted + sum("more in this minute" not in line for line in lines) == len(records)
+    counted = sum(int(line.split()[1].replace(",", "")) for line in lines if "more events in the last minute" in line)
+    assert counted + sum("more events in the last minute" not in line for line in lines) == len(records)
 
 
 def test_the_full_screen_counts_repetitions_as_well() -> None:
     view = ScreenView()
     Loop(Dissection(storm(100).packets(), digest_data=True), [view]).run()
     texts = [event.text for event in view.picture.events]
-    assert sum(bool(re.match(r"server \d leads", text)) for text in texts) == 3 * 20
+    assert sum(bool(re.match(r"server \d is leader", text)) for text in texts) == 3 * 20
     assert sum("No leader for" in text for text in texts) == 20
-    assert "more in this minute" in texts[-1]
+    assert "more events in the last minute" in texts[-1]

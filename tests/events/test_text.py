@@ -32,14 +32,14 @@ def sentence(kind: str, fact: object) -> str:
 @pytest.mark.parametrize(
     ("kind", "fact", "expected"),
     [
-        ("follower_silent", SILENCE, "server 3 does not answer server 1 any more"),
-        ("follower_returned", SILENCE, "server 3 is heard again after 12 s"),
-        ("server_missing", ABSENCE, "server 3 is unreachable: its host acknowledges nothing"),
+        ("follower_silent", SILENCE, "server 3 stopped responding to server 1"),
+        ("follower_returned", SILENCE, "server 3 responds again after 12 s"),
+        ("server_missing", ABSENCE, "server 3 is unreachable: its host sends no TCP ACKs"),
         ("server_back", ABSENCE, "server 3 is back after 12 s"),
-        ("quorum_lost", VOTERS, "too few voters for a leader: 1 of 3 can be reached, 2 are needed"),
-        ("quorum_back", VOTERS._replace(up=2), "enough voters for a leader again: 2 of 3"),
-        ("connection_unanswered", PATH, "server 10.0.0.2 does not answer server 1, which tries to connect"),
-        ("configuration_rolled_back", CONFIGURATION, "the configuration at index 9 is rolled back: 4 voter"),
+        ("quorum_lost", VOTERS, "quorum lost: 1/3 voters reachable, 2 needed"),
+        ("quorum_back", VOTERS._replace(up=2), "quorum restored: 2/3 voters reachable"),
+        ("connection_unanswered", PATH, "connection attempt from server 1 to server 10.0.0.2 timed out"),
+        ("configuration_rolled_back", CONFIGURATION, "configuration at index 9 rolled back: voter 4"),
         (
             "address_changed",
             MOVED,
@@ -54,7 +54,7 @@ def test_an_event_is_told_in_a_sentence(kind: str, fact: object, expected: str) 
 
 def test_what_is_not_known_is_left_out_or_a_question_mark() -> None:
     unknown = SNAPSHOT._replace(last_index=None, bytes=None)
-    assert sentence("snapshot_begun", unknown) == "server 1 sends server 2 a snapshot up to index ?"
+    assert sentence("snapshot_begun", unknown) == "server 1 is sending a snapshot up to index ? to server 2"
 
 
 def test_text_from_outside_is_told_as_it_is_but_for_control_characters() -> None:

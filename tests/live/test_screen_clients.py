@@ -46,7 +46,7 @@ def test_what_takes_most_time_and_who_held_the_lock_fit_the_smallest_terminal() 
     async def what(view: Shown) -> None:
         lines = [" ".join(line.split()) for line in view.lines]
         assert len(lines) == 24
-        assert lines[1].startswith("-- 26 statements, 124 ms in all, 1 failed")
+        assert lines[1].startswith("-- 26 statements, 124 ms in total, 1 failed")
         assert re.fullmatch(r"21 107 ms .* 0 0 21 85 KiB INSERT INTO t VALUES \(\?\)", lines[3])
         assert "-- 1 statement found the database locked" in view.text
         assert "20:44:30 1 test.db 10.77.0.254:40826 15.3 ms INSERT INTO t VALUES (?)" in lines
@@ -124,10 +124,10 @@ def test_clusters_have_pages_of_their_own() -> None:
         await view.press("c")
         await asyncio.sleep(0.5)
         lost, locked = sorted((first, view.text), key=lambda text: "UPDATE t" in text)
-        assert re.search(r"-- cluster \d of 2: 3 statements, 569 ms in all, 1 failed", lost)
+        assert re.search(r"-- cluster \d of 2: 3 statements, 569 ms in total, 1 failed", lost)
         assert "CREATE TABLE t (name TEXT)" in lost
         assert "found the database locked" not in lost
-        assert re.search(r"-- cluster \d of 2: 26 statements, 124 ms in all, 1 failed", locked)
+        assert re.search(r"-- cluster \d of 2: 26 statements, 124 ms in total, 1 failed", locked)
         assert "(name TEXT)" not in locked
         assert "left out" not in first + view.text
 

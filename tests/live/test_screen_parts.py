@@ -174,7 +174,7 @@ def test_rejections_in_a_row_are_one_event() -> None:
     told = [event for event in view.picture.events if event.kind == "rejection"]
     assert sum(event.times for event in told) == captures.truth("s4-64k-canon-0.18.1")["n_rejections_received"]
     assert len(told) < 5
-    assert f"{told[-1].times}x server 1 rejected entries of server 3" in told[-1].told
+    assert f"{told[-1].times}x server 1 rejected entries from server 3" in told[-1].told
 
 
 @pytest.mark.parametrize(
@@ -186,7 +186,7 @@ def test_a_filter_that_means_nothing_is_told(text: str, wrong: str) -> None:
 
 
 def test_a_filter_by_server_takes_whole_names() -> None:
-    event = EventLine(1, 0, "leader", "", "server 12 leads term 3", None, Place(0, 1))
+    event = EventLine(1, 0, "leader", "", "server 12 is leader in term 3", None, Place(0, 1))
     assert not understand("server=1").event(event)
     assert understand("server=12 term=3 type=lead").event(event)
     assert not understand("term=13").event(event)

@@ -80,7 +80,7 @@ def test_each_cluster_has_all_sections_and_the_navigation_reaches_them(browser: 
 
 
 def test_headings_say_which_cluster_and_stand_in_its_part(browser: Browser) -> None:
-    assert texts(browser, "h1") == ["What happened in 2 Raft clusters"]
+    assert texts(browser, "h1") == ["Report on 2 Raft clusters"]
     for number in (1, 2):
         headings = texts(browser, f"#cluster-{number} h2")
         assert headings[0] == f"Cluster {number} of 2"
@@ -123,7 +123,7 @@ def test_of_many_messages_each_ladder_counts_its_own(tmp_path: Path) -> None:
     assert sent.total() > 2000
     for number, port in ((1, 9001), (2, 9101)):
         ladder = page.read_text().partition(f'<section id="cluster-{number}-ladder">')[2].partition("</section>")[0]
-        counts = re.findall(r"([\d,]+) messages (?:from|after them)", ladder)
+        counts = re.findall(r"([\d,]+) (?:messages from|later messages)", ladder)
         assert len(counts) == 2
         assert sum(int(count.replace(",", "")) for count in counts) == sent[port]
 
@@ -148,8 +148,8 @@ def test_a_server_that_was_down_is_not_seen_although_its_namesake_goes_on(browse
 def test_who_led_at_a_time_is_said_of_each_cluster(capture: Path) -> None:
     """As the servers logged it: server 1 of the first one in term 6, server 3 of the second one in term 2."""
     told = " ".join(" ".join(run("report", "--at", "02:21:30", str(capture)).lines).split())
-    assert told.startswith("At 02:21:30.000 (cluster 1) 1 led, in term 6: from 02:21:29.536")
-    assert "; (cluster 2) 3 led, in term 2: from" in told
+    assert told.startswith("Leader at 02:21:30.000: (cluster 1) server 1 (term 6), from 02:21:29.536")
+    assert "; (cluster 2) server 3 (term 2), from" in told
     (record,) = run("report", "--json", "--at", "02:21:30", str(capture)).records
     assert [(one["leader"], one["term"]) for one in record["clusters"]] == [(1, 6), (3, 2)]
 

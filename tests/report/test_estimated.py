@@ -64,13 +64,13 @@ def test_vantage_is_the_server_at_which_the_capture_was_taken() -> None:
 def test_server_option_selects_from_an_encrypted_cluster() -> None:
     found = report("--name", "10.77.0.3=gamma", "--server", "gamma", TWO_DOWN)
     assert [absence["server"] for absence in found["estimated"][0]["absences"]] == ["10.77.0.3"]
-    assert "there are 10.77.0.1, 10.77.0.2, 10.77.0.3" in run("report", "--server", "10.9.9.9", TWO_DOWN).err
+    assert "has servers 10.77.0.1, 10.77.0.2, 10.77.0.3" in run("report", "--server", "10.9.9.9", TWO_DOWN).err
 
 
 @pytest.mark.parametrize("command", ["report", "health"])
 def test_names_replace_the_hosts_of_an_encrypted_cluster(command: str) -> None:
     text = run(command, "--name", "10.77.0.1:9443=alpha", "--name", "10.77.0.2=beta", UNPLUGGED).out
-    assert "erver alpha seems to lead" in text
+    assert "server alpha" in text.splitlines()[0]
     assert "erver beta" in text
     assert "10.77.0.1" not in text
 
@@ -80,7 +80,7 @@ def test_member_list_names_the_servers_of_an_encrypted_cluster(tmp_path: Path) -
     line = "node{0},https://10.77.0.{0}:9443,database,x86_64,default,,ONLINE,Fully operational\n"
     members.write_text("".join(map(line.format, (1, 2, 3))))
     text = run("report", "--members", str(members), UNPLUGGED).out
-    assert text.startswith("Server node1 seems to lead; 2 of 3 voters up")
+    assert text.startswith("Probable leader: server node1. 2/3 voters up")
     assert text.partition("\nMissing servers\n")[2].splitlines()[1].split()[0] == "node2"
 
 

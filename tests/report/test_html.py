@@ -418,7 +418,7 @@ def test_many_events_stay_readable_and_small(browser: Browser, tmp_path: Path) -
     marks = sorted(browser.boxes("svg.timeline use, svg.timeline .crowd"), key=lambda box: box.top)
     assert overlapping(marks) == []
     caption = browser.run("return document.querySelector('#timeline figcaption').innerText")
-    assert re.search(r"[\d,]{6} events would overlap at this scale and were put together", caption)
+    assert re.search(r"[\d,]{6} overlapping events are grouped", caption)
     counted = sum(int(box.text) for box in browser.boxes("svg.timeline g:not(.lane) > a > .count, .row .count"))
     assert counted == 5000  # all gaps
 
@@ -552,7 +552,7 @@ def test_a_page_shows_times_that_are_all_zero(tmp_path: Path) -> None:
         None, None, (), place(0), place(1),
     )  # fmt: skip
     facts = cluster(servers=(server(1), server(2)), replication=(at_once,))
-    assert "Time to commit" in write(tmp_path / "page.html", report(facts, 1)).read_text()
+    assert "Commit latency" in write(tmp_path / "page.html", report(facts, 1)).read_text()
 
 
 # The ladder
@@ -587,7 +587,7 @@ def test_arrows_go_from_the_line_of_the_sender_to_that_of_the_receiver(browser: 
     for (begin, end), (sender, receiver) in zip(ends, expected, strict=True):
         assert begin == pytest.approx(sender, abs=1.5)
         assert end == pytest.approx(receiver, abs=1.5)
-    assert "7 messages after them are left out" in browser.run("return document.querySelector('#ladder').innerText")
+    assert "7 later messages omitted" in browser.run("return document.querySelector('#ladder').innerText")
 
 
 @pytest.mark.parametrize("name", [*CAPTURES, "s8-reorder10-canon-0.18.1"] if EVERY else [PARTITIONS])

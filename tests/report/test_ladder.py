@@ -100,12 +100,12 @@ def test_a_heartbeat_that_says_something_new_is_shown(tmp_path: Path) -> None:
     assert said == [
         "AppendEntries term 2, prev 1/2",
         "AppendEntriesResult term 2, ok, last 1",
-        "... 2 heartbeats and answers",
+        "... 2 heartbeats and responses",
         "AppendEntries term 2, prev 2/2",
         "AppendEntriesResult term 2, ok, last 2",
         "AppendEntries term 3, prev 2/2",
         "AppendEntriesResult term 3, ok, last 2",
-        "... 2 heartbeats and answers",
+        "... 2 heartbeats and responses",
         "AppendEntriesResult term 3, rejected 2, last 2",
     ]
 
@@ -115,7 +115,7 @@ def test_a_ladder_that_is_too_long_begins_where_most_is_to_be_seen() -> None:
     done = run("ladder", "--limit", "20", FILE)
     assert "02:47:18" in done.lines[1]
     assert "RequestVote term 5" in done.out
-    assert "--from 0 begins it with the capture" in done.err
+    assert "use --from 0 to start at the beginning" in done.err
     assert "RequestVote term 5" in run("ladder", "--limit", "4", FILE).out
     assert run("ladder", "--limit", "0", FILE).lines[1].split()[0] == "13"
 
@@ -142,7 +142,7 @@ def test_no_raft_and_nothing_that_fits_are_said_in_one_line() -> None:
         assert "no Raft traffic found" in done.err
         done = run("ladder", *options, "--term", "77", FILE)
         assert (done.out, done.code) == ("", 0)
-        assert "none of 739 messages is what was asked for" in done.err
+        assert "none of 739 messages matches the filters" in done.err
 
 
 @pytest.mark.parametrize("wrong", [["--limit", "-1"], ["--limit", "many"], ["--from", "tomorrow"]])

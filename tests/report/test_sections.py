@@ -49,7 +49,7 @@ def test_a_lag_that_is_not_known_is_not_called_0() -> None:
 def test_a_server_that_moved_is_shown_with_both_addresses() -> None:
     moved = AddressChange(3, "10.0.0.3:9001", "db3:9001", 9, made.at(1, 40), made.at(1, 40))
     facts = FACTS._replace(address_changes=(moved,))
-    assert text("Addresses that changed", facts)[1:] == ["3", "10.0.0.3:9001", "db3:9001", "9", "40"]
+    assert text("Address changes", facts)[1:] == ["3", "10.0.0.3:9001", "db3:9001", "9", "40"]
     assert page(facts)["addresses"][1][1:5] == ["3", "10.0.0.3:9001", "db3:9001", "9"]
     assert "addresses" not in page()
 

@@ -76,7 +76,7 @@ def test_findings_come_first_with_what_to_do_and_where_to_look() -> None:
 
 
 def test_nothing_to_say_is_one_line() -> None:
-    assert text()[2] == "Nothing went wrong that packets could show."
+    assert text()[2] == "No problems found in the capture."
 
 
 def test_the_first_line_says_who_leads_and_how_many_more_may_fail() -> None:
@@ -84,18 +84,20 @@ def test_the_first_line_says_who_leads_and_how_many_more_may_fail() -> None:
     servers = tuple(SERVERS[0]._replace(name=id_) for id_ in (1, 2, 3))
     facts = NOTHING._replace(servers=servers, leaders=reigns, end=at(10))
     gone = Absence(3, "gone", at(4), at(4), None)
-    assert status_of(facts) == "Server 1 leads since before 00:00:00, in term 2; 3 of 3 servers up, 1 more may fail."
+    assert (
+        status_of(facts)
+        == "Leader: server 1 (term 2, elected before 00:00:00). 3/3 servers up; can tolerate 1 failure."
+    )
     silent = (*servers[:2], servers[2]._replace(last_seen=at(3)))
     assert status_of(facts._replace(servers=silent, absences=(gone,))).endswith(
-        "2 of 3 servers up, none more may fail."
+        "2/3 servers up; one more failure loses quorum."
     )
     both = gone, gone._replace(server=2)
     nobody = facts._replace(leaders=(), leaderless=(Leaderless(at(2), at(10)),), absences=both)
-    assert status_of(nobody) == "No leader since 00:00:02; 1 of 3 servers up, 2 needed."
+    assert status_of(nobody) == "No leader since 00:00:02. 1/3 servers up; quorum needs 2."
     elsewhere = facts._replace(leaders=(), leader_unknown=(LeaderUnknown(at(2), at(10), "voter_has_leader"),))
     assert status_of(elsewhere) == (
-        "The capture does not show whether anybody leads: a voter says that it has a leader; "
-        "3 of 3 servers up, 2 needed."
+        "Leader unknown: a voter follows a leader that is not in the capture. 3/3 servers up; quorum needs 2."
     )
 
 
@@ -103,7 +105,7 @@ def test_a_terminal_gets_one_screen_and_the_way_to_the_rest() -> None:
     report = Report(CAPTURE, (NOTHING,), tuple(FINDING._replace(text=f"Finding {number}.") for number in range(9)))
     lines = list(report_text(report, Clock(), Style(), 80, full=False))
     assert len(lines) <= 24
-    assert any("more; --full has them" in line for line in lines)
+    assert any("more; --full lists them" in line for line in lines)
     assert lines[-1].startswith("--full shows")
 
 
@@ -144,7 +146,7 @@ def test_a_long_id_is_replaced_anywhere_in_a_sentence() -> None:
 def test_many_findings_are_counted() -> None:
     lines = text(findings=tuple(FINDING._replace(text=f"Finding {number}.") for number in range(30)))
     assert sum("Finding " in line for line in lines) == 12
-    assert "  and 18 more; --json and --csv have them all" in lines
+    assert "  and 18 more; --json and --csv list all" in lines
 
 
 def test_findings_of_each_severity_have_a_colour() -> None:
@@ -165,8 +167,8 @@ def test_an_election_says_who_was_asked_and_answered_what() -> None:
     row, *note = section(text(NOTHING._replace(elections=(ELECTION,))), "Elections")[1:]
     assert words(row) == ["00:00:02.000", "3", "7", "vote", "no", "heartbeats", "1", "of", "2", "won", "40"]
     assert " ".join(map(str.strip, note)) == (
-        "asked 1 2; granted by 1; refused by 2 (log is behind); 1.25 s after the last message of leader 1, which sent "
-        "3 segments again"
+        "requested from 1, 2; granted by 1; refused by 2 (log is behind); 1.25 s after the last message from leader 1 "
+        "(3 retransmissions)"
     )
 
 
@@ -182,13 +184,16 @@ def test_votes_that_are_told_with_their_election_are_no_rejections_of_their_own(
 def test_silence_of_voters_is_told() -> None:
     silent = ELECTION._replace(granted=(), refused=(), unread=(1,), leader=None, silent_seconds=None, outcome="unknown")
     notes = section(text(NOTHING._replace(elections=(silent,))), "Elections")[2:]
-    assert " ".join(map(str.strip, notes)) == "asked 1 2; no answer from 2; the answer of 1 was not captured whole"
+    assert (
+        " ".join(map(str.strip, notes))
+        == "requested from 1, 2; no response from 2; response from 1 only partly captured"
+    )
 
 
 def test_times_without_a_leader_have_a_cause_and_an_end() -> None:
     interval = Leaderless(at(3, 30), at(4.5, 44), "connection_lost", "elected", 2)
-    (row,) = section(text(NOTHING._replace(leaderless=(interval,))), "Without a leader")[1:]
-    assert row.split() == ["00:00:03.000", "1.5", "s", "connections", "closed", "2", "an", "election", "30"]
+    (row,) = section(text(NOTHING._replace(leaderless=(interval,))), "Leaderless periods")[1:]
+    assert row.split() == ["00:00:03.000", "1.5", "s", "connections", "closed", "2", "election", "30"]
 
 
 # Replication
@@ -236,7 +241,7 @@ def test_data_that_was_not_captured_is_not_told_as_none() -> None:
 def test_heartbeats_show_how_regular_they_are() -> None:
     spread = Spread(499, 0.098, 0.1, 0.102, 0.25, 2.5)
     row = section(text(NOTHING._replace(replication=(REPLICATION._replace(heartbeat_seconds=spread),))), "Heartbeats")
-    assert words(row[0]) == ["who", "sent", "empty", "p50", "p95", "p99", "longest", "frame"]
+    assert words(row[0]) == ["link", "sent", "empty", "p50", "p95", "p99", "max", "frame"]
     assert words(row[1]) == ["1", ">", "2", "500", "400", "100", "ms", "102", "ms", "250", "ms", "2.5", "s", "5"]
 
 
@@ -310,14 +315,14 @@ def test_sparklines_are_ascii_where_the_output_cannot_have_blocks() -> None:
 
 
 def test_answer_times_stand_beside_those_of_stores_and_commits() -> None:
-    row = section(text(NOTHING._replace(replication=(REPLICATION,))), "Answer times")[1]
+    row = section(text(NOTHING._replace(replication=(REPLICATION,))), "Latency")[1]
     times = ["12", "ms", "250", "ms", "2", "ms", "14", "ms", "250", "ms", "15", "ms"]
     assert words(row) == ["1", ">", "2", "498", "2", *times]
 
 
 def test_commits_that_only_the_next_heartbeat_shows_took_less_than_until_then() -> None:
     late = REPLICATION._replace(commit_seconds=None, commit_at_most_seconds=milliseconds(182, 190))
-    row = section(text(NOTHING._replace(replication=(late,))), "Answer times")[1]
+    row = section(text(NOTHING._replace(replication=(late,))), "Latency")[1]
     assert words(row)[-3:] == ["<", "182", "ms"]
 
 
@@ -327,7 +332,7 @@ def test_repairs_of_logs_are_told() -> None:
     rows = section(lines, "Catch-ups")[1:]
     assert words(rows[0])[1:] == ["1", ">", "2", "7", "13", "104", "88", "snapshot", "750", "ms", "60"]
     assert "not seen" in rows[1]
-    (row,) = section(lines, "Entries given up")[1:]
+    (row,) = section(lines, "Log truncations")[1:]
     assert words(row)[1:] == ["1", ">", "2", "7", "107-118", "12", "80"]
 
 
@@ -338,9 +343,9 @@ def test_paths_with_trouble_are_shown_of_many() -> None:
     assert words(few[1])[3:] == ["3", "1", "-", "2", "-", "10", "5%", "-", "400", "us", "9", "ms", "7"]
     many = section(text(NOTHING._replace(paths=(PATH, *[calm] * 9))), "TCP connections")
     assert sum(" > " in line for line in many) == 1
-    assert "  and 9 without trouble" in many
+    assert "  and 9 without errors" in many
     calmest = section(text(NOTHING._replace(paths=(calm,) * 10)), "TCP connections")
-    assert "  all 10 without trouble" in calmest
+    assert "  all 10 without errors" in calmest
 
 
 # Widths
@@ -403,7 +408,7 @@ def test_the_leader_of_a_time_is_the_one_whose_servers_logged_it() -> None:
             found = json.loads(run("report", "--json", "--at", time, file).out)
             assert (found["term"], found["leader"]) == expected
     line = run("report", "--at", leaders[1]["from"], file).out
-    assert "1 led, in term 3: from " in line
+    assert "server 1 (term 3), from " in line
     assert f"(frame {leaders[1]['frame']})" in line.replace("\n  ", " ")
 
 
@@ -416,14 +421,14 @@ def test_a_leader_that_is_cut_off_does_not_lead_beside_its_successor() -> None:
 def test_a_time_without_a_leader_names_the_ones_around_it() -> None:
     """The leader of term 2 is cut off at 02:41:38; the next one speaks in term 5."""
     out = " ".join(run("report", "--at", "02:41:38.9", "s3-cowsql-0.22.1.pcap").out.split())
-    assert "no leader was heard of; the last one was 1, in term 2, until " in out
-    assert "the next one was 1, in term 5, from " in out
+    assert "none seen; previous leader: server 1 (term 2), until " in out
+    assert "next leader: server 1 (term 5), from " in out
     assert json.loads(run("report", "--json", "--at", "02:41:38.9", "s3-cowsql-0.22.1.pcap").out)["leader"] is None
 
 
 def test_a_time_outside_the_capture_is_said_to_be_that() -> None:
     done = run("report", "--at", "2020-01-01T00:00", "s3-cowsql-0.22.1.pcap")
-    assert "nothing was captured: the capture is from 2026-11-23 02:41:34 UTC" in " ".join(done.out.split())
+    assert "unknown, the capture covers only 2026-11-23 02:41:34 UTC" in " ".join(done.out.split())
     assert done.code == 0
 
 

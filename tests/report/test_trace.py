@@ -133,8 +133,8 @@ def test_lag_repairs_and_restarts_are_on_the_timeline() -> None:
     counters = [(event["name"], event["ts"], event["args"]) for event in events if event["ph"] == "C"]
     assert ("lag 1 > 2", 11_000_000, {"entries": 800}) in counters
     assert [event["dur"] for event in events if event["name"] == "catch-up 1 > 2"] == [750_000]
-    assert [event["args"]["frame"] for event in events if event["name"] == "started anew"] == [66]
-    assert [event["args"]["first_index"] for event in events if event["name"] == "gives up 12 entries"] == [107]
+    assert [event["args"]["frame"] for event in events if event["name"] == "restarted"] == [66]
+    assert [event["args"]["first_index"] for event in events if event["name"] == "truncates 12 entries"] == [107]
 
 
 def test_a_trace_is_written_beside_the_report(tmp_path: Path) -> None:

@@ -112,19 +112,19 @@ class _Trial(NamedTuple):
         leader = cluster.wait_for_leader() if isinstance(cluster, _Containers) else cluster.leader(1)
         assert leader is not None
         follower, victim = (host for host in _HOSTS if host != leader)
-        found, leads = "3 members in .*; reading its process and its packets", f"{self.server(leader)} leads"
+        found, leads = "3 members in .*; reading its process and its packets", f"{self.server(leader)} is leader"
         ask = rf"on {re.escape(cluster.network.ip(leader))}\b"
         results = [
-            self.check("healthy, at the leader", leader, 0, found, f"healthy: {leads}", "3 of 3 voters up"),
+            self.check("healthy, at the leader", leader, 0, found, f"healthy: {leads}", "3/3 voters up"),
             self.check("healthy, at a follower", follower, 12, found, leads, ask),
             self.check("live, at the leader", leader, 0, found, f"healthy: {leads}", live=True),
         ]
         if not isinstance(cluster, _Containers):  # entering a namespace needs CAP_SYS_ADMIN, which also allows BPF
-            estimated = "reading only its packets", f"healthy: {self.server(leader)} seems to lead"
+            estimated = "reading only its packets", f"healthy: {self.server(leader)} is probably leader"
             results.append(self.check("without bpf, at the leader", leader, 0, *estimated, before=_WITHOUT_BPF))
         cluster.kill(victim)
         time.sleep(_DOWN_SECONDS)
-        degraded = f"degraded: {leads}", "2 of 3 voters up", f"{self.server(victim)} is down"
+        degraded = f"degraded: {leads}", "2/3 voters up", f"{self.server(victim)} is down"
         results.append(self.check("member already down, at the leader", leader, 10, found, *degraded))
         return all(results)
 

@@ -38,7 +38,7 @@ def test_health_finds_the_leader_in_another_network_namespace(cluster: DqliteClu
     (found,) = done.stderr.splitlines()
     assert f"(PID {cluster.servers[1].pid}), port 9000, interface eth0 in its network namespace" in found
     assert found.endswith("reading its process and its packets")
-    assert (done.returncode, done.stdout.split(" leads")[0]) == (0, "healthy: server 10.77.0.1")
+    assert (done.returncode, done.stdout.split(" is leader")[0]) == (0, "healthy: server 10.77.0.1")
 
 
 def test_health_at_a_follower_names_the_leaders_host(cluster: DqliteCluster) -> None:
@@ -51,7 +51,7 @@ def test_live_falls_back_to_packets_and_says_why(cluster: DqliteCluster) -> None
     without_bpf = ["setpriv", "--bounding-set=-bpf,-perfmon,-sys_admin"]
     done = run_seeing(cluster, [1], "live", "--for", "2", host=1, before=without_bpf)
     assert "reading only its packets (no permission to follow processes" in done.stderr
-    assert "10.77.0.1 leads term" in done.stdout
+    assert "10.77.0.1 is leader in term" in done.stdout
 
 
 def test_several_servers_or_none_is_a_usage_error_with_a_suggestion(cluster: DqliteCluster) -> None:

@@ -23,10 +23,12 @@ def test_script_that_restarts_a_member_waits_until_it_is_back() -> None:
         with health("--wait", "60") as waiting, health() as asking:
             said, _ = asking.communicate()
             assert asking.returncode == 10
-            assert f"degraded: server 10.77.0.{leader} leads" in said
-            assert f"2 of 3 servers up, none more may fail; server 10.77.0.{restarted} is down: start it" in said
+            assert f"degraded: server 10.77.0.{leader} is leader" in said
+            assert (
+                f"2/3 servers up; one more failure loses quorum; server 10.77.0.{restarted} is down: start it" in said
+            )
             assert waiting.poll() is None
             cluster.restart(restarted)
             said, _ = waiting.communicate()
             assert waiting.returncode == 0
-            assert "3 of 3 servers up, 1 more may fail" in said
+            assert "3/3 servers up; can tolerate 1 failure" in said

@@ -64,7 +64,7 @@ def test_one_line_says_what_is_missing_and_what_works_without_it(before: Sequenc
     (line,) = done.stderr.splitlines()
     assert done.returncode == 4
     assert missing in line
-    assert "`raft-dissect report` estimates who leads" in line
+    assert "`raft-dissect report` estimates the leader" in line
 
 
 @needs_root

@@ -169,11 +169,11 @@ def test_every_figure_is_marked_as_an_estimate() -> None:
     assert facts["heartbeat"]["estimate"] is True
     assert all(each["estimate"] for name in ("servers", "leaders", "bursts", "silences") for each in facts[name])
     text = run("report", f"{RUN}.pcap").out
-    inside = text[text.index("Inside TLS") :]
-    titles = [line for line in inside.splitlines() if line.startswith("Inside TLS:")]
+    inside = text[text.index("Encrypted traffic") :]
+    titles = [line for line in inside.splitlines() if line.startswith("Encrypted traffic:")]
     assert len(titles) == 4
-    assert all("by estimate" in title for title in titles)
-    assert "a heartbeat every ~100 ms" in inside
+    assert all("estimated" in title for title in titles)
+    assert "heartbeat interval: ~100 ms" in inside
 
 
 def test_with_the_secrets_nothing_is_estimated() -> None:

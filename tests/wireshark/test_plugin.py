@@ -78,9 +78,9 @@ def test_an_older_one_of_ours_is_replaced_and_removed(tmp_path: Path) -> None:
 def test_a_file_that_is_not_ours_is_left_alone(tmp_path: Path) -> None:
     theirs = tmp_path / "craft.lua"
     theirs.write_text("-- a script about boats\n")
-    with pytest.raises(wireshark.ForeignScriptError, match="not ours: move it away"):
+    with pytest.raises(wireshark.ForeignScriptError, match="not created by raft-dissect; move it away"):
         wireshark.install(stand_in(tmp_path))
-    with pytest.raises(wireshark.ForeignScriptError, match="not ours"):
+    with pytest.raises(wireshark.ForeignScriptError, match="was not removed"):
         wireshark.remove(stand_in(tmp_path))
     assert theirs.read_text() == "-- a script about boats\n"
 
@@ -117,7 +117,7 @@ def test_a_tshark_that_is_missing_too_old_or_another_program_is_said(tmp_path: P
         wireshark.install(str(tmp_path / "tshark"))
     with pytest.raises(wireshark.TsharkTooOldError, match=r"version 3\.6\.2; 4\.0 or later"):
         wireshark.install(program(tmp_path, "TShark (Wireshark) 3.6.2 (Git v3.6.2 packaged as 3.6.2-2)"))
-    with pytest.raises(wireshark.TsharkMissingError, match="does not say its version"):
+    with pytest.raises(wireshark.TsharkMissingError, match="does not report a version"):
         wireshark.install(program(tmp_path, "hello"))
     with pytest.raises(wireshark.TsharkMissingError, match="without Lua"):
         wireshark.plugin_folder(program(tmp_path, "TShark (Wireshark) 4.2.0\nTemp: /tmp"))

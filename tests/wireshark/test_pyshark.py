@@ -220,7 +220,7 @@ def test_what_tshark_does_not_know_is_an_error(options: dict[str, Any], said: st
 
 def test_what_would_lose_messages_or_be_ignored_is_refused(tmp_path: Path) -> None:
     for name in ("use_json", "use_ek", "include_raw", "only_summaries", "eventloop", "tshark_path", "capture_filter"):
-        with pytest.raises(ValueError, match=f"{name} is not taken: "):
+        with pytest.raises(ValueError, match=f"{name} is not supported: "):
             count(SMALL, **{name: True})
     with pytest.raises(ValueError, match="1 to 65535"):
         wireshark.file_capture(SMALL, ports=[0])
@@ -240,7 +240,7 @@ def test_a_tshark_that_is_missing_or_too_old_is_said(tmp_path: Path) -> None:
 
 def test_a_tshark_that_loads_no_scripts_is_said_and_is_no_empty_capture(tmp_path: Path) -> None:
     path = program(tmp_path, "TShark (Wireshark) 4.2.0 (Git v4.2.0)\nPersonal Lua Plugins: /nowhere")
-    with pytest.raises(wireshark.NotLoadedError, match=r"Lua scripts switched off|no scripts for root") as error:
+    with pytest.raises(wireshark.NotLoadedError, match=r"Lua scripts disabled|disabled for root") as error:
         wireshark.file_capture(SMALL, tshark=path)
     message_of(error)
 
@@ -252,7 +252,7 @@ def test_a_tshark_that_dies_is_not_taken_for_one_without_scripts(tmp_path: Path)
         '*) echo "TShark (Wireshark) 4.2.0 (Git v4.2.0)" ;;\nesac\n'
     )
     path.chmod(0o755)
-    with pytest.raises(wireshark.NotLoadedError, match="it ended with -9") as error:
+    with pytest.raises(wireshark.NotLoadedError, match="exited with code -9") as error:
         wireshark.file_capture(SMALL, tshark=str(path))
     message_of(error)
 

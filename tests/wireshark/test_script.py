@@ -69,4 +69,4 @@ def test_a_temporary_folder_that_others_can_write_is_refused(home: Path) -> None
     wireshark.path().parent.parent.chmod(0o777)
     found = run("wireshark", "path")
     assert (found.out, found.code) == ("", 4)
-    assert "others can write there" in found.err
+    assert "writable by other users" in found.err

@@ -36,9 +36,9 @@ _INSERTED = re.compile(r"\b(INTO \S+) ?\([^()]{4,}\)", re.IGNORECASE)
 _SLOW_SECONDS = 0.02
 """What takes less is not slow, whatever part of the time it is."""
 _LONGEST = {
-    "execution": "SQLite, or for what was executed before it",
-    "lock": "the write lock, on average",
-    "followers": "followers: for their disks, or the way to them",
+    "execution": "SQLite's execution, or statements queued before it",
+    "lock": "the write lock",
+    "followers": "the followers' disks or the network",
     "leader": "the leader's own disk",
 }
 _MAX_SHOWN = 2000
@@ -72,7 +72,7 @@ class StatementLines:
         self._fitted = lru_cache(maxsize=256)(_fitted_and_cut)  # clients repeat their statements
 
     def head(self) -> str:
-        titles = self._line.format("frame", "time", "client", "database", "tx", "took", "mostly", "result")
+        titles = self._line.format("frame", "time", "client", "database", "tx", "took", "longest wait", "result")
         return self._style.paint(cut(f"{titles}statement", self._width), "dim")
 
     def line(self, statement: Statement) -> str:
@@ -93,7 +93,7 @@ class StatementLines:
 
     def gap(self, gap: ClientGap) -> str:
         amount = "" if gap.size is None else f"{gap.size:,} "
-        text = f"{amount}bytes are missing, {gap.stream.source} > {gap.stream.destination}: statements may be, too"
+        text = f"{amount}bytes missing on {gap.stream.source} > {gap.stream.destination}; statements may be missing"
         form = _START if self._roomy else _NARROW_START
         start = form.format(self._frame(gap.place), self._clock.time(gap.place.time_ns, 6 if self._roomy else 3))
         left = None if self._width is None else max(self._width - len(start) - 1, 0)
@@ -137,7 +137,7 @@ class StatementLines:
         holder, ended = statement.locked_by, statement.ended
         if holder is None or ended is None:
             return ""
-        by = "by" if holder.is_certain else "perhaps by"
+        by = "by" if holder.is_certain else "possibly by"
         return f"{by} {self._client(holder.stream)} for {duration(holder.seconds(ended))}"
 
 
@@ -197,7 +197,7 @@ def _result(statement: Statement) -> str:
     if statement.failure is not None:
         return "locked" if statement.failure.is_busy else "failed"
     if statement.outcome == "unanswered":
-        return "no answer"
+        return "no reply"
     if statement.outcome == "interrupted":
         return "stopped"
     if statement.rows is not None:
@@ -227,10 +227,12 @@ def _who_locked(groups: Groups, names: ServerNames) -> Iterator[str]:
     conflict, holder = max(held, key=lambda one: one[0].times)
     who = _client(names, holder.stream.source)
     until = holder.until
-    wrote = "was still writing at the end" if until is None else f"wrote for {duration(holder.seconds(until))}"
+    wrote = (
+        "still held the lock at the end" if until is None else f"held the lock for {duration(holder.seconds(until))}"
+    )
     others = sum(conflict.times for conflict, _ in held) - conflict.times
-    perhaps = "" if holder.is_certain else ", perhaps"
-    more = f"; {counted(others, 'other')} by others" if others else ""
+    perhaps = "" if holder.is_certain else ", possibly"
+    more = f"; other clients blocked {others:,} more" if others else ""
     found = f"{counted(conflict.times, 'statement')} found the database locked{perhaps} by {who}"
     yield f"{found}, which {wrote}: {holder.sql}{more}"
 
@@ -240,7 +242,7 @@ def _longest_transaction(groups: Groups, names: ServerNames) -> Iterator[str]:
     if longest is not None and longest.seconds is not None:
         who = _client(names, longest.stream.source)
         yield (
-            f"The longest transaction was open for {duration(longest.seconds)}: tx {longest.number} of {who}, "
+            f"The longest transaction was open for {duration(longest.seconds)}: tx {longest.number} from {who}, "
             f"{counted(longest.statements, 'statement')}"
         )
 
@@ -252,14 +254,14 @@ def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Ite
     seconds = {**waits._asdict(), "execution": max(waits.execution - lock_wait_seconds, 0.0), "lock": lock_wait_seconds}
     parts = (
         *((f"{duration(lock_wait_seconds)} waiting for the write lock",) if lock_wait_seconds else ()),
-        f"{duration(seconds['execution'])} until the leader sent them",
-        f"{duration(waits.followers)} for followers to store them",
-        f"{duration(waits.leader)} for the leader",
+        f"{duration(seconds['execution'])} executing",
+        f"{duration(waits.followers)} replicating to followers",
+        f"{duration(waits.leader)} committing on the leader",
     )
-    yield f"{counted(changes, 'change')} took {duration(sum(waits))}: {', '.join(parts)}"
+    yield f"{counted(changes, 'write')} took {duration(sum(waits))}: {', '.join(parts)}"
     longest = max(seconds, key=seconds.__getitem__)
     if seconds[longest] > sum(waits) / 2 and seconds[longest] / changes >= _SLOW_SECONDS:
-        yield f"Each waits {duration(seconds[longest] / changes)} for {_LONGEST[longest]}"
+        yield f"On average, a write waits {duration(seconds[longest] / changes)} for {_LONGEST[longest]}"
 
 
 def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | None) -> list[str]:
@@ -268,7 +270,7 @@ def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | No
     lines = [in_all(total, sum(group.seconds for group in groups), failures)]
     lines += group_table(groups, limit or None, style, width)
     if any(group.slowest_seconds > group.seconds for group in groups):
-        lines.append("  total: with the share of its COMMIT for each change; slowest: by itself")
+        lines.append("  total: includes each write's share of its COMMIT; slowest: the statement alone")
     if 0 < limit < len(groups):
         lines.append(f"  and {counted(len(groups) - limit, 'other')}; --limit 0 shows all")
     return lines + _error_table(groups, limit or None, style, width)
@@ -288,7 +290,7 @@ def _error_table(groups: Sequence[Group], limit: int | None, style: Style, width
 def in_all(count: int, seconds: float, failures: int) -> str:
     """What all statements add up to."""
     failed = f", {failures:,} failed" if failures else ""
-    return f"{counted(count, 'statement')}, {duration(seconds)} in all{failed}"
+    return f"{counted(count, 'statement')}, {duration(seconds)} in total{failed}"
 
 
 def group_table(groups: Sequence[Group], limit: int | None, style: Style, width: int | None) -> list[str]:
@@ -321,5 +323,5 @@ def group_table(groups: Sequence[Group], limit: int | None, style: Style, width:
 def text_of(group: Group) -> str:
     """What the statements of a group have in common, or why that is not said."""
     if group.is_rest:
-        return "(what took little time, or was prepared before the capture)"
+        return "(other statements: fast, or prepared before the capture)"
     return group.sql if group.sql is not None else _UNKNOWN

@@ -51,6 +51,7 @@ class Sentences:
             "addresses": lambda addresses: " ".join(filter(is_place, addresses)),
             "bytes": size,
             "entries": lambda count: counted(count, "entry"),
+            "name": names.short,
             "refused": self._refusals,
             "rejections": lambda count: counted(count, "rejection"),
             "seconds": duration,
@@ -82,7 +83,10 @@ class Sentences:
         return f"server {self._names.short(name)}"
 
     def _members(self, servers: Iterable[ConfigurationServer]) -> str:
-        return ", ".join(f"{self._names.short(server.id)} {server.role_name}" for server in servers)
+        by_role: dict[str | int, list[str]] = {}
+        for server in servers:
+            by_role.setdefault(server.role_name, []).append(self._names.short(server.id))
+        return words.roles(by_role)
 
     def _refusals(self, refusals: Iterable[Refusal]) -> str:
         reasons = {refusal.voter: refusal.reason for refusal in refusals}

@@ -71,12 +71,12 @@ class EventText:
 
     def repetitions(self, found: Repetitions) -> str:
         """How many more events there were, and of which kinds."""
-        when = "this minute" if found.minutes == 1 else f"these {found.minutes} minutes"
+        when = "the last minute" if found.minutes == 1 else f"the last {found.minutes} minutes"
         most = found.kinds.most_common(_MOST_KINDS)
         others = found.kinds.total() - sum(times for _, times in most)
         kinds = [f"{times:,} {kind}" for kind, times in most] + [f"{others:,} others"] * bool(others)
         frames = f"frames {self._page.frame(found.first)} to {self._page.frame(found.last)}"
-        return f"{found.kinds.total():,} more in {when}: {', '.join(kinds)} ({frames})"
+        return f"{found.kinds.total():,} more events in {when}: {', '.join(kinds)} ({frames})"
 
     def sentence(self, event: ClusterEvent) -> str:
         """What happened, in which cluster if there are several, and the frame that proves it."""

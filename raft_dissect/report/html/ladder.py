@@ -74,19 +74,15 @@ class MessageLadder:
         ladder, time = self._ladder, self._context.time
         yield (
             f"{counted(len(ladder.sightings), 'message')} from {time(ladder.first_ns, 6)} "
-            f"to {time(ladder.last_ns, 6)}, in the order of the capture; every arrow stands at the packet "
-            "that completed its message."
+            f"to {time(ladder.last_ns, 6)}, in capture order. Each arrow is drawn at the last packet of its message."
         )
         if not ladder.asked_for:
-            yield (
-                "These are the most telling seconds of the capture; "
-                "--ladder-from TIME and --ladder-to TIME choose others."
-            )
+            yield "This is the most eventful interval. Select another with --ladder-from TIME and --ladder-to TIME."
         if self._together:
-            what = "heartbeats and answers" if ladder.asked_for else "entries, heartbeats and answers"
-            yield f"{self._together:,} of them are {what} that go on undisturbed, and are drawn together."
+            what = "heartbeats and responses" if ladder.asked_for else "AppendEntries and responses"
+            yield f"{self._together:,} routine {what} are collapsed."
         if ladder.left_out:
-            yield f"{counted(ladder.left_out, 'message')} after them are left out: choose a shorter time to see them."
+            yield f"{counted(ladder.left_out, 'later message')} omitted. Choose a shorter interval to see them."
 
     def _lifelines(self, height: float) -> Element:
         heads = element("g", class_="heads")
@@ -136,7 +132,7 @@ class MessageLadder:
     def _quiet(self, run: Sequence[Sighting], y: float) -> Element:
         last = run[-1].place
         text = (
-            f"{counted(len(run), 'message')} of {'heartbeats' if self._ladder.asked_for else 'replication'} "
+            f"{len(run):,} {'heartbeat' if self._ladder.asked_for else 'replication'} messages "
             f"until {self._context.time(last, 6)}, frame {last.frame}"
         )
         left, right = min(self._x.values()), max(self._x.values())

@@ -130,7 +130,7 @@ def lanes(
                 back_ns = last_ns if absence.ended is None else absence.ended.time_ns
                 _cut_out(intervals, absence.begun.time_ns, back_ns)
         name = context.server(server.name)
-        text = f"server {name} was seen to send {'encrypted records' if facts.estimated else 'messages'}"
+        text = f"server {name} sent {'encrypted records' if facts.estimated else 'messages'}"
         made[server.name].seen.extend(Stretch(first, last, text, None) for first, last in intervals)
     _add_terms(made, facts, context)
     _add_elections(made, facts, context)
@@ -201,7 +201,7 @@ def _election(context: Context, election: Election) -> str:
     granted = "?" if election.unread else str(len(election.granted))
     return (
         f"{round_} of server {context.server(election.candidate)} for term {election.term}: {election.outcome}, "
-        f"{granted} of {len(election.requests)} votes granted; because of: {ELECTION_CAUSES[election.cause]}"
+        f"{granted} of {len(election.requests)} votes granted; cause: {ELECTION_CAUSES[election.cause]}"
     )
 
 

@@ -35,8 +35,8 @@ if TYPE_CHECKING:
 _MOST_EVIDENCE = 12
 """Frames of one finding."""
 _ESTIMATE = (
-    "No Raft message could be read: roles are estimated from the sizes and times of TLS records, and faults from TCP, "
-    "ARP and ICMP."
+    "The Raft messages are encrypted. Roles are estimated from the sizes and timing of TLS records, and faults from "
+    "TCP, ARP and ICMP."
 )
 
 
@@ -139,7 +139,7 @@ class _Page:
             name = element("h2", f"Cluster {cluster.number} of {len(parts)}", class_="cluster")
             main.append(element("section", name, self._tiles(cluster.facts), *content, id=f"cluster-{cluster.number}"))
         main.append(element("section", element("h2", "Capture"), *self._capture(self._report.capture), id="capture"))
-        main.append(element("section", element("h2", "What is missing in the capture"), *gaps, id="missing"))
+        main.append(element("section", element("h2", "Missing data"), *gaps, id="missing"))
         yield main
         yield raw("script", SCRIPT)
 
@@ -148,7 +148,7 @@ class _Page:
     def _title(self) -> Iterator[Element]:
         capture, context = self._report.capture, self._context
         number = len(self._clusters)
-        yield element("h1", f"What happened in {f'{number} Raft clusters' if number > 1 else 'the Raft cluster'}")
+        yield element("h1", f"Report on {number} Raft clusters" if number > 1 else "Raft cluster report")
         files = ", ".join(capture.files) if len(capture.files) <= 4 else f"{len(capture.files)} files"
         lead = f"{files or 'a capture'}: {counted(capture.packets, 'packet')}, {size(capture.bytes)}"
         if capture.first_ns is not None and capture.last_ns is not None:
@@ -161,7 +161,7 @@ class _Page:
             yield element("p", which + status(cluster.facts, condition, cluster.context), class_="status")
         if not self._report.clusters:
             others = other_connections(capture.other_streams, capture.tls_ports)
-            clear = " in clear" if capture.tls_ports else ""
+            clear = " in plaintext" if capture.tls_ports else ""
             yield element("p", f"No Raft traffic was found{clear}{others}{about_wrappers(capture.wrappers)}.")
         if len(self._clusters) == 1:
             yield self._tiles(self._clusters[0].facts)
@@ -189,7 +189,7 @@ class _Page:
             items = (element("li", element("a", text, href=f"#{key}")) for key, text in targets)
             return element("ul", *items)
 
-        begin, end = ("findings", "Findings"), (("capture", "Capture"), ("missing", "Missing"))
+        begin, end = ("findings", "Findings"), (("capture", "Capture"), ("missing", "Missing data"))
         own = [
             [(cluster.context.id(section.key), section.title) for section in sections]
             for cluster, sections in zip(self._clusters, parts, strict=True)
@@ -243,9 +243,9 @@ class _Page:
         )
         timeline = Timeline(facts, findings, diagnostics, presence, context, scale)
         caption = (
-            f"Times of day are {context.clock.day(first)[20:] or 'local'}. "
+            f"Time zone: {context.clock.day(first)[20:] or 'local'}. "
             f"{_ESTIMATE if facts.estimated else 'Votes are drawn at the time of the request.'} "
-            "Hover over an item for details and its frame; click it for its row below."
+            "Hover over an item for details, or click it to jump to its table row."
         )
         yield TablePart(
             "timeline", "Timeline (estimated)" if facts.estimated else "Timeline", [timeline.figure([caption])]
@@ -261,29 +261,29 @@ class _Page:
         ladder, context = watched.ladder, cluster.context
         if ladder.sightings:
             names = [server.name for server in cluster.facts.servers]
-            yield TablePart("ladder", "Messages one by one", [MessageLadder(ladder, names, context).figure()])
+            yield TablePart("ladder", "Message ladder", [MessageLadder(ladder, names, context).figure()])
         elif ladder.asked_for:
             interval = f"from {context.time(ladder.first_ns)} to {context.time(ladder.last_ns)}"
-            text = f"There is no message {interval}."
+            text = f"No messages {interval}."
             if ladder.left_out:
-                text = f"{counted(ladder.left_out, 'message')} {interval} are left out: choose a shorter time."
-            yield TablePart("ladder", "Messages one by one", [element("p", text)])
+                text = f"{counted(ladder.left_out, 'message')} {interval} are omitted. Choose a shorter interval."
+            yield TablePart("ladder", "Message ladder", [element("p", text)])
 
     # The capture
 
     def _capture(self, facts: CaptureFacts) -> Iterator[Element]:
         rows = [(f"{number}", file) for number, file in enumerate(facts.files, start=1)]
         if len(rows) > 1:
-            yield table(("#number", "file"), rows, "Files of the capture")
+            yield table(("#number", "file"), rows, "Capture files")
         numbers = [
             ("packets", f"{facts.packets:,}"),
             ("bytes", f"{facts.bytes:,}"),
             ("Raft connections", f"{facts.raft_streams:,}"),
             ("messages", f"{facts.messages:,}"),
             *((f"other connections: {kind.replace('_', ' ')}", f"{n:,}") for kind, n in facts.other_streams.items()),
-            *((f"packets passed over: {SKIPPED.get(kind, kind)}", f"{n:,}") for kind, n in facts.skipped.items()),
+            *((f"skipped packets: {SKIPPED.get(kind, kind)}", f"{n:,}") for kind, n in facts.skipped.items()),
         ]
-        yield table(("what", "#number"), numbers, "Facts about the capture")
+        yield table(("item", "#count"), numbers, "Capture statistics")
 
 
 def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
@@ -292,7 +292,7 @@ def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     return [
         _tile(len(facts.servers), "server"),
         (f"{min(terms)} to {max(terms)}" if terms and min(terms) < max(terms) else str(*terms[:1]) or NOTHING, "terms"),
-        _tile(len(facts.leaders), "leadership"),
+        _tile(len(facts.leaders), "leader term"),
         _leaderless_tile(facts),
         _tile(votes, "election", f", and {counted(len(facts.elections) - votes, 'pre-vote')}"),
         _tile(len(facts.rejections), "rejection"),
@@ -304,9 +304,9 @@ def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
 def _estimated_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     return [
         _tile(len(facts.servers), "server", " seen"),
-        _tile(len(facts.leaders), "leadership", " (estimated)"),
+        _tile(len(facts.leaders), "leader term", " (estimated)"),
         *([_leaderless_tile(facts)] if facts.leaderless else []),
-        _tile(len({absence.server for absence in facts.absences}), "server", " missing at some time"),
+        _tile(len({absence.server for absence in facts.absences}), "server", " with outages"),
         _tile(len(facts.link_faults), "link fault"),
     ]
 

@@ -8,7 +8,7 @@ from raft_dissect.report.html.markup import WIDTH, append, element, figure
 from raft_dissect.report.html.scale import LogScale, rounded_up
 from raft_dissect.report.html.timeline import LEFT, RIGHT, time_axis
 from raft_dissect.report.rates import leading_seconds, per_second, rate
-from raft_dissect.util.units import duration, size
+from raft_dissect.util.units import counted, duration, size
 
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
@@ -36,22 +36,22 @@ def plots(facts: ClusterFacts, context: Context, scale: TimeScale) -> Iterator[E
     sending = [fact for fact in facts.replication if fact.requests]
     pairs = sending[:_MOST_PAIRS]
     if len(sending) > _MOST_PAIRS:
-        text = f"Of {len(sending)} pairs of leader and follower the first {_MOST_PAIRS} are drawn; the table has more."
+        text = f"Only the first {_MOST_PAIRS} of {len(sending)} leader-follower pairs are plotted."
         yield element("p", text, class_="note")
     if any(fact.lag for fact in pairs):
         yield _lag(pairs, [server.name for server in facts.servers], context, scale)
     answers = [(fact, fact.ack_seconds, fact.network_seconds) for fact in pairs]
-    text = "From a request to its answer, as the capture saw it; the diamond is the share of the network."
-    yield from _spreads("latency", "Time to acknowledge", text, answers, context)
+    text = "Response time of AppendEntries at the capture point. The diamond marks the network round-trip time."
+    yield from _spreads("latency", "Acknowledgement latency", text, answers, context)
     stores = [(fact, fact.store_seconds, fact.network_seconds) for fact in pairs]
-    text = "The same of requests with new entries alone, which a follower stores before it answers."
-    yield from _spreads("store", "Time to store entries", text, stores, context)
+    text = "Response time of AppendEntries that carry new entries. It includes the follower's disk write."
+    yield from _spreads("store", "Persistence latency", text, stores, context)
     commits = [(fact, fact.commit_seconds, None) for fact in pairs]
-    text = "From the first time that an entry was sent until it was committed, within 20 %."
-    yield from _spreads("commit", "Time to commit", text, commits, context)
+    text = "Time from when an entry is first sent until it is committed, accurate to 20 %."
+    yield from _spreads("commit", "Commit latency", text, commits, context)
     heartbeats = [(fact, fact.heartbeat_seconds, None) for fact in pairs]
-    text = "From one AppendEntries message to a follower to the next one."
-    yield from _spreads("heartbeat", "Time between AppendEntries messages", text, heartbeats, context)
+    text = "Time between consecutive AppendEntries messages to one follower."
+    yield from _spreads("heartbeat", "Heartbeat interval", text, heartbeats, context)
     if any(fact.bytes for fact in pairs):
         yield _throughput([fact for fact in pairs if fact.bytes], facts.leaders, context)
 
@@ -83,10 +83,10 @@ def _lag(
         bottom = _AXIS + number * (_LAG + _LAG_GAP) + _LAG
         drawn.append(_lag_row(follower, sorted(lags, key=lambda lag: lag.place), bottom, most, context, scale))
     captions = (
-        "Entries that each follower was behind what its leader had sent to anybody, at most, in each interval of the "
-        "capture; all rows have the same height for the same number.",
+        "Maximum lag per interval: entries that the leader had sent to any follower, but that this one had not "
+        "acknowledged. All rows use the same scale.",
     )
-    return _figure("lag", "Lag of the followers", drawn, height, captions, context)
+    return _figure("lag", "Follower lag", drawn, height, captions, context)
 
 
 def _lag_row(
@@ -114,7 +114,7 @@ def _lag_row(
         if not lag.entries:
             continue
         amount = "" if lag.bytes is None else f", {size(lag.bytes)}"
-        words = f"{context.time(lag.place)} server {name} lacks {lag.entries:,} of the entries that were sent{amount}"
+        words = f"{context.time(lag.place)} server {name} is {counted(lag.entries, 'entry')} behind{amount}"
         title = element("title", context.described(words, lag.place))
         dot = element("circle", cx=scale(lag.place.time_ns), cy=y(lag.entries), r=2.2, class_="lag-dot")
         append(group, [context.link(lag.place, title, dot)])
@@ -152,7 +152,7 @@ def _spreads(
     drawn = [_log_axis(scale, height)]
     for number, (fact, spread, mark) in enumerate(known):
         drawn.append(_spread_row(fact, spread, mark, _AXIS + (number + 0.5) * _ROW, scale, context))
-    legend = "The line goes from the shortest to the longest, the bar from the median (p50) to p95, the tick is p99."
+    legend = "Line: minimum to maximum. Bar: p50 to p95. Tick: p99."
     yield _figure(key, name, drawn, height, (text, legend), context)
 
 
@@ -197,12 +197,12 @@ def _throughput(pairs: Sequence[ReplicationFact], leaders: Sequence[Leadership],
     drawn = [element("line", x1=LEFT, x2=LEFT, y1=0, y2=height, class_="base")]
     for number, (fact, time, data) in enumerate(zip(pairs, seconds, rates, strict=True)):
         y = 6 + (number + 0.5) * _ROW
-        words = f"{size(fact.bytes)} in all"
+        words = f"{size(fact.bytes)} in total"
         if data is not None:
             words = f"{size(round(data))}/s, {rate(per_second(fact.entries, time))} entries/s; {words}"
         bar = element("rect", x=LEFT, y=y - 7, width=max(room * (data or 0.0), 1), height=14, class_="bar")
         drawn.append(_row(fact, words, y, (bar, element("text", words, x=_TEXT - 40, y=y + 4, class_="tick")), context))
-    text = "Data of entries per second that the leader led, from its first request to the follower to the last one."
+    text = "Entry data sent per second as leader, between the first and the last request to the follower."
     return _figure("throughput", "Throughput", drawn, height, (text,), context)
 
 

@@ -76,10 +76,10 @@ class Tables:
         sections = sorted(shown.items(), key=lambda item: TOPICS.index(item[1].topic))
         filled = [(key, section, *self._rows(section)) for key, section in sections]  # rows take frames before notes do
         for key, section, rows, more in filled:
-            title = section.html_title or section.title
+            title = section.title
             content = [table([head for _, head, _ in section.columns if head], rows, title)] if rows else []
             if more:
-                note = f"and {more:,} more; the JSON report (report --json) has them all"
+                note = f"and {more:,} more; report --json lists all"
                 content.append(element("p", note, class_="note"))
             if rows and section.html_note:
                 content.append(element("p", section.html_note, class_="note"))
@@ -104,9 +104,9 @@ class Tables:
         context = self._context
         for fact in self._facts.unseen_leaders[:_MOST_NOTES]:
             text = (
-                f"Server {context.server(fact.leader)} led term {fact.term}: followers answered it from "
-                f"{context.time(fact.first)} to {context.time(fact.last)}; its own messages are not in the capture: "
-                "frame "
+                f"Server {context.server(fact.leader)} was leader in term {fact.term}, but its messages are not in "
+                f"the capture. Followers responded to it from {context.time(fact.first)} to "
+                f"{context.time(fact.last)}, first in frame "
             )
             yield [text, context.frame(fact.first)]
 
@@ -114,29 +114,30 @@ class Tables:
         context = self._context
         for fact in self._facts.leader_unknown[:_MOST_NOTES]:
             yield [
-                f"The capture does not show whether anybody led from {context.time(fact.first)} for "
+                f"The leader is unknown from {context.time(fact.first)} for "
                 f"{context.between(fact.first, fact.last)}: {LEADER_UNKNOWN[fact.cause]}."
             ]
 
     def _releases(self) -> Iterator[list[Child]]:
         for releases, servers in self._facts.releases.items():
             names = [self._context.server(server) for server in servers]
-            who = f"Server {names[0]} writes" if len(names) == 1 else f"Servers {', '.join(names)} write"
-            yield [f"{who} like {releases.replace(', ', ' or ')}."]
+            yield [
+                f"Wire format of server{'s' * (len(names) > 1)} {', '.join(names)}: {releases.replace(', ', ' or ')}."
+            ]
 
 
 def missing(facts: CaptureFacts, context: Context) -> Iterator[Element]:
     """What keeps the report from being complete."""
     sentences = []
     if facts.partial:
-        sentences.append(f"{counted(facts.partial, 'message')} only in part in the capture")
+        sentences.append(f"{counted(facts.partial, 'message')} only partly captured")
     if facts.cut_packets:
-        sentences.append(f"{counted(facts.cut_packets, 'packet')} cut by the snaplen: capture with -s 0 for all of it")
-    sentences += [f"{count:,} of kind {kind}" for kind, count in facts.diagnosed.items()]
+        sentences.append(f"{counted(facts.cut_packets, 'packet')} truncated by the snaplen; use tcpdump -s 0")
+    sentences += [f"{counted(count, 'diagnostic')} of kind {kind}" for kind, count in facts.diagnosed.items()]
     if sentences:
         yield element("ul", *(element("li", sentence) for sentence in sentences))
     else:
-        yield element("p", "Nothing: no gap, no packet that was cut, no message in part.")
+        yield element("p", "None: the capture has no gaps, truncated packets or partial messages.")
     rows: list[_Row] = [
         (
             context.time(diagnostic.place),
@@ -149,8 +150,6 @@ def missing(facts: CaptureFacts, context: Context) -> Iterator[Element]:
         for diagnostic in facts.diagnostics
     ]
     if rows:
-        yield table(
-            ("time", "what", "connection", "#size", "in words", "#frame"), rows, "What is missing in the capture"
-        )
+        yield table(("time", "kind", "connection", "#size", "detail", "#frame"), rows, "Missing data")
     if len(rows) > _MOST_ROWS:
         yield element("p", f"and {len(rows) - _MOST_ROWS:,} more", class_="note")

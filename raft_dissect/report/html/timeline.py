@@ -60,27 +60,27 @@ _MARKS: dict[str, tuple[str, str]] = {
     "granted": ("vote or pre-vote granted", "M-5 0L-1.5 4L5-4"),
     "refused": ("vote or pre-vote refused", "M-4-4L4 4M4-4L-4 4"),
     "transfer": ("leadership transfer", "M-6-2.5H0V-6L6 0L0 6V2.5H-6Z"),
-    "restart": ("started anew", "M3.5-4A5 5 0 1 0 5 1M5-6V-2.5H1.5"),
+    "restart": ("restart", "M3.5-4A5 5 0 1 0 5 1M5-6V-2.5H1.5"),
     "rejected": ("entries or snapshot rejected", "M-5-5H5V5H-5ZM-5-5L5 5"),
-    "truncated": ("gave up entries", "M-6 0H6M-2-5V5M2-5V5"),
+    "truncated": ("log truncated", "M-6 0H6M-2-5V5M2-5V5"),
     "configuration": ("configuration seen", "M0-6L6 0L0 6L-6 0Z"),
-    "gap": ("missing in the capture", "M-6 0H-2M2 0H6M-3.5-5L-.5 5M.5-5L3.5 5"),
+    "gap": ("gap in the capture", "M-6 0H-2M2 0H6M-3.5-5L-.5 5M.5-5L3.5 5"),
 }
 """What each kind means, and its shape: around its middle, 12 pixels wide, and filled or a line as its style says."""
 _STRETCHES: dict[str, str] = {
     "leader": "leader",
     "candidate": "candidate",
     "seen": "follower",
-    "unseen": "not seen: sends nothing",
+    "unseen": "silent",
     "leaderless": "no leader",
-    "snapshot": "receives a snapshot",
+    "snapshot": "receiving a snapshot",
     "absent": "server missing",
     "fault": "link fault",
     "incident": "finding",
 }
 _ESTIMATED_STRETCHES = _STRETCHES | {
     "leader": "leader (estimated)",
-    "seen": "takes part (estimated)",
+    "seen": "active (estimated)",
     "unseen": "not seen in this capture",
     "leaderless": "no leader (estimated)",
 }
@@ -166,13 +166,13 @@ class Timeline:
         parts = list(self._parts())
         description = (
             f"One lane for each of {counted(len(self._lanes), 'server')}, from {self._context.time(self._x.first_ns)} "
-            f"to {self._context.time(self._x.last_ns)}. The tables below say the same in words."
+            f"to {self._context.time(self._x.last_ns)}. The tables below list the same events."
         )
         if self._together:
-            text = f"{self._together:,} events would overlap at this scale and were put together"
-            paler = ", and what is paler was not so all of the time" if self._paler else ""
-            captions = [*captions, f"{text}: a number says how many{paler}."]
-        title, context = "Timeline of the cluster", self._context
+            text = f"{self._together:,} overlapping events are grouped"
+            paler = " A pale bar is a state that held for only part of that time." if self._paler else ""
+            captions = [*captions, f"{text}, with their count.{paler}"]
+        title, context = "Cluster timeline", self._context
         return figure("timeline", title, parts, self._y, (self._legend(), *captions), context, description)
 
     def _parts(self) -> Iterator[Element]:
@@ -200,7 +200,7 @@ class Timeline:
             marks = []
             for fact in self._facts.configurations:
                 change = f", {fact.change}" if fact.change else ""
-                text = f"configuration of index {fact.conf_index}{change}: {counted(len(fact.servers), 'server')}"
+                text = f"configuration at index {fact.conf_index}{change}: {counted(len(fact.servers), 'server')}"
                 marks.append(Mark("configuration", text, fact.place))
             append(group, self._marks(marks, self._y + _ROW / 2))
             yield group
@@ -230,7 +230,7 @@ class Timeline:
             text = "; ".join(stretch.text for stretch in bar.stretches[:3])
             if len(bar.stretches) > 1:
                 self._together += len(bar.stretches)
-                text = f"{len(bar.stretches):,} times without a leader: {text}"
+                text = f"{len(bar.stretches):,} leaderless periods: {text}"
             title = element("title", self._context.described(text, bar.stretches[0].place))
             rect = element("rect", x=bar.left, y=_AXIS, width=width, height=height, fill_opacity=self._share(bar))
             hatch = element("rect", x=bar.left, y=_AXIS, width=width, height=height, class_="hatch")

@@ -105,7 +105,7 @@ def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
 def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int | None) -> Iterator[str]:
     """The findings, the first ones of them if there is only `room` for so many lines."""
     if not findings:
-        yield "Nothing went wrong that packets could show."
+        yield "No problems found in the capture."
         return
     yield page.style.paint("Findings", "bold")
     shown = 0
@@ -117,7 +117,7 @@ def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int 
         shown += 1
         room = None if room is None else room - len(lines)
     if len(findings) > shown:
-        where = "--json and --csv have them all" if room is None else "--full has them"
+        where = "--json and --csv list all" if room is None else "--full lists them"
         yield f"  and {len(findings) - shown:,} more; {where}"
     if command := explain_command(findings):
         yield from wrapped(f"Troubleshooting: {command}", page.width)
@@ -164,28 +164,28 @@ def _capture(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
     if facts.raft_streams:
         yield f"{counted(facts.raft_streams, 'Raft connection')}, {counted(facts.messages, 'message')}{also}"
     else:
-        yield f"No Raft traffic found{' in clear' if facts.tls_ports else ''}{also}."
+        yield f"No Raft traffic found{' in plaintext' if facts.tls_ports else ''}{also}."
     if facts.other_streams.get("dqlite_client"):
-        yield "`raft-dissect sql` says what clients asked, and what they waited for"
+        yield "`raft-dissect sql` shows the clients' statements and their latency"
     yield from _missing(facts, clock)
 
 
 def _missing(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
     """What keeps the report from being complete."""
     if facts.unread_beside_raft:
-        count = counted(facts.unread_beside_raft, "connection")
-        yield f"{count} with TLS to the same ports could not be decrypted: what was said there is missing in all this"
+        count = counted(facts.unread_beside_raft, "TLS connection")
+        yield f"{count} to the same ports could not be decrypted, so the report is incomplete"
     if facts.partial:
-        yield f"{counted(facts.partial, 'message')} only in part in the capture"
+        yield f"{counted(facts.partial, 'message')} only partly captured"
     if facts.cut_packets:
-        yield f"{counted(facts.cut_packets, 'packet')} cut by the snaplen: capture with -s 0 for all of it"
+        yield f"{counted(facts.cut_packets, 'packet')} truncated by the snaplen; use tcpdump -s 0"
     if facts.skipped:
         reasons = ", ".join(f"{count:,} {SKIPPED.get(reason, reason)}" for reason, count in facts.skipped.items())
-        yield f"passed over, as they hold no TCP: {reasons}{about_wrappers(facts.wrappers)}"
+        yield f"skipped non-TCP packets: {reasons}{about_wrappers(facts.wrappers)}"
     for diagnostic in facts.diagnostics[:_MAX_DIAGNOSTICS]:
         where = f" on {diagnostic.stream.source} > {diagnostic.stream.destination}" if diagnostic.stream else ""
         amount = f" {size(diagnostic.size)}:" if diagnostic.size is not None and diagnostic.kind != "dropped" else ""
         yield f"{diagnostic.kind} at {clock.time(diagnostic.place.time_ns, 3)}{where}:{amount} {diagnostic.detail}"
     more = sum(facts.diagnosed.values()) - min(len(facts.diagnostics), _MAX_DIAGNOSTICS)
     if more > 0:
-        yield f"and {counted(more, 'more such place')}; --json lists the first {MAX_DIAGNOSTICS:,}"
+        yield f"and {counted(more, 'more diagnostic')}; --json lists the first {MAX_DIAGNOSTICS:,}"

@@ -168,7 +168,7 @@ def ladder_text(
     if ladder.folded:
         yield style.paint(cut(_beside(drawing.poles(), _heartbeats(ladder.folded)), width), "dim")
     if ladder.more:
-        more = f"and {counted(ladder.more, 'more message')}: choose with --from and --to, or raise --limit"
+        more = f"and {counted(ladder.more, 'more message')}: use --from and --to, or raise --limit"
         yield from wrapped(more, width, "")
 
 
@@ -177,7 +177,7 @@ def _beside(poles: str, text: str) -> str:
 
 
 def _heartbeats(count: int) -> str:
-    return "... 1 heartbeat or answer" if count == 1 else f"... {count:,} heartbeats and answers"
+    return "... 1 heartbeat or response" if count == 1 else f"... {count:,} heartbeats and responses"
 
 
 class Drawing:

@@ -61,7 +61,7 @@ class MessageLines:
         names = map(self._names.short, self._identities.addresses)
         self._server_width = max(map(len, names), default=1)
         name = "message".ljust(_NAME_WIDTH)
-        who = "who".ljust(2 * self._server_width + 3)
+        who = "link".ljust(2 * self._server_width + 3)
         time = "time".ljust(self._digits + 9)
         line = self._gap.join((f"{'frame':>7}", time, who, name, " term", "details"))
         return self._style.paint(cut(line, self._width), "dim")

@@ -22,45 +22,45 @@ if TYPE_CHECKING:
 def leader_sentence(report: Report, time_ns: int, clock: Clock, given: Mapping[str, str] | None = None) -> str:
     """Who led at a time, in nanoseconds since the Unix epoch, and how that is known."""
     page = Page(clock, Style(), names_in(report.all_clusters, given), None, len(report.capture.files) > 1)
-    when = f"At {clock.time(time_ns, 3)}"
+    when = f"Leader at {clock.time(time_ns, 3)}"
     capture = report.capture
     if not report.all_clusters:
-        return f"{when}: no Raft traffic found."
+        return f"{when}: unknown, no Raft traffic found."
     if capture.first_ns is None or capture.last_ns is None or not capture.first_ns <= time_ns <= capture.last_ns:
         begin, end = (clock.day(ns) for ns in (capture.first_ns or 0, capture.last_ns or 0))
-        return f"{when}, on {clock.day(time_ns)[:10]}, nothing was captured: the capture is from {begin} to {end}."
+        return f"{when} on {clock.day(time_ns)[:10]}: unknown, the capture covers only {begin} to {end}."
     told = [_told(facts, time_ns, page) for facts in report.all_clusters]
     if len(told) > 1:
         told = [f"(cluster {number}) {sentence}" for number, sentence in enumerate(told, start=1)]
     estimate = ESTIMATED if any(facts.leaders for facts in report.estimated) else ""
-    return f"{when} {'; '.join(told)}{estimate}."
+    return f"{when}: {'; '.join(told)}{estimate}."
 
 
 def _told(facts: ClusterFacts, time_ns: int, page: Page) -> str:
     leading = facts.acting_leader(time_ns)
     if leading is not None:
         return (
-            f"{page.server(leading.leader)} led{_in_term(leading)}: "
+            f"server {page.server(leading.leader)}{_in_term(leading)}, "
             f"from {page.time(leading.first)} (frame {page.frame(leading.first)}) "
             f"to {page.time(leading.last)} (frame {page.frame(leading.last)})"
         )
-    parts = ["no leader was heard of"]
+    parts = ["none seen"]
     before = [leader for leader in facts.leaders if leader.last.time_ns < time_ns]
     after = [leader for leader in facts.leaders if leader.first.time_ns > time_ns]
     if before:
         last = max(before, key=lambda leader: leader.last.time_ns)
         until = f"until {page.time(last.last)} (frame {page.frame(last.last)})"
-        parts.append(f"the last one was {page.server(last.leader)}{_in_term(last)}, {until}")
+        parts.append(f"previous leader: server {page.server(last.leader)}{_in_term(last)}, {until}")
     if after:
         following = min(after, key=lambda leader: leader.first.time_ns)
         begin = f"from {page.time(following.first)} (frame {page.frame(following.first)})"
-        parts.append(f"the next one was {page.server(following.leader)}{_in_term(following)}, {begin}")
+        parts.append(f"next leader: server {page.server(following.leader)}{_in_term(following)}, {begin}")
     return "; ".join(parts)
 
 
 def _in_term(leadership: Leadership) -> str:
     """Empty for an estimated leader, whose term is unknown."""
-    return f", in term {leadership.term}" if leadership.term else ""
+    return f" (term {leadership.term})" if leadership.term else ""
 
 
 def leader_record(report: Report, time_ns: int, clock: Clock) -> dict[str, Any]:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.report.sections import refusals
-from raft_dissect.report.text.terminal import room
+from raft_dissect.report.text.terminal import room, wrapped
 from raft_dissect.report.words import LEADER_UNKNOWN
 from raft_dissect.util.units import counted, duration
 
@@ -48,7 +48,7 @@ def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[st
     rows = [tuple(cell(fact, page, facts) for cell in cells) for fact in every[:_MAX_LINES]]
     note = section.note
     if key == "replication" and _add_sparklines(titles, rows, facts, page):
-        note += ", each sparkline up to its own largest"
+        note += "; each sparkline has its own scale"
     right = [number for number, title in enumerate(titles) if title.startswith("#")]
     flexible = next((number for number, title in enumerate(titles) if title.startswith("~")), 0)
     lines = page.table([title.lstrip("#~") for title in titles], rows, right, flexible)
@@ -62,7 +62,7 @@ def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[st
 
 
 def _more(hidden: int) -> list[str]:
-    return [f"  and {hidden:,} more; --json and --csv have them all"] if hidden else []
+    return [f"  and {hidden:,} more; --json and --csv list all"] if hidden else []
 
 
 # What is not worth a row
@@ -146,29 +146,26 @@ def _about_servers(lines: list[str], facts: ClusterFacts, page: Page) -> list[st
     for server in facts.servers:
         short = page.server(server.name)
         if isinstance(server.name, int) and short != str(server.name):
-            lines.append(f"  {short} has id {server.name}")
+            lines.append(f"  server {short} has id {server.name}")
         if server.restarts:
             when = ", ".join(f"{page.time(place)} (frame {page.frame(place)})" for place in server.restarts)
-            lines += page.note(f"{short} was started anew at {when}", "  ")
+            lines += page.note(f"server {short} restarted at {when}", "  ")
     for text, names in facts.releases.items():
-        start = f"  {page.servers(names)} write{'s' if len(names) == 1 else ''} like "
+        start = f"wire format of server{'s' * (len(names) > 1)} {page.servers(names)}: "
         first, *others = text.split(", ")
-        if page.width is not None and len(start) + len(first) > page.width:
-            lines += page.note(start.strip() + " " + " or ".join((first, *others)), "  ")
-            continue
-        lines.append(start + first)
-        lines += ["or ".rjust(len(start)) + other for other in others]
+        lines += wrapped(start + first, page.width, "  ")
+        lines += (line for other in others for line in page.note(f"or {other}"))
     return lines
 
 
 def _unseen_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
     notes = [
-        f"{page.server(unseen.leader)} led term {unseen.term}: answered from {page.time(unseen.first)} to "
+        f"server {page.server(unseen.leader)}, term {unseen.term}: responses from {page.time(unseen.first)} to "
         f"{page.time(unseen.last)}, frame {page.frame(unseen.first)}"
         for unseen in facts.unseen_leaders[:_MAX_LINES]
     ]
     more = _more(len(facts.unseen_leaders) - len(notes))
-    return _with_notes(lines, "Leaders whose own messages are not in the capture:", notes, page) + more
+    return _with_notes(lines, "Leaders known only from their followers' responses:", notes, page) + more
 
 
 def _unknown_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
@@ -178,7 +175,7 @@ def _unknown_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[
         for unknown in notable[:_MAX_LINES]
     ]
     more = _more(len(notable) - len(notes))
-    return _with_notes(lines, "The capture does not show whether anybody led:", notes, page) + more
+    return _with_notes(lines, "Periods in which the leader is unknown:", notes, page) + more
 
 
 def _with_notes(lines: list[str], head: str, notes: Sequence[str], page: Page) -> list[str]:
@@ -206,33 +203,33 @@ def _votes(election: Election, page: Page) -> list[str]:
     asked = election.requests
     parts = []
     if election.refused or len(election.granted) < len(asked):
-        parts.append(f"asked {page.servers(asked)}")
+        parts.append(f"requested from {page.servers(asked)}")
         if election.granted:
             parts.append(f"granted by {page.servers(election.granted)}")
         parts += refusals(election.refused, page)
         answered = {*election.granted, *election.unread, *(refusal.voter for refusal in election.refused)}
         if silent := [voter for voter in asked if voter not in answered]:
-            parts.append(f"no answer from {page.servers(silent)}")
+            parts.append(f"no response from {page.servers(silent)}")
     if election.unread:
-        parts.append(f"the answer of {page.servers(election.unread)} was not captured whole")
+        parts.append(f"response from {page.servers(election.unread)} only partly captured")
     if election.silent_seconds is not None and election.leader is not None:
-        again = f", which sent {counted(election.retransmissions, 'segment')} again" if election.retransmissions else ""
+        again = f" ({counted(election.retransmissions, 'retransmission')})" if election.retransmissions else ""
         leader = page.server(election.leader)
-        parts.append(f"{duration(election.silent_seconds)} after the last message of leader {leader}{again}")
+        parts.append(f"{duration(election.silent_seconds)} after the last message from leader {leader}{again}")
     return page.note("; ".join(parts)) if parts else []
 
 
 def _hidden_paths(lines: list[str], facts: ClusterFacts, _: Page) -> list[str]:
     shown = _troubled_paths(facts).paths
     if hidden := len(facts.paths) - len(shown):
-        lines.append(f"  {'and' if shown else 'all'} {hidden:,} without trouble")
+        lines.append(f"  {'and' if shown else 'all'} {hidden:,} without errors")
     return lines
 
 
 def _heartbeats(lines: list[str], facts: SealedFacts, page: Page) -> list[str]:
     if facts.heartbeat_seconds is None:
-        return ["", *page.note("too little regular traffic to say what the heartbeats are, and who leads", "  ")]
-    interval = f"a heartbeat every ~{duration(facts.heartbeat_seconds)}, from ~{counted(facts.heartbeats, 'interval')}"
+        return ["", *page.note("too little periodic traffic to identify the heartbeats or the leader", "  ")]
+    interval = f"heartbeat interval: ~{duration(facts.heartbeat_seconds)} (~{counted(facts.heartbeats, 'sample')})"
     return [*lines, *page.note(interval, "  ")]
 
 
@@ -240,7 +237,7 @@ def _looked_at(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
     """How much the table is about, and with `--values` which rows are written most."""
     if not facts.writes:
         return lines
-    told = [f"of the first {counted(facts.writes[0].of_entries, 'entry')} in the capture that change a database"]
+    told = [f"based on the first {counted(facts.writes[0].of_entries, 'log entry')} that modify a database"]
     if len(facts.writes) > _MOST_WRITTEN:
         told.insert(0, f"and {counted(len(facts.writes) - _MOST_WRITTEN, 'other')} with less data")
     for written in [written for written in facts.writes if written.row is not None][:_MOST_ROWS]:

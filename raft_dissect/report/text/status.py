@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.report.words import LEADER_UNKNOWN
+from raft_dissect.util.units import counted
 
 if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
@@ -14,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
 
 
-ESTIMATED = " (estimated: Raft is inside TLS)"
+ESTIMATED = " (estimated from encrypted traffic)"
 """What is said where nothing of Raft itself could be read."""
 
 
@@ -22,10 +23,11 @@ def status(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
     """The sentence for the end of what was captured. It has the `condition` that `health` prints, in other words."""
     members = condition.members
     assert members is not None  # only a capture without any cluster has none
-    parts = [_leadership(facts, condition, writer), members_up(members, leads=condition.leader is not None)]
+    quorum = members_up(members, leads=condition.leader is not None) + (ESTIMATED if condition.estimated else "")
+    sentences = [_leadership(facts, condition, writer), quorum]
     if condition.state == "degraded" and not (members.missing or members.behind):
-        parts.append("degraded by a fault that still lasts")
-    return f"{'; '.join(parts)}{ESTIMATED if condition.estimated else ''}."
+        sentences.append("Degraded by an ongoing fault")
+    return ". ".join(sentences) + "."
 
 
 def _leadership(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
@@ -35,14 +37,14 @@ def _leadership(facts: ClusterFacts, condition: Condition, writer: Writer) -> st
         )
     if condition.leader is None:
         why = f": {LEADER_UNKNOWN[facts.leader_unknown[-1].cause]}" if facts.leader_unknown else ""
-        return f"The capture does not show whether anybody leads{why}"
+        return f"Leader unknown{why}"
     leader = next(found for found in reversed(facts.leaders) if _is_current(found, condition))
     if facts.estimated:
-        since = f" since {writer.time(leader.first, 0)}" if leader != facts.leaders[0] else ""
-        return f"Server {writer.server(leader.leader)} seems to lead{since}"
+        since = f" (since {writer.time(leader.first, 0)})" if leader != facts.leaders[0] else ""
+        return f"Probable leader: server {writer.server(leader.leader)}{since}"
     began = any(election.term == leader.term and not election.pre_vote for election in facts.elections)
-    since = f"since {'' if began else 'before '}{writer.time(leader.first, 0)}"
-    return f"Server {writer.server(leader.leader)} leads {since}, in term {leader.term}"
+    since = f"{'since' if began else 'elected before'} {writer.time(leader.first, 0)}"
+    return f"Leader: server {writer.server(leader.leader)} (term {leader.term}, {since})"
 
 
 def _is_current(leadership: Leadership, condition: Condition) -> bool:
@@ -54,15 +56,17 @@ def members_up(members: Quorum, *, leads: bool) -> str:
     kind = "voters" if members.is_known else "servers"
     # Who is cut off may well be up; where somebody leads, the others are those that count.
     is_parted = not leads and any(one.kind == "cut_off" for one in members.missing)
-    up = f"{members.up} of {len(members.voters)} {kind} {'can be reached' if is_parted else 'up'}"
+    up = f"{members.up}/{len(members.voters)} {kind} {'reachable' if is_parted else 'up'}"
     if members.behind:
-        up += f", {len(members.behind)} not up to date"
+        up += f", {len(members.behind)} lagging"
     if not members.shows_all:
-        return f"{up}, and there may be others that are not in the capture"
+        return f"{up}; there may be more outside the capture"
     if members.unseen and (leads or not members.lacking):
-        return f"{up}, {len(members.unseen)} not to be seen in the capture"
+        return f"{up}; {len(members.unseen)} not visible in the capture"
     if not members.all_vote:
-        return f"{up}, voters unknown"
+        return f"{up}; voters unknown"
     if not leads or members.lacking:
-        return f"{up}, {members.needed} needed"
-    return f"{up}, {members.may_fail or 'none'} more may fail"
+        return f"{up}; quorum needs {members.needed}"
+    if not members.may_fail:
+        return f"{up}; one more failure loses quorum"
+    return f"{up}; can tolerate {counted(members.may_fail, 'failure')}"

@@ -107,7 +107,7 @@ function STEPS.messages(direction, look, at)
   local kind, version, header_length = preamble_at(look.bytes(at, PREAMBLE_LENGTH), 0)
   if not is_acceptable(kind, header_length) then
     malformed(direction, look, at, PREAMBLE_LENGTH,
-      "no message: type " .. kind .. ", header of " .. count(header_length) .. " bytes")
+      "invalid preamble: type " .. kind .. ", header of " .. count(header_length) .. " bytes")
     seek(direction, false)
     return at, 1
   end

@@ -3,7 +3,7 @@
 -- It may be installed, and be named on the command line as well. Scripts share this table, but not their globals.
 local loaded = package.loaded
 if loaded.craft then
-  if loaded.craft ~= VERSION then error("release " .. loaded.craft .. " is installed: install this one in its place") end
+  if loaded.craft ~= VERSION then error("release " .. loaded.craft .. " is already loaded; replace it with this one") end
   return
 end
 loaded.craft = VERSION
@@ -57,12 +57,12 @@ do
   craft.experts = all
 end
 
-local LAYOUT_CHOICES = { { 0, "the newest that fits", 0 } }
+local LAYOUT_CHOICES = { { 0, "newest matching", 0 } }
 for place, label in ipairs(LAYOUTS) do LAYOUT_CHOICES[place + 1] = { place, label, place } end
 
-craft.prefs.text = Pref.statictext("raft_dissect " .. VERSION, "The release that this dissector belongs to")
-craft.prefs.tcp_ports = Pref.range("TCP ports", "", "Ports of servers; what a port carries is found out all the same", 65535)
-craft.prefs.tls_ports = Pref.range("TLS ports", "", "Ports on which Raft is inside TLS; Wireshark needs the keys", 65535)
-craft.prefs.heuristic = Pref.bool("Recognise on any port", true, "Take a connection for C-Raft by its handshake or messages")
-craft.prefs.layout = Pref.enum("Layout", 0, "To prefer where the same bytes belong to several", LAYOUT_CHOICES, false)
-craft.prefs.largest = Pref.uint("Largest message (MiB)", 64, "Of larger ones the beginning is shown at once, and no more")
+craft.prefs.text = Pref.statictext("raft_dissect " .. VERSION, "Version of this dissector")
+craft.prefs.tcp_ports = Pref.range("TCP ports", "", "Server ports; the protocol on them is still detected by content", 65535)
+craft.prefs.tls_ports = Pref.range("TLS ports", "", "Ports that carry Raft over TLS; requires the TLS keys", 65535)
+craft.prefs.heuristic = Pref.bool("Recognise on any port", true, "Detect C-Raft connections by their handshake or messages")
+craft.prefs.layout = Pref.enum("Layout", 0, "Wire format version to assume when a message is ambiguous", LAYOUT_CHOICES, false)
+craft.prefs.largest = Pref.uint("Largest message (MiB)", 64, "Larger messages are not reassembled; only their beginning is shown")

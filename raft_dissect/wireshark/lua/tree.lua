@@ -32,12 +32,12 @@ local function add_field(page, item, field, at)
     end
     if not FIXED then return flags end
     local known = word < 2 ^ #field.bits and is_zero(place:raw(), 1, size - 1)
-    if not known then flags:add_proto_expert_info(E.odd_value, "Bits that no release sets") end
+    if not known then flags:add_proto_expert_info(E.odd_value, "Unknown flag bits") end
     return flags
   elseif field.kind == "boolean" then
     local added = item:add(F[name], place, not is_zero(place:raw(), 0, size))
     if byte(place:raw(), 1) > 1 or not is_zero(place:raw(), 1, size - 1) then
-      added:add_proto_expert_info(E.odd_value, "A boolean that is neither 0 nor 1")
+      added:add_proto_expert_info(E.odd_value, "Boolean is neither 0 nor 1")
     end
     return added
   elseif WIDE[name] and size < 8 then
@@ -80,8 +80,8 @@ local function add_server(page, item, at, server)
   add_field(page, shown, SERVER[1], at + server.at)
   shown:add(F["craft.server.address"], range(page, at + server.at + 8, #server.text + 1), value_of(server.text))
   add_field(page, shown, SERVER[3], at + server.at + 9 + #server.text)
-  if not ROLES[server.role] then shown:add_proto_expert_info(E.odd_value, "Servers refuse this role") end
-  if is_zero(id, 0, 8) then shown:add_proto_expert_info(E.odd_value, "Servers abort at an id of 0") end
+  if not ROLES[server.role] then shown:add_proto_expert_info(E.odd_value, "Invalid role: servers reject it") end
+  if is_zero(id, 0, 8) then shown:add_proto_expert_info(E.odd_value, "Server id 0: servers abort on it") end
   page.left = page.left - 2
 end
 
@@ -90,7 +90,7 @@ local function add_configuration(page, item, at, size)
   local shown = item:add(F["craft.configuration"], range(page, at, size))
   local servers, stop = configuration_in(s)
   if not servers then
-    shown:add_proto_expert_info(E.malformed, "The configuration does not decode: " .. stop)
+    shown:add_proto_expert_info(E.malformed, "Malformed configuration: " .. stop)
     return
   end
   shown:append_text(" of " .. #servers .. " servers")
@@ -116,7 +116,7 @@ local function add_entry(page, item, at, data, h, in_h, index, is_last)
     .. decimal(h, in_h) .. ", " .. count(size) .. " bytes")
   add_generated(page, shown, "craft.entry.index", index)
   add_fields(page, shown, ENTRY, at, at + ENTRY_LENGTH)
-  if not ENTRY_TYPES[kind] then shown:add_proto_expert_info(E.odd_value, "Servers refuse this type of entry") end
+  if not ENTRY_TYPES[kind] then shown:add_proto_expert_info(E.odd_value, "Invalid entry type: servers reject it") end
   if size % 8 ~= 0 and not is_last then shown:add_proto_expert_info(E.unaligned) end
   if size == 0 or data >= page.length then return end
   shown:add(F["craft.entry.data"], range(page, data, min(size, page.length - data)))
@@ -181,7 +181,7 @@ local function add_remarks(item, message, h, form)
   if #(MESSAGES[kind].forms) == 0 then item:add_proto_expert_info(E.reserved_type) end
   if message.partial then item:add_proto_expert_info(E.partial) end
   if message.skipped then
-    item:add_proto_expert_info(E.passed_over, count(message.skipped) .. " bytes passed over before this message")
+    item:add_proto_expert_info(E.passed_over, count(message.skipped) .. " bytes skipped before this message")
   end
   if kind == TIMEOUT_NOW then item:add_proto_expert_info(E.transfer) end
   local rejected, granted = AT[kind]["craft.rejected"], AT[kind]["craft.vote_granted"]
@@ -202,7 +202,7 @@ local function add_variable(page, item, form, at, stop, h, payload)
   if size > 0 then
     add_configuration(page, item, at, size)
   else
-    item:add_proto_expert_info(E.malformed, "A configuration of 0 bytes")
+    item:add_proto_expert_info(E.malformed, "Empty configuration")
   end
   return at + size
 end
@@ -273,7 +273,7 @@ function SHOW.client(page, unit)
   local item = page.tree:add(craft, range(page, unit.at, unit.size))
   local request = byte(page.tvb:raw(unit.at + 12, 1), 1)
   item:add(F["craft.client"], range(page, unit.at + 12, 1), request)
-  local words = "client of dqlite, first request " .. (DQLITE.names[request] or request)
+  local words = "dqlite client, first request " .. (DQLITE.names[request] or request)
   item:set_text("No Raft: " .. words)
   return words
 end
@@ -289,14 +289,14 @@ end
 function SHOW.passed(page, unit)
   local item = page.tree:add(craft, range(page, unit.at, unit.size))
   add_generated(page, item, "craft.passed_over", UInt64.new(unit.size))
-  item:set_text("C-Raft, " .. count(unit.size) .. " bytes in which no message begins")
-  return "[no message begins here]"
+  item:set_text("C-Raft, " .. count(unit.size) .. " bytes without a message start")
+  return "[no message start]"
 end
 
 function SHOW.gap(page, unit)
   local item = page.tree:add(craft, range(page, 0, 1))
   add_generated(page, item, "craft.gap", UInt64.new(unit.missing))
-  item:add_proto_expert_info(E.gap, count(unit.missing) .. " bytes are missing before this segment, or come later: see the "
+  item:add_proto_expert_info(E.gap, count(unit.missing) .. " bytes are missing before this segment, or out of order: see the "
     .. "preference tcp.reassemble_out_of_order")
   item:set_text("C-Raft, " .. count(unit.missing) .. " bytes are missing before this segment")
 end
@@ -304,11 +304,11 @@ end
 function SHOW.payload(page, unit)
   local item = page.tree:add(craft, range(page, unit.at, unit.size))
   if unit.of then add_link(page, item, "craft.payload_of", unit.of.frame) end
-  item:set_text("C-Raft, payload of a message that began before")
+  item:set_text("C-Raft, payload continuation")
   return "[payload]"
 end
 
 function SHOW.old(page, unit)
-  page.tree:add(craft, range(page, unit.at, unit.size)):set_text("C-Raft, bytes that were there before")
-  return "[sent again]"
+  page.tree:add(craft, range(page, unit.at, unit.size)):set_text("C-Raft, retransmitted bytes")
+  return "[retransmission]"
 end
