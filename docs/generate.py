@@ -182,11 +182,6 @@ def events() -> str:
     return f"{both}\nOnly `live` emits these:\n\n{live}"
 
 
-def findings() -> str:
-    """The kinds of findings of the report."""
-    return _table(("`kind` of a finding", "meaning"), ((f"`{kind}`", one.meaning) for kind, one in FINDINGS.items()))
-
-
 def troubleshooting() -> str:
     """The topics of `explain`."""
     parts = []
@@ -202,6 +197,7 @@ def troubleshooting() -> str:
 def words() -> str:
     """The closed sets of words of the JSON output."""
     sets = {
+        "`kind` of a finding": tuple(FINDINGS),
         "`diagnostic`": get_args(DiagnosticKind),
         "`cost` of a gap": get_args(GapCost),
         "`other_streams`": tuple(kind for kind in STREAM_KINDS if kind != "raft"),
@@ -214,20 +210,20 @@ def words() -> str:
         "`outcome` of a transfer": get_args(facts.TransferOutcome),
         "`reason` of a transfer": get_args(facts.TransferReason),
         "`ended_by` of a leader": get_args(facts.LeaderEnd),
-        "`cause` of a time without a leader": get_args(facts.LeaderlessCause),
-        "`ended_by` of a time without a leader": get_args(facts.LeaderlessEnd),
-        "`cause` of a time of which it is unknown whether anybody led": get_args(facts.LeaderUnknownCause),
+        "`cause` of `leaderless`": get_args(facts.LeaderlessCause),
+        "`ended_by` of `leaderless`": get_args(facts.LeaderlessEnd),
+        "`cause` of `leader_unknown`": get_args(facts.LeaderUnknownCause),
         "`kind` of an absence": get_args(facts.AbsenceKind),
         "`evidence` of an absence": get_args(facts.AbsenceEvidence),
         "`kind` of a link fault": get_args(facts.LinkFaultKind),
         "`known_by` of a server": get_args(facts.KnownBy),
         "`consequence` of an incompatibility": get_args(facts.Consequence),
         "`severity` of a finding": SEVERITIES,
-        "`verdict` of an audit's finding": get_args(Verdict),
-        "`severity` of an audit's finding": RULE_SEVERITIES,
+        "`verdict` in the audit": get_args(Verdict),
+        "`severity` in the audit": RULE_SEVERITIES,
         "reasons in `not_evaluated`": tuple(REASONS),
         "`change` of a configuration": get_args(facts.ConfigurationChange),
-        "`kind` of an event of a path": get_args(facts.PathEventKind),
+        "`kind` of a path event": get_args(facts.PathEventKind),
         "`type` of an entry, or a number": tuple(table.ENTRY_TYPES.values()),
         "`role` of a server, or a number": tuple(table.ROLES.values()),
     }
@@ -244,7 +240,7 @@ def lists() -> str:
     rows = (
         (f"`{name}`", f"`{{{_keys(fact.keys)}}}`: {fact.meaning}")
         for name, fact in FACTS.items()
-        if name in facts.ClusterFacts._fields
+        if fact.type and name in facts.ClusterFacts._fields
     )
     return _table(("key", "items"), rows)
 
@@ -436,7 +432,6 @@ PARTS: dict[str, Callable[[], str]] = {
     "rules": rules,
     "reasons": reasons,
     "events": events,
-    "findings": findings,
     "troubleshooting": troubleshooting,
     "defects": defects,
     "coverage": coverage,

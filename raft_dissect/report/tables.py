@@ -118,10 +118,8 @@ FACTS: dict[str, Fact] = {
     ),
     "servers": _fact(
         "ServerFact",
-        "`id` is null and `name` an address while the id is unknown; `roles` are those that configurations gave "
-        "it, oldest first (a removed server is missing from the last of `configurations`); `known_by` says how "
-        "its id is known, and is null while it is unknown; `restarts` are its first packets after each restart, "
-        "each `{frame, time}`",
+        "while `id` is unknown, it is null and `name` is a host. `roles` are oldest first; `restarts` lists the first "
+        "packet after each",
         _json("id"),
         _both("name", "addresses", "roles"),
         _json(implementation={"family": "family", "releases": "releases"}),
@@ -130,16 +128,13 @@ FACTS: dict[str, Fact] = {
         _packet("last_seen"),
         _json("known_by", "restarts"),
         _csv(restarts="restarts.time"),
-        _everywhere(
-            "host", "src host|source host", _unless_said, "where its last connection came from, whatever it advertises"
-        ),
+        _everywhere("host", "src host|source host", _unless_said, "the source of its last connection"),
         place="first_seen",
         placed=False,
     ),
     "leaders": _fact(
         "Leadership",
-        "from its first to its last message as leader; what arrives late because its connection was lost does not "
-        "count",
+        "from the first to the last message as leader",
         _both("term", "leader"),
         _BEGIN,
         _END,
@@ -149,9 +144,7 @@ FACTS: dict[str, Fact] = {
     ),
     "leaderless": _fact(
         "Leaderless",
-        "times in which nobody led: from the last message of one leader to the first of the next, or of the same "
-        "one if servers missed it in between. `cause` says why the leader before was no longer heard, "
-        "`elections` counts the rounds of votes, without pre-votes",
+        "periods without a leader. `elections` excludes pre-votes",
         _BEGIN,
         _END,
         _both("seconds", "cause", "ended_by", "elections"),
@@ -159,7 +152,7 @@ FACTS: dict[str, Fact] = {
     ),
     "unseen_leaders": _fact(
         "UnseenLeader",
-        "leaders that are known only from the answers of their followers, from the first answer to the last",
+        "leaders known only from their followers' responses",
         _both("term", "leader"),
         _BEGIN,
         _END,
@@ -167,13 +160,9 @@ FACTS: dict[str, Fact] = {
     ),
     "leader_unknown": _fact(
         "LeaderUnknown",
-        "times in which no leader was heard, but there may have been one that the capture lacks. `cause` says "
-        "why: `one_sender`, the capture has the messages of only one server; `unseen_leader`, one of "
-        "`unseen_leaders` was answered in this time; `begun_midway`, no election was seen since the capture "
-        "began; `one_place`, all packets come from or go to one server, and the others may have had a leader "
-        "that this one did not hear; `voter_has_leader`, a voter refused its vote because it had a leader; "
-        "`unreadable`, what the last leader sent could not be read for most of this time; `dropped`, the capture "
-        "dropped packets",
+        "periods in which the capture may have missed a leader. `cause`: it has messages from `one_sender`, has "
+        "responses to an `unseen_leader`, was `begun_midway`, or was taken at `one_place`; a `voter_has_leader`; "
+        "messages were `unreadable`, or packets `dropped`",
         _BEGIN,
         _END,
         _both("seconds", "cause"),
@@ -181,11 +170,9 @@ FACTS: dict[str, Fact] = {
     ),
     "elections": _fact(
         "Election",
-        "rounds of votes and of pre-votes. `refused` has `{voter, reason}`; `unread` are voters whose answer was "
-        "captured without the vote; `leader` is the leader that the candidate had followed, null when it had "
-        "none or that is unknown; `silent_seconds` is the time from that leader's last message to the candidate "
-        "until the first request for a vote, and `retransmissions` counts the segments that were sent again "
-        "between the two in that time",
+        "vote and pre-vote rounds. `refused` has `{voter, reason}`; `unread` lists voters whose response was "
+        "truncated. `leader` is the candidate's previous leader, which had been silent for `silent_seconds`, with "
+        "`retransmissions` in that time",
         _both("term", "candidate", "pre_vote"),
         _csv("cause"),
         _both("requests", "granted"),
@@ -197,18 +184,17 @@ FACTS: dict[str, Fact] = {
     "refusals": _fact("", "", _csv("term", "candidate", "pre_vote", "voter", "reason")),
     "term_changes": _fact(
         "TermChange",
-        "a server's own term, as its messages prove it; `old` is null when the server is first seen; pre-votes "
-        "change no term",
+        "`old` is null when the server is first seen",
         _both("server", "old", "new", "cause"),
     ),
     "rejections": _fact(
         "Rejection",
-        "requests that were answered with a no",
+        "`by` rejected a request that `of` sent",
         _both("kind", "by", "of", "term", "reason", "rejected", "last_log_index"),
     ),
     "snapshots": _fact(
         "Snapshot",
-        "the snapshots that leaders sent, and what became of them",
+        "InstallSnapshot transfers",
         _both("leader", "follower", "term", "last_index", "last_term", "bytes"),
         _csv("seconds"),
         _json(started="started.time"),
@@ -220,19 +206,16 @@ FACTS: dict[str, Fact] = {
     ),
     "transfers": _fact(
         "Transfer",
-        "the outcome is `ignored` when the target asked for no votes, and `failed` when it did and was not "
-        "elected; `refused` has `{voter, reason}`; see [below](#transfers)",
+        "[leadership transfers](#transfers). `refused` has `{voter, reason}`",
         _both("leader", "target", "term", "outcome", "reason"),
         _json("refused"),
         _everywhere("seconds", "#took", duration),
     ),
     "configurations": _fact(
         "ConfigurationFact",
-        "`servers` has `{id, address, role}`; `term` is null when only a snapshot showed it; `committed` is true "
-        "when a leader that has the entry said so (`leader_commit`) or when a snapshot contains it, false when "
-        "another entry was committed at this index, null when the capture does not say; `decided_at` is `{frame, "
-        "time}` of the first packet that proves it, or null; `change` compares it with the last configuration "
-        "before it that was not rolled back",
+        "`servers` has `{id, address, role}`; `term` is null if it came from a snapshot. `committed` is false if it "
+        "was rolled back; `decided_at` is the packet that proves it. `change` is relative to the previous valid "
+        "configuration",
         _both(index="conf_index"),
         _both("term"),
         _json("servers"),
@@ -244,12 +227,12 @@ FACTS: dict[str, Fact] = {
     ),
     "address_changes": _fact(
         "AddressChange",
-        "servers to which a configuration, the log entry at `index`, gives another address than the one before",
+        "addresses changed by the configuration at `index`",
         _both("server", "old", "new", index="conf_index"),
     ),
     "traffic": _fact(
         "Traffic",
-        "what one server sent to another; `messages` has the number of each kind by its name",
+        "`messages` has a count per type",
         _both("sender", "receiver"),
         _csv("message"),
         _both("messages"),
@@ -258,14 +241,14 @@ FACTS: dict[str, Fact] = {
     ),
     "incompatible": _fact(
         "Incompatibility",
-        "the releases of `reader` cannot decode these kinds of messages, which `writer` sent to it; `certain` is "
-        "false when only some of the releases that write what `reader` wrote cannot",
+        "`reader` cannot decode these message types from `writer`; `certain` is false if that depends on its exact "
+        "release",
         _json("writer", "reader", "messages", "consequence", "certain"),
         placed=False,
     ),
     "paths": _fact(
         "PathFact",
-        "the TCP connections that one server opened to another, see [below](#paths)",
+        "[TCP connections](#paths) from one server to another",
         _both("sender", "receiver", "opened", "refused", "unanswered", "resets", "closed", "segments"),
         _both("retransmissions", "zero_windows"),
         _spread("round_trip_seconds"),
@@ -276,13 +259,10 @@ FACTS: dict[str, Fact] = {
     ),
     "absences": _fact(
         "Absence",
-        "times in which a server was missing. `kind` is `down`, its process did not run; `gone`, its host acknowledged "
-        "nothing; `hung`, its host acknowledged requests, but the server did not respond; `cut_off`, it ran, but its "
-        "link to the leader was blocked; `unresponsive`, it did not respond, and the capture cannot show whether its "
-        "process or the network failed. `ended` is null when it did not come back. `evidence` is what shows it: "
-        "connections were `refused`; it `closed` all its connections; the followed process `exited`; segments were "
-        "`unacknowledged`; the capture's host was `isolated` from all others; its `campaign` for votes while another "
-        "server led; or only its `silence`",
+        "periods in which a server was missing. `kind`: `down` (process not running), `gone` (no TCP ACKs), `hung` "
+        "(TCP ACKs, but no responses), `cut_off` (from the leader), `unresponsive` (cause unknown). `evidence`: it "
+        "`refused` or `closed` connections, `exited`, left segments `unacknowledged`, was `isolated` from all peers, "
+        "ran a `campaign` despite a leader, or stalled a `handshake`; otherwise `silence`",
         _both("server", "kind"),
         _json(**{"from": "begun.time"}),
         _csv(begun="begun.time"),
@@ -291,12 +271,10 @@ FACTS: dict[str, Fact] = {
     ),
     "link_faults": _fact(
         "LinkFault",
-        "times in which packets from one server to another were lost while the receiver's host was up. `kind` is "
-        "`rejected`, a firewall answered with ICMP errors from the host `by`; `filtered`, connection attempts got no "
-        "response; `blocked`, an established connection delivered nothing; `mtu`, large segments were lost while "
-        "small ones arrived; `loss`, segments were lost at random, at a `loss_rate` from 0 to 1. `times` counts the "
-        "failed attempts or lost segments, `size` is the payload of the smallest segment that was never acknowledged, "
-        "and `ended` is null when the link was not seen to recover",
+        "packet loss while the receiver's host was up. `kind`: `rejected` (ICMP errors from `by`), `filtered` "
+        "(connection attempts dropped), `blocked` (established connection stalled), `forgotten` (only new connections "
+        "work), `mtu` (large segments lost), `loss` (random, at `loss_rate` from 0 to 1). `times` counts failed "
+        "attempts or lost segments; `size` is the smallest lost payload",
         _both("sender", "receiver", "kind", "times"),
         _packet("last"),
         _packet("ended"),
@@ -304,32 +282,28 @@ FACTS: dict[str, Fact] = {
     ),
     "backlogs": _fact(
         "Backlog",
-        "followers that are still behind at the end, and do not count towards fault tolerance. With the `evidence` "
-        "`entries`, the lag is `entries` and `bytes`; `entries_per_second` is its trend, negative while the follower "
-        "catches up, and `seconds_left` the time until it has caught up at that rate. Inside TLS `bytes` is what the "
-        "follower was sent, and `usual_bytes` what another one was: `surplus`, it is sent much more; `resent`, each "
-        "of `times` transfers repeats the one before; `saturated`, its connection has a permanent backlog; "
-        "`snapshots`, it is sent large transfers repeatedly",
+        "followers that still lag at the end. With `evidence` `entries`, the lag is `entries` and `bytes`, its trend "
+        "`entries_per_second` (negative while catching up), and the time to catch up `seconds_left`. Under TLS, the "
+        "follower was sent `bytes` and another one `usual_bytes`; `evidence` is `surplus` traffic, transfers `resent` "
+        "(`times`), a `saturated` connection, or repeated `snapshots`",
         _both("follower", "leader", "evidence", "entries", "entries_per_second", "seconds_left"),
         _both("bytes", "usual_bytes", "times"),
     ),
     "vantage": _fact("", "", _csv(server="vantage"), placed=False),
     "unreached": _fact(
         "Unreached",
-        "times in which one server could not reach another. `kind` is what shows it: `refused` (RST), `unanswered` "
-        "attempts to connect, segments that were `unacknowledged`, or `untaken` by a process (a window of zero), "
-        "ARP requests that are `unresolved`, and ICMP errors: `unreachable`, `rejected` by a firewall, `too_big`. "
-        "`address` is where it was looked for, `alive` whether anything came from its host in that time, `size` the "
-        "bytes of data of the segment, `by` who sent the error, `mtu` what would pass",
+        "failures to reach `address`. `kind`: `refused` or `unanswered` connection attempts, `unacknowledged` "
+        "segments (of `size` bytes), `untaken` (zero window), `unresolved` (ARP), or ICMP from `by`: `unreachable`, "
+        "`rejected`, `too_big` (with `mtu`). `alive` is true if the host sent anything meanwhile",
         _both("sender", "receiver", "address", "kind", "times"),
         _packet("last"),
         _packet("ended"),
         _both("alive", "size", "by", "mtu"),
     ),
-    "two_hosts": _fact("TwoHosts", "hosts that spoke as one server at the same time", _both("server", "hosts")),
+    "two_hosts": _fact("TwoHosts", "hosts that used one server id simultaneously", _both("server", "hosts")),
     "replication": _fact(
         "ReplicationFact",
-        "for each leader and follower, all terms together, see [below](#replication)",
+        "[totals](#replication) per leader and follower",
         _both("leader", "follower"),
         _json(last="last.time"),
         _both("requests", "heartbeats", "answered", "unanswered", "entries", "bytes", "again"),
@@ -348,15 +322,14 @@ FACTS: dict[str, Fact] = {
     "lag": _fact("Lag", "", _csv("leader", "follower"), _both("entries", "bytes")),
     "catch_ups": _fact(
         "CatchUp",
-        "from the first rejection until the follower had everything that the leader had when their logs matched; "
-        "`matched` is the index at which they matched, and `behind` the number of entries from there to the end "
-        "of the leader's log, null when that was not seen",
+        "from the first rejection until the follower caught up. The logs matched at index `matched`, when it was "
+        "`behind` by that many entries",
         _both("leader", "follower", "term", "rejections", "matched", "behind", "snapshot", "seconds"),
         _packet("finished"),
     ),
     "truncations": _fact(
         "Truncation",
-        "entries that a follower was known to have, and that it replaced by others from its leader",
+        "entries that a leader overwrote in a follower's log",
         _json("follower"),
         _both("leader"),
         _csv("follower"),
@@ -365,9 +338,7 @@ FACTS: dict[str, Fact] = {
     ),
     "silences": _fact(
         "Silence",
-        "times of two seconds or more in which a follower answered nothing although its leader went on to send "
-        "to it; from the first request without an answer until the follower was heard again, `ended`, or until "
-        "the last request if it was not",
+        "a follower did not respond to its leader for at least two seconds",
         _json("follower"),
         _both("leader"),
         _csv("follower"),
@@ -376,12 +347,9 @@ FACTS: dict[str, Fact] = {
     ),
     "writes": _fact(
         "Written",
-        "what leaders replicated of each table and index of a database, in the first `of_entries` entries that change "
-        "one, see [Databases](../databases.md). `table` is null when the capture does not name it; then "
-        "`likely_table` is what it probably is, if anything says that. `page` is the topmost page that is known of it; "
-        "`kind` is `table`, `index` or `other`; `changed_bytes` is how many of the `bytes` were other than before; "
-        "`row` and `row_entries` are there with `--values`: the row that was written most often, by the first text in "
-        "it, and in how many entries",
+        "[writes](../databases.md) per table or index, in the first `of_entries` entries that modify a database. If "
+        "`table` is null, `likely_table` is a guess. `page` is the topmost known page; `kind` is `table`, `index` or "
+        "`other`. `--values` adds the most written `row` and its `row_entries`",
         _both("database", "table", "likely_table", index="index_name"),
         _both("kind", "page", "entries", "of_entries", "pages", "bytes", "changed_bytes", "row", "row_entries"),
     ),

@@ -35,82 +35,82 @@ class Key(NamedTuple):
 
 
 STATEMENT: dict[str, Key] = {
-    "client": Key("address and port that the client connects from", lambda one: str(one.stream.source)),
-    "server": Key("those of the server", lambda one: str(one.stream.destination)),
+    "client": Key("client's address and port", lambda one: str(one.stream.source)),
+    "server": Key("server's address and port", lambda one: str(one.stream.destination)),
     "stream": Key("`stream // 2` is Wireshark's `tcp.stream`", lambda one: one.stream.number, "int"),
-    "database": Key("its name; null when the client had opened it before the capture", lambda one: one.database),
+    "database": Key("database name; null if opened before the capture", lambda one: one.database),
     "statement": Key(
-        "its text with `?` for values; null when it was prepared before the capture",
+        "SQL with `?` for values; null if prepared before the capture",
         lambda one: one.understood.normal if one.understood is not None else None,
     ),
     "outcome": Key(
-        "`done`, `failed`, `interrupted`, or `unanswered` where the capture has no response", lambda one: one.outcome
+        "`done`, `failed`, `interrupted`, or `unanswered` if no response was captured", lambda one: one.outcome
     ),
-    "seconds": Key(
-        "from the first packet of the request to the last one of the response", lambda one: one.seconds, "float"
-    ),
-    "rows": Key("rows that a query gave", lambda one: one.rows, "int"),
-    "changes": Key("rows that were inserted, updated or deleted", lambda one: one.changes, "int"),
+    "seconds": Key("from the request's first packet to the response's last", lambda one: one.seconds, "float"),
+    "rows": Key("rows returned", lambda one: one.rows, "int"),
+    "changes": Key("rows inserted, updated or deleted", lambda one: one.changes, "int"),
     "code": Key(
-        "of a failure: SQLite's code, or dqlite's own from 1001 on",
+        "SQLite's error code, or dqlite's from 1001",
         lambda one: one.failure.code if one.failure is not None else None,
         "int",
     ),
     "error": Key(
-        "of a failure: the server's message without values, or the meaning of the code if the message may be one",
+        "error message without values, or the code's meaning if the message may contain one",
         lambda one: one.failure.text if one.failure is not None else None,
     ),
     "transaction": Key(
-        "the number of the transaction that it belongs to",
+        "transaction number",
         lambda one: one.transaction.number if one.transaction is not None else None,
         "int",
     ),
     "transaction_seconds": Key(
-        "how long that was open, where this statement ended it",
+        "duration of the transaction that this statement ended",
         lambda one: one.transaction.seconds if one.ends_transaction else None,
         "float",
     ),
     "entries": Key(
-        "entries of Raft that it became; null where the capture shows none. Those of a transaction are with its COMMIT",
+        "log entries written, if captured; a transaction's entries are counted at its COMMIT",
         lambda one: one.write.entries if one.write is not None else None,
         "int",
     ),
-    "bytes": Key("of data in them", lambda one: one.write.bytes if one.write is not None else None, "int"),
+    "bytes": Key("data in these entries", lambda one: one.write.bytes if one.write is not None else None, "int"),
     "execution_seconds": Key(
-        "of `seconds`: until the leader sent the entry",
+        "part of `seconds` until the leader sent the entry",
         lambda one: one.waits.execution if one.waits is not None else None,
         "float",
     ),
     "followers_seconds": Key(
-        "until followers had stored it", lambda one: one.waits.followers if one.waits is not None else None, "float"
+        "further time until followers had persisted it",
+        lambda one: one.waits.followers if one.waits is not None else None,
+        "float",
     ),
     "leader_seconds": Key(
-        "until the client was answered", lambda one: one.waits.leader if one.waits is not None else None, "float"
+        "further time until the response", lambda one: one.waits.leader if one.waits is not None else None, "float"
     ),
     "locked_by": Key(
-        "the client that held the write lock, if the statement failed for that reason or waited for it",
+        "client whose write lock failed or delayed the statement",
         lambda one: str(one.locked_by.stream.source) if one.locked_by is not None else None,
     ),
     "locked_by_is_certain": Key(
-        "whether both are known to use the same database; false where one was opened before the capture",
+        "whether both clients are known to use the same database",
         lambda one: one.locked_by.is_certain if one.locked_by else None,
         "bool",
     ),
     "locked_by_transaction": Key(
-        "its transaction; null where a single statement wrote",
+        "the lock holder's transaction; null for a single statement",
         lambda one: one.locked_by.transaction.number if one.locked_by and one.locked_by.transaction else None,
         "int",
     ),
     "locked_seconds": Key(
-        "how long it had been writing then",
+        "how long the lock had been held",
         lambda one: one.locked_by.seconds(one.ended) if one.locked_by else None,
         "float",
     ),
     "lock_wait_seconds": Key(
-        "of `seconds` and `execution_seconds`: queued behind other writers", lambda one: one.lock_wait_seconds, "float"
+        "part of `execution_seconds` queued behind other writers", lambda one: one.lock_wait_seconds, "float"
     ),
     "truncated": Key(
-        "whether only the beginning of the request was read: it is over the size limit, or bytes are missing",
+        "whether the request was only partly read, because of the size limit or a gap",
         lambda one: one.request.missing > 0,
         "bool",
     ),
@@ -118,30 +118,28 @@ STATEMENT: dict[str, Key] = {
 """Behind the packet that began the request: `frame`, `file` where there are several, `time` and `time_ns`."""
 
 VALUES: dict[str, Key] = {
-    "text": Key("the text as it was sent", lambda one: one.sql),
-    "parameters": Key("the values for its parameters", lambda one: list(map(plain, one.parameters))),
-    "first_rows": Key("the values of its first rows", lambda one: [list(map(plain, row)) for row in one.first_rows]),
-    "message": Key("of a failure: the message as it was sent", lambda one: one.failure and one.failure.message),
+    "text": Key("SQL as sent", lambda one: one.sql),
+    "parameters": Key("parameter values", lambda one: list(map(plain, one.parameters))),
+    "first_rows": Key("values of the first result rows", lambda one: [list(map(plain, row)) for row in one.first_rows]),
+    "message": Key("error message as sent", lambda one: one.failure and one.failure.message),
 }
 """What there is with `--values` in addition."""
 
 GROUP: dict[str, Key] = {
-    "statement": Key("what they have in common; null when their text is not in the capture", lambda one: one.sql),
-    "count": Key("how many there are", lambda one: one.count),
-    "failures": Key("how many of them failed", lambda one: one.failures),
+    "statement": Key("normalized SQL; null if not captured", lambda one: one.sql),
+    "count": Key("number of statements", lambda one: one.count),
+    "failures": Key("number of failed statements", lambda one: one.failures),
     "seconds": Key(
-        "how long they took together; the time of a COMMIT is counted for the changes of its transaction",
+        "total time; a COMMIT's time is attributed to its transaction's writes",
         lambda one: round(one.seconds, 9),
     ),
-    "slowest_seconds": Key("how long the slowest one took by itself", lambda one: one.slowest_seconds),
-    "slowest_frame": Key(
-        "the packet that began it", lambda one: one.slowest.frame if one.slowest is not None else None
-    ),
-    "rows": Key("rows that they gave", lambda one: one.rows),
-    "changes": Key("rows that they inserted, updated or deleted", lambda one: one.changes),
-    "bytes": Key("what they made the leader replicate", lambda one: one.bytes),
+    "slowest_seconds": Key("time of the slowest statement, without its COMMIT", lambda one: one.slowest_seconds),
+    "slowest_frame": Key("its first packet", lambda one: one.slowest.frame if one.slowest is not None else None),
+    "rows": Key("rows returned", lambda one: one.rows),
+    "changes": Key("rows inserted, updated or deleted", lambda one: one.changes),
+    "bytes": Key("data replicated", lambda one: one.bytes),
     "errors": Key(
-        "why they failed: a list of `{error, count}`, without values",
+        "list of `{error, count}`, without values",
         lambda one: [{"error": error, "count": count} for error, count in one.errors.items()],
     ),
 }
