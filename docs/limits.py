@@ -270,7 +270,7 @@ LIMITS = {
         Limit("characters of a captured text", "util.escape:_LONGEST", _count, "cut with `...`, except in JSON"),
         Limit(
             "rows of a table in HTML",
-            "report.html.tables:_MOST_ROWS",
+            "report.html.tables:_MAX_ROWS",
             _count,
             "the rest is counted; JSON and CSV have all",
         ),

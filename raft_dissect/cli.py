@@ -1,4 +1,4 @@
-"""The command line: from its arguments to an exit code; the commands are in `commands/`."""
+"""The entry point: parses the arguments, runs a command from `commands/`, and maps errors to exit codes."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from argparse import ArgumentParser
     from collections.abc import Sequence
 
-_OBJECTS = 50_000
-"""New objects after which Python looks for cycles.
+_GC_THRESHOLD = 50_000
+"""Threshold of the garbage collector, in allocations.
 
-Neither modules nor what is kept of a capture have many; to look as often as usual takes up to a quarter of the time.
+Modules and analysis state have few reference cycles, and the default threshold costs up to a quarter of the run time.
 """
 _COMMANDS = (
     "messages",
@@ -33,7 +33,7 @@ _COMMANDS = (
     "record",
     "wireshark",
 )
-"""Each is added by the module of `commands/` that has its name, and has its task and examples in `guide.py`."""
+"""Each has a module of this name in `commands/`, and its task and examples in `commands/guide.py`."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -58,31 +58,31 @@ def _guarded(arguments: Sequence[str]) -> int:
 
 
 def _run(arguments: Sequence[str]) -> int:
-    gc.set_threshold(_OBJECTS)
-    # Here and in `_parser`, because most of a short run goes into imports, and Ctrl-C may come while they are made.
+    gc.set_threshold(_GC_THRESHOLD)
+    # Imported here and in `_parser`, so that Ctrl-C is handled during the imports, which dominate a short run.
     from raft_dissect.capture import CaptureError
     from raft_dissect.capture.errors import UnavailableError
     from raft_dissect.commands.exits import FINE, MISSING, complain, drop_output, unavailable
 
     if sys.stderr is None:
-        sys.stderr = open(os.devnull, "w")  # noqa: SIM115 - it is there until the end
+        sys.stderr = open(os.devnull, "w")  # noqa: SIM115 - stays open until exit
     if sys.stdout is None:
         return complain("standard output is closed", MISSING)
     for output in (sys.stdout, sys.stderr):
         if isinstance(output, TextIOWrapper):
-            output.reconfigure(errors="backslashreplace")  # names of files may hold what the encoding cannot
+            output.reconfigure(errors="backslashreplace")  # file names may not be encodable
     try:
-        code = _carried_out(arguments)
+        code = _dispatch(arguments)
         sys.stdout.flush()
     except UnavailableError as error:
         return unavailable(error)
     except CaptureError as error:
         return complain(str(error))
     except BrokenPipeError:
-        drop_output()  # whoever reads it has seen enough
+        drop_output()  # the reader, such as `head`, has exited
         return FINE
     except KeyboardInterrupt:
-        drop_output()  # whoever reads it may have stopped
+        drop_output()  # the reader may have been interrupted too
         raise
     except OSError as error:
         drop_output()
@@ -91,14 +91,14 @@ def _run(arguments: Sequence[str]) -> int:
     return code
 
 
-def _carried_out(arguments: Sequence[str]) -> int:
-    """Do what the arguments ask for; give the exit code."""
-    from raft_dissect.commands.typed import understood
+def _dispatch(arguments: Sequence[str]) -> int:
+    """Parse the arguments, run the command, and return its exit code."""
+    from raft_dissect.commands.argv import normalized_argv
 
-    typed = understood(arguments, (*_COMMANDS, "completion"))
-    parser = _parser(*typed[:1])
+    argv = normalized_argv(arguments, (*_COMMANDS, "completion"))
+    parser = _parser(*argv[:1])
     try:
-        options = parser.parse_args(typed)
+        options = parser.parse_args(argv)
     except SystemExit:
         sys.stdout.flush()  # the help may not have been written yet
         raise
@@ -107,7 +107,7 @@ def _carried_out(arguments: Sequence[str]) -> int:
 
 
 def _parser(wanted: str | None = None) -> ArgumentParser:
-    """What takes the arguments: of all commands, or of the wanted one alone, because start-up counts."""
+    """Build the parser. If `wanted` is a command, add only that one, which saves importing the others."""
     from argparse import SUPPRESS
 
     from raft_dissect.commands.arguments import CommandParser, ProgramParser, Version

@@ -1,1 +1,1 @@
-"""The commands, one module each, and what they share: arguments, exit codes, the run over a capture, its outputs."""
+"""One module per command, and their shared parts: arguments, exit codes, reading the capture, output files."""

@@ -46,7 +46,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.anonymous import Anonymizer  # start-up counts: each command imports what it needs
+    from raft_dissect.anonymous import Anonymizer  # lazy import: startup time
     from raft_dissect.capture.packet_files import pcap_file, pcapng_file
 
     _check(options)
@@ -90,7 +90,7 @@ def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
 
 
 def _check(options: argparse.Namespace) -> None:
-    """Refuse what cannot work before the capture is read."""
+    """Exit on usage errors, before the capture is read."""
     if STANDARD_INPUT in options.files:
         usage("IN is read twice, so it must be a file")
     if not options.out.endswith((_PCAP, _PCAPNG)):
@@ -108,7 +108,7 @@ def _check_time(time_ns: int, out: str) -> None:
 
 
 class _Source:
-    """One pass over the input files, and what it has shown about them."""
+    """One pass over the input files, with their link types and problems."""
 
     def __init__(self, files: Sequence[str]) -> None:
         self._files = files
@@ -151,11 +151,11 @@ class _Source:
 
 
 def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
-    """The same items, unwrapped by tshark where the first packets show that they need it.
+    """Yield the items, unwrapped by tshark if the first packets need it.
 
-    Raises UnavailableError where it is not installed: nothing would be left of them.
+    Raises UnavailableError if tshark is then missing, because anonymizing would discard every packet.
     """
-    from raft_dissect.capture.tshark.unwrapping import Unwrapping  # few captures need it
+    from raft_dissect.capture.tshark.unwrapping import Unwrapping  # lazy import: startup time
 
     for first in items:
         if isinstance(first, PacketBlock):

@@ -1,4 +1,4 @@
-"""The arguments that commands share, and what their words mean."""
+"""The options that several commands share, and the parsers that format the help."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any, NoReturn
 
 from raft_dissect import __version__
-from raft_dissect.commands import meanings
+from raft_dissect.commands import argument_types
 from raft_dissect.commands.exits import usage
 from raft_dissect.commands.members import add_members
 from raft_dissect.values.selection import Moment, Selection
@@ -26,7 +26,7 @@ capture: parts of a rotation, or several capture points of one cluster."""
 
 
 class CommandParser(argparse.ArgumentParser):
-    """Says itself what it does not know, with its own usage; argparse leaves that to the parser of all commands."""
+    """Reports unknown arguments with the command's own usage. argparse would show the program's."""
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         found, unknown = super().parse_known_args(args, namespace)
@@ -38,7 +38,7 @@ class CommandParser(argparse.ArgumentParser):
         from raft_dissect.commands.guide import (
             examples_text,
             exit_codes_text,
-        )  # start-up counts: only the help needs it
+        )  # lazy import: startup time
 
         command = self.prog.split()[-1]
         return super().format_help() + exit_codes_text(command, _help_width()) + examples_text(command)
@@ -51,20 +51,20 @@ def _help_width() -> int:
 
 
 class ProgramParser(argparse.ArgumentParser):
-    """The parser of all commands, whose help groups them by task."""
+    """The top-level parser, whose help groups the commands by task."""
 
     def format_help(self) -> str:
-        from raft_dissect.commands.guide import commands_text, examples_text  # as above
+        from raft_dissect.commands.guide import commands_text, examples_text  # lazy import: startup time
         from raft_dissect.commands.interface import summaries_of
 
         return super().format_help() + commands_text(summaries_of(self), _help_width()) + examples_text("")
 
 
 class Version(argparse.Action):
-    """Prints the version and whether the hot path is compiled, which is looked up only then."""
+    """Prints the version, and whether the hot path is compiled."""
 
     def __call__(self, parser: argparse.ArgumentParser, *_: object) -> NoReturn:
-        from raft_dissect.form import describe, module_names  # start-up counts: nothing else needs it
+        from raft_dissect.form import describe, module_names  # lazy import: startup time
 
         print(f"raft-dissect {__version__} ({describe(module_names())})")
         parser.exit()
@@ -73,7 +73,7 @@ class Version(argparse.Action):
 def add_command(
     commands: Commands, name: str, summary: str, run: Callable[[argparse.Namespace], int], *, needs_files: bool = True
 ) -> argparse.ArgumentParser:
-    """Add a command that goes over a capture, with the options that all of those have."""
+    """Add a command that reads capture files, with the options common to all such commands."""
     command = commands.add_parser(name, help=summary, description=f"Print {summary}.", epilog=_EPILOG)
     command.set_defaults(run=run)
     nargs = "+" if needs_files else "*"
@@ -95,11 +95,11 @@ def add_command(
 
 
 def add_reading(command: argparse.ArgumentParser) -> None:
-    """Add the options that say how packets are read, and times written."""
+    """Add the options that control decoding, the time zone and server names."""
     command.add_argument(
         "--port",
         action="extend",
-        type=meanings.ports,
+        type=argument_types.ports,
         metavar="N[,N|-N]",
         help="TCP ports that carry Raft, such as 9001-9003 (default: detect Raft by content)",
     )
@@ -117,7 +117,7 @@ def add_reading(command: argparse.ArgumentParser) -> None:
     )
     command.add_argument(
         "--tz",
-        type=meanings.zone,
+        type=argument_types.zone,
         default=timezone.utc,
         metavar="ZONE",
         help="time zone for input and output, such as Europe/Rome or +01:00 (default: UTC)",
@@ -125,7 +125,7 @@ def add_reading(command: argparse.ArgumentParser) -> None:
     command.add_argument(
         "--name",
         action="extend",
-        type=meanings.named_servers,
+        type=argument_types.named_servers,
         default=[],
         metavar="ID=NAME[,...]",
         help="name the server with this id, host or address; comma-separated, repeatable",
@@ -138,23 +138,23 @@ def add_json(command: Options) -> None:
 
 
 def add_selection(command: argparse.ArgumentParser) -> None:
-    """Add the options that choose messages between servers."""
-    selecting = command.add_argument_group("filters")
-    add_server(selecting, "only messages sent or received by this server")
-    _add_peer(selecting, "only messages with this server at the other end")
-    selecting.add_argument(
+    """Add the filters for Raft messages."""
+    filters = command.add_argument_group("filters")
+    add_server(filters, "only messages sent or received by this server")
+    _add_peer(filters, "only messages with this server at the other end")
+    filters.add_argument(
         "--term",
         action="extend",
-        type=meanings.terms,
+        type=argument_types.terms,
         default=[],
         metavar="N[-M]",
         help="only these terms, such as 3, 3-5 or 3-; comma-separated",
     )
-    add_period(selecting)
-    selecting.add_argument(
+    add_period(filters)
+    filters.add_argument(
         "--type",
         action="extend",
-        type=meanings.kinds,
+        type=argument_types.kinds,
         default=[],
         metavar="NAME[,NAME]",
         help="only these message types or diagnostics, such as RequestVote or gap; comma-separated",
@@ -162,57 +162,59 @@ def add_selection(command: argparse.ArgumentParser) -> None:
 
 
 def add_statement_selection(command: argparse.ArgumentParser) -> None:
-    """Add the options that choose what clients ask of servers."""
-    selecting = command.add_argument_group("filters")
-    add_server(selecting, "only statements of this client or server")
-    _add_peer(selecting, "only statements with this client or server at the other end")
-    add_period(selecting)
+    """Add the filters for SQL statements."""
+    filters = command.add_argument_group("filters")
+    add_server(filters, "only statements of this client or server")
+    _add_peer(filters, "only statements with this client or server at the other end")
+    add_period(filters)
     command.set_defaults(term=[], type=[])
 
 
-def add_server(selecting: Options, text: str) -> None:
-    """Add the option that names servers to look at."""
+def add_server(filters: Options, text: str) -> None:
+    """Add `--server`; `text` says what it filters."""
     text += " (id, host, address or name); comma-separated"
-    selecting.add_argument("--server", action="extend", type=meanings.names, default=[], metavar="ID[,ID]", help=text)
+    filters.add_argument(
+        "--server", action="extend", type=argument_types.names, default=[], metavar="ID[,ID]", help=text
+    )
 
 
-def _add_peer(selecting: Options, text: str) -> None:
-    selecting.add_argument("--peer", action="extend", type=meanings.names, default=[], metavar="ID[,ID]", help=text)
+def _add_peer(filters: Options, text: str) -> None:
+    filters.add_argument("--peer", action="extend", type=argument_types.names, default=[], metavar="ID[,ID]", help=text)
 
 
-def add_period(selecting: Options) -> None:
-    """Add the options that choose a part of the capture's time."""
-    selecting.add_argument(
+def add_period(filters: Options) -> None:
+    """Add `--from` and `--to`."""
+    filters.add_argument(
         "--from",
         dest="begin",
         metavar="TIME",
         help="start at this time: 2026-11-23T04:46:26.2, 04:46:26.2, or seconds since the capture start or the epoch",
     )
-    selecting.add_argument("--to", dest="end", metavar="TIME", help="end before this time")
+    filters.add_argument("--to", dest="end", metavar="TIME", help="end before this time")
 
 
 def selection_of(options: argparse.Namespace) -> Selection:
-    """What the options choose; servers may have the names that --name gives them."""
+    """Return the message filter of the options, with the names of `--name` resolved."""
     begin, end = period_of(options)
-    called = {name: server for server, name in options.name}
-    servers, peers = ([called.get(name, name) for name in names] for names in (options.server, options.peer))
+    by_name = {name: server for server, name in options.name}
+    servers, peers = ([by_name.get(name, name) for name in names] for names in (options.server, options.peer))
     return Selection(servers, peers, options.term, begin, end, options.type)
 
 
 def period_of(options: argparse.Namespace) -> tuple[Moment | None, Moment | None]:
-    """The times that --from and --to name."""
+    """Parse `--from` and `--to`."""
     begin, end = (None if text is None else moment_of(text, options) for text in (options.begin, options.end))
     return begin, end
 
 
 def _last_time(options: argparse.Namespace) -> int | None:
-    from raft_dissect.capture.reader import last_time  # few runs need it
+    from raft_dissect.capture.reader import last_time  # lazy import: startup time
 
     return None if options.follow else last_time(options.files)
 
 
 def moment_of(text: str, options: argparse.Namespace) -> Moment:
-    """The time that an option names; what is none ends the run with exit code 2."""
+    """Parse the time in an option. An invalid one exits with code 2."""
     try:
         return Moment(text, options.tz, partial(_last_time, options))
     except ValueError as error:

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json
 from raft_dissect.commands.each_options import add_each, wants_each
-from raft_dissect.commands.exits import FAILED, FINE, for_whoever_reads, usage
+from raft_dissect.commands.exits import FAILED, FINE, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of, whole_file
 from raft_dissect.commands.run import Run, screen
@@ -90,13 +90,13 @@ def run(options: argparse.Namespace) -> int:
         builder.verdicts(run.dissection), tuple(run.files), statistics.packets, statistics.first_ns, statistics.last_ns
     )
     run.names.learn_from(builder.present())
-    with for_whoever_reads():
+    with ignore_broken_pipe():
         printer.finish(audited)
     for output in outputs:
         output.write(audited, run.clock)
     code = run.finish()
     if not audited.verdicts.messages:
-        run.say_nothing_found(0)
+        run.explain_empty_output(0)
         code = code or (FAILED if options.require_raft else FINE)
     return FAILED if fails(audited.verdicts.findings, options.fail_on) else code
 

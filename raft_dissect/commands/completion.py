@@ -1,4 +1,4 @@
-"""The command `completion`: the script with which a shell completes commands, options and their words."""
+"""The command `completion`: completion scripts for bash, zsh and fish, generated from the parser."""
 
 from __future__ import annotations
 
@@ -33,8 +33,8 @@ def _run(options: argparse.Namespace, parser: argparse.ArgumentParser) -> int:
     return FINE
 
 
-def _words(option: argparse.Action) -> str:
-    """What an option may be followed by, where that is a closed set."""
+def _choices(option: argparse.Action) -> str:
+    """Return an option's choices, separated by spaces."""
     return " ".join(map(str, option.choices or ()))
 
 
@@ -46,14 +46,14 @@ def _bash(parser: argparse.ArgumentParser) -> Iterator[str]:
     for name, command in commands.items():
         for option in options_of(command):
             if option.choices:
-                names = "|".join(f'"{name} {one}"' for one in option.option_strings)
-                yield f'    {names}) COMPREPLY=($(compgen -W "{_words(option)}" -- "$word")); return;;'
+                names = "|".join(f'"{name} {flag}"' for flag in option.option_strings)
+                yield f'    {names}) COMPREPLY=($(compgen -W "{_choices(option)}" -- "$word")); return;;'
     yield "    esac"
     yield '    case "$COMP_CWORD ${COMP_WORDS[1]}" in'
     yield f'    1\\ *) words="{" ".join(commands)} --help --version";;'
     for name, command in commands.items():
-        options = " ".join(one for option in options_of(command) for one in option.option_strings)
-        yield f'    *\\ {name}) words="{" ".join((*_first_words(command), options))}";;'
+        options = " ".join(flag for option in options_of(command) for flag in option.option_strings)
+        yield f'    *\\ {name}) words="{" ".join((*_argument_choices(command), options))}";;'
     yield "    esac"
     yield '    COMPREPLY=($(compgen -W "$words" -- "$word"))'
     yield "}"
@@ -82,12 +82,12 @@ def _zsh(parser: argparse.ArgumentParser) -> Iterator[str]:
             takes = (
                 ""
                 if option.nargs == 0
-                else f":{option.metavar or 'word'}:" + (f"({_words(option)})" if option.choices else "_files")
+                else f":{option.metavar or 'word'}:" + (f"({_choices(option)})" if option.choices else "_files")
             )
             takes = takes.replace("|", "/").replace("[", "").replace("]", "")
-            for one in option.option_strings:
-                yield f"        {_quoted(f'*{one}[{_plain(option)}]{takes}')} \\"
-        words = " ".join(_first_words(command))
+            for flag in option.option_strings:
+                yield f"        {_quoted(f'*{flag}[{_plain(option)}]{takes}')} \\"
+        words = " ".join(_argument_choices(command))
         yield f"        {_quoted(f'*:argument:({words})' if words else '*:capture:_files')};;"
     yield "esac"
 
@@ -101,23 +101,23 @@ def _fish(parser: argparse.ArgumentParser) -> Iterator[str]:
         begin = f"complete -c {_PROGRAM} -n '__fish_seen_subcommand_from {name}'"
         for option in options_of(command):
             names = " ".join(
-                f"-l {one[2:]}" if one.startswith("--") else f"-s {one[1:]}" for one in option.option_strings
+                f"-l {flag[2:]}" if flag.startswith("--") else f"-s {flag[1:]}" for flag in option.option_strings
             )
-            takes = f" -x -a '{_words(option)}'" if option.choices else "" if option.nargs == 0 else " -r"
+            takes = f" -x -a '{_choices(option)}'" if option.choices else "" if option.nargs == 0 else " -r"
             yield f"{begin} {names}{takes} -d {_quoted(_plain(option))}"
-        if words := _first_words(command):
+        if words := _argument_choices(command):
             yield f"{begin} -f -a '{' '.join(words)}'"
 
 
-def _first_words(command: argparse.ArgumentParser) -> list[str]:
-    """What a command takes beside options and files."""
+def _argument_choices(command: argparse.ArgumentParser) -> list[str]:
+    """Return the choices of a command's positional arguments."""
     from raft_dissect.commands.interface import arguments_of
 
     return [str(word) for argument in arguments_of(command) for word in argument.choices or ()]
 
 
 def _plain(option: argparse.Action) -> str:
-    """The beginning of what the help says, without what a shell could take for something else."""
+    """Return the first clause of an option's help, without shell metacharacters."""
     text = (option.help or "").replace("%%", "%").partition(";")[0].partition(":")[0]
     return "".join(letter for letter in text if letter not in "[]`\\'\"$")
 

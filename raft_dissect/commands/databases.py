@@ -1,4 +1,4 @@
-"""The command `databases`: what servers replicate, as SQLite databases."""
+"""The command `databases`: rebuilds the replicated SQLite databases."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.content import ContentBuilder  # start-up counts: each command imports what it needs
+    from raft_dissect.content import ContentBuilder  # lazy import: startup time
     from raft_dissect.report.databases import database_records, databases_text
 
     load_members(options)
@@ -54,7 +54,7 @@ def run(options: argparse.Namespace) -> int:
             print(line)
     found = [database for content in contents if content is not None for database in content.databases]
     if not contents:
-        run.say_nothing_found(0)
+        run.explain_empty_output(0)
     elif not any(contents):
         run.remark("no databases found: no entry is known to be committed by that time")
     elif not found:
@@ -65,7 +65,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _extract(contents: Sequence[Content | None], folder: str) -> dict[tuple[int, str], str]:
-    """Write all databases that are whole; give their files by cluster and name."""
+    """Write the complete databases, and return their paths by cluster and name."""
     written = {}
     for number, content in enumerate(contents):
         for database in content.databases if content is not None else ():
@@ -78,7 +78,7 @@ def _extract(contents: Sequence[Content | None], folder: str) -> dict[tuple[int,
 
 def _write(database: Database, path: str) -> bool:
     """Write a database and return True, or report why it is not written."""
-    from raft_dissect.report.databases import state  # start-up counts
+    from raft_dissect.report.databases import state  # lazy import: startup time
 
     if not database.is_whole:
         complain(f"{database.name} was not extracted: {state(database)}")
@@ -95,8 +95,8 @@ def _write(database: Database, path: str) -> bool:
 
 
 def _file_name(database: Database) -> str:
-    """The name of a database where it is that of a file; what leads elsewhere is written as in a URL."""
-    from urllib.parse import quote  # start-up counts
+    """Percent-encode a database name, so that it cannot escape the output folder."""
+    from urllib.parse import quote  # lazy import: startup time
 
     name = quote(database.name, safe=" +,=@")
     return name.replace(".", "%2E") if name in (".", "..") else name

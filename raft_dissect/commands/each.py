@@ -12,7 +12,7 @@ from functools import partial
 from typing import TYPE_CHECKING, Any
 
 from raft_dissect.checks import executors, rows
-from raft_dissect.commands.exits import DAMAGED, FAILED, FINE, HEALTH, INTERNAL_ERROR, MISSING, for_whoever_reads
+from raft_dissect.commands.exits import DAMAGED, FAILED, FINE, HEALTH, INTERNAL_ERROR, MISSING, ignore_broken_pipe
 from raft_dissect.commands.run import screen
 from raft_dissect.report.server_ids import with_id_strings
 from raft_dissect.report.tabular.schema import Table, row_of
@@ -47,7 +47,7 @@ def audit_each(options: argparse.Namespace, off: Collection[str]) -> int:
 
     check = partial(rows.audit_row, reading=_reading(options), off=off, fail_on=options.fail_on)
     records = _records(options, check, rows.AUDIT, exit_code)
-    records.sort(key=lambda one: (*_rank(one, "result", _RESULTS), -(one["violations"] or 0), one["capture"]))
+    records.sort(key=lambda row: (*_rank(row, "result", _RESULTS), -(row["violations"] or 0), row["capture"]))
     _print(options, records, rows.AUDIT, list(rows.AUDIT))
     return int(records[0]["exit_code"])
 
@@ -64,7 +64,7 @@ def health_each(options: argparse.Namespace) -> int:
         rows.health_row, reading=reading, servers=options.servers, zone=options.tz, names=dict(options.name)
     )
     records = _records(options, check, rows.HEALTH, exit_code)
-    records.sort(key=lambda one: (*_rank(one, "state", _STATES), one["capture"]))
+    records.sort(key=lambda row: (*_rank(row, "state", _STATES), row["capture"]))
     _print(options, records, rows.HEALTH, ["summary"])
     return int(records[0]["exit_code"])
 
@@ -84,7 +84,7 @@ def _records(
     schema: Schema,
     exit_code: Callable[[Checked], int],
 ) -> list[Record]:
-    """One for each capture. The first column of the schema is `unreadable` where there is no result."""
+    """Return one record per capture. The schema's first column is `unreadable` if there is no result."""
     empty = {**dict.fromkeys(schema), next(iter(schema)): "unreadable"}
     return [
         {
@@ -98,7 +98,7 @@ def _records(
 
 
 def _results(options: argparse.Namespace, check: Callable[[str], Checked]) -> Iterator[tuple[int, Checked]]:
-    paths = [os.path.abspath(path) for path in options.files]  # workers of Dask have another working directory
+    paths = [os.path.abspath(path) for path in options.files]  # Dask workers have a different working directory
     if options.scheduler is not None:
         results = executors.on_dask(check, paths, options.scheduler)
     elif (options.jobs or 1) > 1:
@@ -124,7 +124,7 @@ def _show_progress(done: int, total: int) -> None:
 
 
 def _print(options: argparse.Namespace, records: Sequence[Record], schema: Schema, shown: Sequence[str]) -> None:
-    """`shown` are the columns of text."""
+    """`shown` lists the columns of the text table."""
     lines: Iterator[str]
     if options.json:
         lines = (json.dumps(with_id_strings(record, "leader")) for record in records)
@@ -136,13 +136,13 @@ def _print(options: argparse.Namespace, records: Sequence[Record], schema: Schem
         lines = csv_lines(Table(whole, (row_of(whole, record) for record in records)), Clock())
     else:
         lines = _text(records, schema, shown)
-    with for_whoever_reads():
+    with ignore_broken_pipe():
         for line in lines:
             print(line)
 
 
 def _text(records: Sequence[Record], schema: Schema, shown: Sequence[str]) -> Iterator[str]:
-    """A table that is never cut, because its paths are to be copied; the last column also has the error."""
+    """Yield the table, untruncated so that paths can be copied. Errors are appended to the last column."""
     head, outcome = ["capture", *shown], next(iter(schema))
     body = []
     for record in records:

@@ -1,4 +1,4 @@
-"""The options of `audit` and `health` for many captures. `each.py` carries them out, and is imported only then."""
+"""The options of `audit` and `health` for many captures. `each.py` implements them, and is imported lazily."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ def add_each(command: argparse.ArgumentParser) -> None:
 
 
 def wants_each(options: argparse.Namespace, excluded: Iterable[str]) -> bool:
-    """Whether `--each` is given. Wrong usage ends the run, such as `--each` with one of the `excluded` options."""
+    """Return whether `--each` is given. Exits on a usage error, such as `--each` with an `excluded` option."""
     if not options.each:
         if options.csv or options.jobs or options.scheduler:
             usage("--csv, --jobs and --scheduler require --each")

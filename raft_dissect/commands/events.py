@@ -1,4 +1,4 @@
-"""The command `events`: what happened in a capture, one line for each thing, as `live` tells it while it happens."""
+"""The command `events`: one line for each cluster event, the same that `live` prints."""
 
 from __future__ import annotations
 
@@ -22,22 +22,22 @@ if TYPE_CHECKING:
     from raft_dissect.values.selection import Moment
 
     LineMaker = Callable[[Sequence[ClusterEvent], int, bool], Iterable[str]]
-    """Takes the events of a beat, its time, and whether it is the last."""
+    """Takes the events of a tick, its time, and whether it is the last."""
 
 _CERTAIN_NS = 10_000_000_000
-"""Nanoseconds after which it is certain what an event was."""
+"""How far to read past `--to`, because an event can be confirmed this much later."""
 
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "events", "one line for each cluster event", run)
     add_table_formats(command, "events")
-    looking = command.add_argument_group("filters")
-    add_period(looking)
-    add_server(looking, "only events about this server")
+    filters = command.add_argument_group("filters")
+    add_period(filters)
+    add_server(filters, "only events about this server")
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.cluster import Analysis, Clusters  # start-up counts: each command imports what it needs
+    from raft_dissect.cluster import Analysis, Clusters  # lazy import: startup time
 
     begin, end = period_of(options)
     members = load_members(options)
@@ -51,29 +51,29 @@ def run(options: argparse.Namespace) -> int:
         members=members,
     )
     clusters = Clusters(Analysis)
-    asked = _Asked(options, begin, end, run, clusters)
+    matching = _EventFilter(options, begin, end, run, clusters)
     if options.csv or options.parquet is not None:
         from raft_dissect.report.tabular.events import event_table
 
-        events = (event for found, _, _ in _looks(run, clusters, None) for event in asked.of(found))
+        events = (event for found, _, _ in _polls(run, clusters, None) for event in matching.of(found))
         export_table(options, run, "events", event_table(events, run.files, run.clock, run.names))
     else:
         lines, folding = _line_maker(options, run)
-        somebody_waits = not run.reads_files
-        for found, now_ns, is_last in _looks(run, clusters, folding):
-            _print(lines(asked.of(found), now_ns, is_last), flush=somebody_waits or is_last)
-    if not clusters.present() and not asked.all:
-        run.say_nothing_found(0)
-    elif missed := asked.missed():
+        is_streaming = not run.reads_files
+        for found, now_ns, is_last in _polls(run, clusters, folding):
+            _print(lines(matching.of(found), now_ns, is_last), flush=is_streaming or is_last)
+    if not clusters.present() and not matching.all:
+        run.explain_empty_output(0)
+    elif missed := matching.missed():
         run.remark(missed)
     return run.finish()
 
 
-def _looks(
+def _polls(
     run: Run, clusters: Clusters[Analysis], folding: Folding | None
 ) -> Iterator[tuple[Sequence[ClusterEvent], int, bool]]:
-    """Read the capture; yield the events of each beat, its time, and whether it is the last."""
-    from raft_dissect.events import Watch  # as above
+    """Read the capture. Yield the events of each tick, its time, and whether it is the last."""
+    from raft_dissect.events import Watch  # lazy import: startup time
     from raft_dissect.events.following import Following
     from raft_dissect.events.watch import BEAT_NS
 
@@ -88,8 +88,8 @@ def _looks(
     yield watch.look(run.end_ns, is_last=True), run.end_ns, True
 
 
-class _Asked:
-    """Chooses the events that the options ask for."""
+class _EventFilter:
+    """Applies `--from`, `--to` and `--server` to events."""
 
     def __init__(
         self,
@@ -99,16 +99,16 @@ class _Asked:
         run: Run,
         clusters: Clusters[Analysis],
     ) -> None:
-        from raft_dissect.commands.meant import Meant  # start-up counts: it needs the analysis
+        from raft_dissect.commands.server_filter import ServerFilter  # lazy import: startup time
 
         self._begin, self._end, self._run, self._clusters = begin, end, run, clusters
-        self._meant = Meant(options)
+        self._servers = ServerFilter(options)
         self.all = 0
-        """How many events there were."""
+        """Number of events before filtering."""
         self.chosen = 0
 
     def of(self, events: Sequence[ClusterEvent]) -> Sequence[ClusterEvent]:
-        """Those of some events."""
+        """Return the events that match."""
         self.all += len(events)
         if self._begin is not None and events:
             begin_ns = self._begin.nanoseconds(self._run.begin_ns)
@@ -116,28 +116,28 @@ class _Asked:
         if self._end is not None and events:
             end_ns = self._end.nanoseconds(self._run.begin_ns)
             events = [event for event in events if event.place.time_ns < end_ns]
-        if self._meant and events:
-            from raft_dissect.cluster.subjects import is_about  # as above
+        if self._servers and events:
+            from raft_dissect.cluster.subjects import is_about  # lazy import: startup time
 
             for analysis in self._clusters.present():
                 for name, address in analysis.servers.identities.addresses.items():
-                    self._meant.learn(name, [address])
-            events = [event for event in events if is_about(event.fact, self._meant)]
+                    self._servers.learn(name, [address])
+            events = [event for event in events if is_about(event.fact, self._servers)]
         self.chosen += len(events)
         return events
 
     def missed(self) -> str | None:
-        """What there is, if there was nothing of what was asked for."""
+        """Return an explanation if the filters matched nothing."""
         if self.chosen or not self.all:
-            return self._meant.unknown()
+            return self._servers.unknown()
         first, last = (self._run.clock.iso(time_ns) for time_ns in (self._run.begin_ns, self._run.end_ns))
         return f"none of {counted(self.all, 'event')} matches the filters; the capture covers {first} to {last}"
 
 
 def _line_maker(options: argparse.Namespace, run: Run) -> tuple[LineMaker, Folding | None]:
-    """What makes the lines of a beat, as the options ask for it, and what folds them: only lines for people."""
+    """Return the formatter for the events of a tick, and its folding of repetitions (None for JSON)."""
     if options.json:
-        import json  # start-up counts: it is for programs
+        import json  # lazy import: startup time
 
         from raft_dissect.report.events.records import EventRecords
 

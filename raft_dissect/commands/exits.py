@@ -1,4 +1,4 @@
-"""The exit codes, and how a command says on standard error that something is wrong."""
+"""Exit codes, and error messages on standard error."""
 
 from __future__ import annotations
 
@@ -19,16 +19,16 @@ if TYPE_CHECKING:
 FINE, FAILED, USAGE, DAMAGED, MISSING = 0, 1, 2, 3, 4
 """Exit codes; USAGE is also what argparse uses."""
 HEALTH: dict[HealthState, int] = {"healthy": FINE, "degraded": 10, "no_leader": 11, "unknown": 12}
-"""Those of `health`, by how a cluster is."""
+"""Exit codes of `health`, by cluster state."""
 INTERNAL_ERROR = 70
 """An unexpected exception, in any command: EX_SOFTWARE of sysexits.h. Python's own 1 is a result of `audit`."""
 
 
 def complain(line: str, code: int = DAMAGED) -> int:
-    """Print a line on standard error, on a terminal as several if it is too long; give the exit code."""
+    """Print a message on standard error, wrapped on a terminal, and return `code`."""
     lines = [f"raft-dissect: {escaped(line)}"]
     if sys.stderr.isatty():
-        from raft_dissect.report.text.terminal import wrapped  # start-up counts, and most runs have nothing to say
+        from raft_dissect.report.text.terminal import wrapped  # lazy import: startup time
 
         lines = wrapped(lines[0], shutil.get_terminal_size().columns, "")
     print(*lines, sep="\n", file=sys.stderr)
@@ -36,13 +36,13 @@ def complain(line: str, code: int = DAMAGED) -> int:
 
 
 def drop_output() -> None:
-    """Throw away what is still to be printed: Python would try it once more at its end, and complain."""
+    """Discard buffered standard output. Otherwise Python's flush at exit fails again and prints an error."""
     os.dup2(os.open(os.devnull, os.O_WRONLY), sys.stdout.fileno())
 
 
 @contextmanager
-def for_whoever_reads() -> Iterator[None]:
-    """Print something that somebody may have stopped to read, where more is to be done behind it."""
+def ignore_broken_pipe() -> Iterator[None]:
+    """Ignore a closed standard output, so that output files and the exit code are still produced."""
     try:
         yield
         sys.stdout.flush()
@@ -76,7 +76,7 @@ def internal_error(error: Exception) -> int:
 
 
 def _origin(error: Exception) -> str:
-    """The innermost module and line of this package in an exception's traceback."""
+    """Return the innermost module and line of this package in an exception's traceback."""
     origin, entry = "raft_dissect", error.__traceback__
     while entry is not None:
         module = entry.tb_frame.f_globals.get("__name__", "")
@@ -87,5 +87,5 @@ def _origin(error: Exception) -> str:
 
 
 def usage(line: str) -> NoReturn:
-    """Print a line on standard error, and end the run with exit code 2."""
+    """Print a message on standard error, and exit with code 2."""
     raise SystemExit(complain(line, USAGE))

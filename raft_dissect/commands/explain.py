@@ -31,7 +31,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.commands.run import screen  # start-up counts: each command imports what it needs
+    from raft_dissect.commands.run import screen  # lazy import: startup time
 
     style, columns = screen()
     width = min(columns or _MAX_WIDTH, _MAX_WIDTH)
@@ -61,7 +61,7 @@ def _normalized(text: str) -> str:
 
 
 def _resolve(typed: str) -> str:
-    """Return the name that was meant, ignoring case and separators. An unknown one exits with suggestions."""
+    """Return the known name that matches, ignoring case and separators. Otherwise exit with suggestions."""
     from difflib import get_close_matches
 
     meanings = {name: meaning for category in _meanings().values() for name, meaning in category.items()}

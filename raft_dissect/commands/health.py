@@ -1,4 +1,4 @@
-"""The command `health`: whether clusters are well, in one line for each, and as an exit code for scripts."""
+"""The command `health`: one status line per cluster, and an exit code for scripts."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ from raft_dissect.commands.capturing import (
     warn_of_silence,
 )
 from raft_dissect.commands.each_options import add_each, wants_each
-from raft_dissect.commands.exits import HEALTH, for_whoever_reads, usage
+from raft_dissect.commands.exits import HEALTH, ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.referral import leader_to_ask, referred_to_leader
 
@@ -35,15 +35,15 @@ if TYPE_CHECKING:
 _EPILOG = """\
 Without FILE, -i and --process, it finds the server on this host. FILE is a pcap or pcapng file. IFACE is an interface
 name, a shell pattern such as 'veth*', or any. With several clusters, the worst one decides the exit code."""
-_LOOK_NS = 1_000_000_000
-"""Nanoseconds between one look at the clusters and the next."""
-_LEAST_SECONDS = 4.0
-"""In this time each follower has answered several heartbeats, and each missing server was looked for."""
-_MOST_SECONDS = 12.0
-"""Two election timeouts of dqlite, or so many heartbeats that they are recognised inside TLS."""
+_POLL_NS = 1_000_000_000
+"""Interval between evaluations of a live capture."""
+_MIN_SECONDS = 4.0
+"""Long enough for several heartbeats per follower, and a connection attempt to each missing server."""
+_MAX_SECONDS = 12.0
+"""Two of dqlite's election timeouts, and enough heartbeats to recognize them under TLS."""
 _WAIT_SECONDS = 300.0
 _HISTORY_NS = 600_000_000_000
-"""Nanoseconds for which is remembered what happened."""
+"""How much history `--wait` retains."""
 _IMPORTED_LATER = (
     "hashlib",
     "socket",
@@ -63,17 +63,17 @@ _IMPORTED_LATER = (
     "raft_dissect.tls.estimates.traffic",
     "raft_dissect.wire.client_codec",
 )
-"""Modules that are imported where they are needed, which may be while packets come."""
+"""Lazily imported modules. They are loaded before privileges are dropped, when they may become unreadable."""
 
 
-class _Patience(NamedTuple):
-    """How long an interface is watched, and for what."""
+class _StopRule(NamedTuple):
+    """When to stop a live capture."""
 
     least: float
     most: float
-    """Both in seconds."""
+    """`least` and `most` are in seconds."""
     states: tuple[HealthState, ...]
-    """What ends it before `most` seconds have passed."""
+    """States that end the capture once `least` has passed."""
 
 
 def add(commands: Commands) -> None:
@@ -110,7 +110,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    """Run the command and give its exit code."""
+    """Run the command and return its exit code."""
     if wants_each(options, ("--nagios", "--interface", "--process", "--pid", "--for", "--wait")):
         from raft_dissect.commands.each import health_each
 
@@ -129,8 +129,8 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _read(options: argparse.Namespace) -> int:
-    """Say how clusters are at the end of capture files."""
-    from raft_dissect.commands.run import Run  # start-up counts: each way imports what it needs
+    """Report the health at the end of capture files."""
+    from raft_dissect.commands.run import Run  # lazy import: startup time
     from raft_dissect.results.builder import ReportBuilder
 
     members = load_members(options)
@@ -146,7 +146,7 @@ def _read(options: argparse.Namespace) -> int:
 
 
 def _capture(options: argparse.Namespace) -> int:
-    """Say how clusters are that speak now."""
+    """Capture live traffic, and report the health."""
     from raft_dissect.capture.interfaces.privileges import drop_privileges
     from raft_dissect.dissection import Dissection
     from raft_dissect.report.times import Clock
@@ -168,38 +168,36 @@ def _capture(options: argparse.Namespace) -> int:
             time=running,
             members=members,
         )
-        report = _watched(dissection, _patience(options), options, detected)
+        report = _watch(dissection, _stop_rule(options), options, detected)
         if not (options.quiet or report.clusters) and _conditions(report, options)[0].state == "unknown":
             warn_of_silence(capture)
     return _print(report, options, Clock(options.tz, running.clock_ns), detected)
 
 
-def _patience(options: argparse.Namespace) -> _Patience:
+def _stop_rule(options: argparse.Namespace) -> _StopRule:
     if options.seconds:
-        return _Patience(options.seconds, options.seconds, ())
+        return _StopRule(options.seconds, options.seconds, ())
     if options.wait:
-        return _Patience(min(_LEAST_SECONDS, options.wait), options.wait, ("healthy",))
-    return _Patience(_LEAST_SECONDS, _MOST_SECONDS, ("healthy", "degraded", "no_leader"))
+        return _StopRule(min(_MIN_SECONDS, options.wait), options.wait, ("healthy",))
+    return _StopRule(_MIN_SECONDS, _MAX_SECONDS, ("healthy", "degraded", "no_leader"))
 
 
-def _watched(
-    dissection: Dissection, patience: _Patience, options: argparse.Namespace, detected: Sources | None
-) -> Report:
-    """What is known as soon as there is an answer, or when there was time enough for one."""
+def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace, detected: Sources | None) -> Report:
+    """Capture until the state is conclusive or the time is up, and return the report."""
     from raft_dissect.report.health import worst
     from raft_dissect.results.builder import ReportBuilder
 
     builder = ReportBuilder()
     begun = time.monotonic()
-    for batch, beat_ns in dissection.beats(_LOOK_NS):
+    for batch, beat_ns in dissection.beats(_POLL_NS):
         builder.feed(batch)
         passed = time.monotonic() - begun
-        if beat_ns is None or passed < patience.least:
+        if beat_ns is None or passed < stop.least:
             continue
         report = builder.report(dissection, beat_ns)
         found = _conditions(report, options)
         is_doubtful = worst(found) == "healthy" and dissection.observations.clients.is_failing(beat_ns)
-        if passed >= patience.most or (worst(found) in patience.states and not is_doubtful):
+        if passed >= stop.most or (worst(found) in stop.states and not is_doubtful):
             return report
         if detected and not (options.seconds or options.wait) and leader_to_ask(report, found, detected):
             return report  # a follower will not see the other followers, however long it waits
@@ -214,7 +212,7 @@ def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition,
 
 
 def _print(report: Report, options: argparse.Namespace, clock: Clock, detected: Sources | None = None) -> int:
-    """Print how the clusters are, and give the exit code that says it."""
+    """Print the health of the clusters, and return the exit code for it."""
     from raft_dissect.report.health import health_lines, health_record, worst
     from raft_dissect.report.nagios import plugin_lines
     from raft_dissect.report.names import names_in
@@ -223,7 +221,7 @@ def _print(report: Report, options: argparse.Namespace, clock: Clock, detected: 
     if detected is not None:
         found = referred_to_leader(report, found, detected)
     lines = health_lines(found, clock, names_in(report.all_clusters, dict(options.name)))
-    with for_whoever_reads():
+    with ignore_broken_pipe():
         if options.json:
             print(json.dumps(health_record(found, clock)))
         else:

@@ -1,6 +1,6 @@
-"""What the parser offers, for whatever is made of it: completion, the manual, a file without a command.
+"""Introspection of the argument parser, for the help, shell completion and the man page.
 
-argparse has no public way to ask for that; its names with one underscore have been the same since Python 3.2.
+argparse has no public API for this. The private names used here have not changed since Python 3.2.
 """
 
 from __future__ import annotations
@@ -13,22 +13,22 @@ if TYPE_CHECKING:
 
 
 def commands_of(parser: argparse.ArgumentParser) -> Mapping[str, argparse.ArgumentParser]:
-    """The commands by their names, in the order of the help."""
+    """Return the parser of each command, by name."""
     found = (action.choices for action in parser._actions if isinstance(action, argparse._SubParsersAction))
     return next(found, {})
 
 
 def summaries_of(parser: argparse.ArgumentParser) -> Mapping[str, str]:
-    """What the help says of each command."""
+    """Return the one-line help of each command, by name."""
     actions = (action for action in parser._actions if isinstance(action, argparse._SubParsersAction))
-    return {one.dest: one.help or "" for action in actions for one in action._choices_actions}
+    return {choice.dest: choice.help or "" for action in actions for choice in action._choices_actions}
 
 
 def options_of(parser: argparse.ArgumentParser) -> Sequence[argparse.Action]:
-    """The options of a command."""
+    """Return a command's options."""
     return [action for action in parser._actions if action.option_strings]
 
 
 def arguments_of(parser: argparse.ArgumentParser) -> Sequence[argparse.Action]:
-    """What a command takes beside options."""
+    """Return a command's positional arguments."""
     return [action for action in parser._actions if not action.option_strings]

@@ -5,10 +5,10 @@ from __future__ import annotations
 from collections import deque
 from typing import TYPE_CHECKING
 
+from raft_dissect.commands.argument_types import count
 from raft_dissect.commands.arguments import add_command, add_selection, selection_of
-from raft_dissect.commands.choice import Choice
-from raft_dissect.commands.meanings import count
 from raft_dissect.commands.members import load_members
+from raft_dissect.commands.message_filter import MessageFilter
 from raft_dissect.commands.run import Run
 
 if TYPE_CHECKING:
@@ -21,9 +21,9 @@ if TYPE_CHECKING:
     Event = Message | Diagnostic
 
 _BEFORE = 12
-"""Messages that are shown before the most telling one, at most."""
+"""Maximum number of messages shown before the highlight."""
 _STEPS = 100
-"""Messages that a ladder shows unless it is told how many."""
+"""Default of `--limit`."""
 
 
 def add(commands: Commands) -> None:
@@ -48,17 +48,17 @@ def run(options: argparse.Namespace) -> int:
     selection = selection_of(options)
     run = Run(options)
     records = MessageRecords(run.files, run.clock)
-    choice = Choice(selection, run, records)
+    matching = MessageFilter(selection, run, records)
     ladder = Ladder(records.identities, run.names, options.limit, options.all)
-    events = choice.events()
+    events = matching.events()
     if options.limit and run.reads_files and not any(selection):
         try:
-            telling_ns = _most_telling(options)
+            highlight_ns = _highlight(options)
         except Exception:
             run.dissection.close()
             raise
-        if telling_ns is not None:
-            events = _from_shortly_before(events, telling_ns, min(_BEFORE, options.limit // 4))
+        if highlight_ns is not None:
+            events = _from_shortly_before(events, highlight_ns, min(_BEFORE, options.limit // 4))
             run.remark("showing the most eventful interval; use --from 0 to start at the beginning")
     for event in events:
         ladder.add(event)
@@ -70,14 +70,14 @@ def run(options: argparse.Namespace) -> int:
             lines = ladder_text(ladder, run.clock, run.style, run.width, several)
         for line in lines:
             print(line)
-    choice.say_nothing_found()
+    matching.explain_empty_output()
     return run.finish()
 
 
-def _most_telling(options: argparse.Namespace) -> int | None:
-    """The time at which the ladder is worth most, in nanoseconds since the epoch; None where all of it fits."""
-    from raft_dissect.report.telling import telling_moments
-    from raft_dissect.results.builder import ReportBuilder  # as above
+def _highlight(options: argparse.Namespace) -> int | None:
+    """Return the time of the most notable event in nanoseconds since the epoch, or None if all messages fit."""
+    from raft_dissect.report.highlights import highlight_times
+    from raft_dissect.results.builder import ReportBuilder  # lazy import: startup time
 
     run = Run(options)
     builder = ReportBuilder()
@@ -86,11 +86,11 @@ def _most_telling(options: argparse.Namespace) -> int | None:
     report = builder.report(run.dissection)
     if report.capture.messages <= options.limit:
         return None
-    return next((time for number in range(len(report.clusters)) for time in telling_moments(report, number)), None)
+    return next((time for number in range(len(report.clusters)) for time in highlight_times(report, number)), None)
 
 
 def _from_shortly_before(events: Iterable[Event], time_ns: int, count: int) -> Iterator[Event]:
-    """The events from a time on, and so many before it."""
+    """Yield the events from `time_ns` on, preceded by the last `count` before it."""
     events = iter(events)
     before: deque[Event] = deque(maxlen=count)
     for event in events:

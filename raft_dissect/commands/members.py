@@ -31,7 +31,7 @@ def load_members(options: argparse.Namespace, default: MemberList | None = None)
     """
     found = default
     if options.members is not None:
-        from raft_dissect.capture.member_files import read_members  # start-up counts: few runs need it
+        from raft_dissect.capture.member_files import read_members  # lazy import: startup time
 
         found = read_members(options.members)
     if found is not None:
@@ -40,7 +40,7 @@ def load_members(options: argparse.Namespace, default: MemberList | None = None)
 
 
 def _names(members: Sequence[Member], named: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Addresses and hosts with their member's name, except those that are `named` already."""
+    """Yield each member's address and host with its name, unless `--name` has `named` it already."""
     hosts = [addresses.split(member.address)[0] for member in members]
     members_on = Counter(hosts)
     for member, host in zip(members, hosts, strict=True):

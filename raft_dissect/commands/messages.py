@@ -5,8 +5,8 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_selection, selection_of
-from raft_dissect.commands.choice import Choice, Printer
 from raft_dissect.commands.members import load_members
+from raft_dissect.commands.message_filter import MessageFilter, Printer
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_table_formats, export_batches, export_table, prepare_parquet
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.selection import Selection
 
 _BLOCK = 500
-"""Lines that are printed at once where nobody waits for the next one."""
+"""Lines per write when the input is a complete file."""
 
 
 def add(commands: Commands) -> None:
@@ -30,7 +30,7 @@ def add(commands: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from raft_dissect.report.records import MessageRecords
-    from raft_dissect.report.text.lines import MessageLines  # start-up counts: each command imports its own output
+    from raft_dissect.report.text.lines import MessageLines  # lazy import: startup time
 
     load_members(options)
     selection = selection_of(options)
@@ -42,26 +42,26 @@ def run(options: argparse.Namespace) -> int:
         return run.finish()
     lines = MessageLines(records.identities, run.names, run.clock, run.style, run.width, several=len(run.files) > 1)
     line = records.line if options.json else lines.line
-    choice = Choice(selection, run, records)
+    matching = MessageFilter(selection, run, records)
     with Printer(_BLOCK if run.reads_files else 1) as printer:
-        for event in choice.events():
-            if choice.chosen == 1 and not options.json:
+        for event in matching.events():
+            if matching.chosen == 1 and not options.json:
                 printer.print(lines.head())
             printer.print(line(event))
-    choice.say_nothing_found()
+    matching.explain_empty_output()
     return run.finish()
 
 
 def _export(options: argparse.Namespace, run: Run, records: MessageRecords, selection: Selection) -> None:
-    from raft_dissect.report.tabular.messages import MESSAGES, message_table  # as above
+    from raft_dissect.report.tabular.messages import MESSAGES, message_table  # lazy import: startup time
 
     if options.csv or any(selection):
-        choice = Choice(selection, run, records)
-        export_table(options, run, "messages", message_table(choice.events(), records, run.files))
-        choice.say_nothing_found()
+        matching = MessageFilter(selection, run, records)
+        export_table(options, run, "messages", message_table(matching.events(), records, run.files))
+        matching.explain_empty_output()
         return
     from raft_dissect.report.tabular.message_columns import message_batches
 
     export_batches(options, "messages", MESSAGES, message_batches(run.batches(), records, run.files))
     if not run.dissection.statistics.streams["raft"]:
-        run.say_nothing_found(0)
+        run.explain_empty_output(0)

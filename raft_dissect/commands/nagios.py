@@ -40,6 +40,6 @@ def run_as_plugin(command: Callable[[], int]) -> int:
 
 
 def _reason(errors: str) -> str:
-    """The last error message, without the program's name; notes and argparse's usage come before it."""
+    """Return the last error message without the program name, skipping earlier notes and argparse's usage."""
     messages = [line.partition(": ")[2] for line in errors.splitlines() if line.startswith("raft-dissect")]
     return messages[-1].removeprefix("error: ") if messages else "interrupted"

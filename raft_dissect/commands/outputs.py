@@ -1,4 +1,4 @@
-"""Files that a command writes beside its result, or on standard output instead of it."""
+"""Output files: atomic writes, and protection against overwriting captures and foreign files."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ if TYPE_CHECKING:
 
 R = TypeVar("R")
 
-_LOOK = 4096
-"""Bytes by which a file is known that we have written."""
+_HEAD_BYTES = 4096
+"""Leading bytes that are read to recognize a file written by this program."""
 PARQUET_KEY = "raft_dissect.table"
 """The key in the metadata of our Parquet files; its value names the table."""
 _FOOTER = 65536
-"""Bytes at the end of a Parquet file, which hold its metadata."""
+"""Trailing bytes of a Parquet file that are searched for `PARQUET_KEY`."""
 _OURS = rb"""(?sx)
     <!DOCTYPE\ html>\s<html\ lang="en">\s<head><meta\ charset="utf-8"><meta\ http-equiv="Content-Security-Policy"|
     \{"traceEvents":\ \[(?:\]|\{"ph":\ "M",\ "name":\ "process_name",)|
     \{\s*"\$schema":\ "[^"]*sarif[^"]*",.*"name":\ "raft-dissect"|
     <\?xml[^>]*>\s*<testsuites\ name="raft-dissect|
     \{"tag":\ "trace",\ "cluster":\ """
-"""How the pages, timelines, logs and traces begin that we write; tables begin with names of their columns."""
+"""Matches the start of our HTML, trace, SARIF and JUnit files. CSV files are recognized by their header."""
 
 
 class Output(Generic[R]):
     def __init__(self, writer: Callable[[R, Clock, TextIO], None], path: str | None, shows_all: bool = False) -> None:
         self.writer = writer
         self.path = path
-        """None is standard output."""
+        """None means standard output."""
         self.shows_all = shows_all
         """Whether it includes every server, regardless of `--server`."""
 
@@ -53,25 +53,22 @@ class Output(Generic[R]):
 
 
 def add_force(command: argparse.ArgumentParser | argparse._ArgumentGroup) -> None:
-    """Add the option that lets files be written over."""
+    """Add `--force`."""
     command.add_argument(
         "--force", action="store_true", help="overwrite files not created by raft-dissect (never captures)"
     )
 
 
 def path_of(file: str) -> str | None:
-    """The path of a file that an option names; None for standard output."""
+    """Return the path in an output option, or None for standard output."""
     return None if file == "-" else file
 
 
 @contextmanager
 def whole_file(path: str) -> Iterator[TextIO]:
-    """A file to write, which takes its name once all of it is there; what had the name stays until then.
-
-    An OSError names the path.
-    """
+    """Open a text file that atomically replaces `path` once it is complete. An OSError names the path."""
     try:
-        with _beside(path) as file:
+        with _via_temporary(path) as file:
             yield file
     except OSError as error:
         if isinstance(error, BrokenPipeError):
@@ -80,17 +77,17 @@ def whole_file(path: str) -> Iterator[TextIO]:
 
 
 @contextmanager
-def _beside(path: str) -> Iterator[TextIO]:
+def _via_temporary(path: str) -> Iterator[TextIO]:
     target = os.path.realpath(path)
     folder, name = os.path.split(target)
     status = os.stat(target) if os.path.exists(target) else None
     if (status is not None and not stat.S_ISREG(status.st_mode)) or not os.access(folder, os.W_OK):
-        with open(target, "w", encoding="utf-8", newline="") as file:  # a device, or a folder without room for another
+        with open(target, "w", encoding="utf-8", newline="") as file:  # a device, or no temporary file is possible
             yield file
         return
-    from tempfile import NamedTemporaryFile  # start-up counts, and few runs write files
+    from tempfile import NamedTemporaryFile  # lazy import: startup time
 
-    new: IO[str] = NamedTemporaryFile(  # noqa: SIM115 - it is closed before it gets its name
+    new: IO[str] = NamedTemporaryFile(  # noqa: SIM115 - closed below, before the rename
         "w",
         encoding="utf-8",
         newline="",
@@ -100,7 +97,7 @@ def _beside(path: str) -> Iterator[TextIO]:
     )
     try:
         with new:
-            yield new  # type: ignore[misc]  # what open() gives is one, whatever its wrapper is called
+            yield new  # type: ignore[misc]  # the wrapper behaves like a TextIO
         os.chmod(new.name, _mode() if status is None else stat.S_IMODE(status.st_mode))
         os.replace(new.name, target)
     except BaseException:
@@ -110,16 +107,16 @@ def _beside(path: str) -> Iterator[TextIO]:
 
 
 def _mode() -> int:
-    """The permissions that a new file gets."""
+    """Return the permissions that the umask gives a new file."""
     mask = os.umask(0o077)
     os.umask(mask)
     return 0o666 & ~mask
 
 
 def check_targets(paths: Iterable[str | None], options: argparse.Namespace) -> None:
-    """Refuse to write over what is not ours, or twice into one file; raises OSError without a folder.
+    """Exit if an output would overwrite a capture, a foreign file or another output.
 
-    All that before anybody waits for the analysis.
+    Called before the analysis, so that the user does not wait for an error. Raises OSError if a folder does not exist.
     """
     seen: dict[str, str] = {}
     for path in paths:
@@ -138,7 +135,7 @@ def _check_target(path: str, captures: Sequence[str], *, force: bool) -> None:
     if not os.path.isfile(path):
         return
     with open(path, "rb") as file:
-        head = file.read(_LOOK)
+        head = file.read(_HEAD_BYTES)
     if reader_class(head[:HEAD_SIZE]) or any(
         os.path.exists(name) and os.path.samefile(path, name) for name in captures
     ):
@@ -155,7 +152,7 @@ def _is_our_parquet(path: str) -> bool:
 
 
 def _is_ours(head: bytes) -> bool:
-    from raft_dissect.report.tables import TABLES  # start-up counts: `messages` and `events` do without
+    from raft_dissect.report.tables import TABLES  # lazy import: startup time
 
     columns = head.partition(b"\n")[0].decode(errors="replace").rstrip("\r").split(",")
     is_table = len(columns) > 2 and any(
@@ -165,8 +162,8 @@ def _is_ours(head: bytes) -> bool:
 
 
 def write_private(path: str, parts: Iterable[bytes]) -> None:
-    """Make a file that only its owner can read, whole or not at all; raises FileExistsError where something is."""
-    from tempfile import NamedTemporaryFile  # as above
+    """Atomically create a file with mode 0600. Raises FileExistsError if the path exists."""
+    from tempfile import NamedTemporaryFile  # lazy import: startup time
 
     with NamedTemporaryFile(dir=os.path.dirname(path) or os.curdir) as file:
         file.writelines(parts)

@@ -28,7 +28,7 @@ def leader_to_ask(report: Report, conditions: tuple[Condition, ...], local: Sour
 
 
 def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local: Sources) -> tuple[Condition, ...]:
-    """The same conditions, with the host to ask as the next step where there is one."""
+    """Return the conditions, with a next step that names the leader's host if that would help."""
     host = leader_to_ask(report, conditions, local)
     if host is None:
         return conditions

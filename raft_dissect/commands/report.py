@@ -1,4 +1,4 @@
-"""The command `report`: what happened in the cluster."""
+"""The command `report`: findings and facts as text, JSON, CSV, Parquet, HTML or a trace."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from itertools import islice
 from typing import TYPE_CHECKING
 
 from raft_dissect.commands.arguments import add_command, add_json, add_period, add_server, moment_of, period_of
-from raft_dissect.commands.exits import for_whoever_reads, usage
+from raft_dissect.commands.exits import ignore_broken_pipe, usage
 from raft_dissect.commands.members import load_members
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of
 from raft_dissect.commands.run import Run
@@ -28,15 +28,15 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
 
 _PIECES = 10_000
-"""Pieces of JSON that are printed at once: all of a storm of elections would take more memory than the analysis."""
+"""JSON fragments per write. The whole document of an election storm would need more memory than the analysis."""
 
 
 def add(commands: Commands) -> None:
     command = add_command(commands, "report", "findings, leaders, elections and replication", run)
     add_json(command)
-    looking = command.add_argument_group("filters")
-    add_period(looking)
-    add_server(looking, "only findings and rows about this server")
+    filters = command.add_argument_group("filters")
+    add_period(filters)
+    add_server(filters, "only findings and rows about this server")
     command.add_argument(
         "--full", action="store_true", help="print all tables (default: only if the output is not a terminal)"
     )
@@ -63,7 +63,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.content.writes import SAMPLES  # start-up counts: each command imports what it needs
+    from raft_dissect.content.writes import SAMPLES  # lazy import: startup time
 
     members = load_members(options)
     watcher = _watcher(options)
@@ -74,25 +74,25 @@ def run(options: argparse.Namespace) -> int:
     run = Run(options, watch_sealed=True, analyzes=True, period=period, samples=SAMPLES, waits=True, members=members)
     report = _report(run, watcher, with_rows=options.values)
     if outputs or options.json:
-        gc.collect()  # what the analysis knew may be more than what is written now
-    asked = _asked_for(report, options, run)
-    with for_whoever_reads():
+        gc.collect()  # free the analysis state before the output allocates memory
+    filtered = _filtered(report, options, run)
+    with ignore_broken_pipe():
         if at is not None:
             _print_leader(report, at.nanoseconds(run.begin_ns), options.json, run)
         elif all(output.path is not None for output in outputs):
-            _print_report(asked, report, options, run)
+            _print_report(filtered, report, options, run)
     for output in outputs:
-        output.write(report if output.shows_all else asked, run.clock)
+        output.write(report if output.shows_all else filtered, run.clock)
     if options.parquet is not None:
         from raft_dissect.report.tabular.facts import fact_table
 
         for name in TABLES:
-            export_table(options, run, name, fact_table(asked, run.clock, name))
+            export_table(options, run, name, fact_table(filtered, run.clock, name))
     return run.finish()
 
 
 def _report(run: Run, watcher: Watcher | None, *, with_rows: bool) -> Report:
-    from raft_dissect.results.builder import ReportBuilder  # as above
+    from raft_dissect.results.builder import ReportBuilder  # lazy import: startup time
 
     builder = ReportBuilder(with_rows=with_rows)
     for batch in run.batches():
@@ -102,23 +102,23 @@ def _report(run: Run, watcher: Watcher | None, *, with_rows: bool) -> Report:
     return builder.report(run.dissection)
 
 
-def _asked_for(report: Report, options: argparse.Namespace, run: Run) -> Report:
-    """What the report says of the servers that were named; all of it where there are none."""
+def _filtered(report: Report, options: argparse.Namespace, run: Run) -> Report:
+    """Apply `--server` to a report."""
     if not options.server:
         return report
-    from raft_dissect.commands.meant import Meant, about  # start-up counts: few reports are of some servers
+    from raft_dissect.commands.server_filter import ServerFilter, filtered_report  # lazy import: startup time
 
-    meant = Meant(options)
-    asked = about(report, meant)
-    if unknown := meant.unknown():
+    selected = ServerFilter(options)
+    filtered = filtered_report(report, selected)
+    if unknown := selected.unknown():
         run.remark(unknown)
-    return asked
+    return filtered
 
 
 def _print_report(report: Report, whole: Report, options: argparse.Namespace, run: Run) -> None:
-    """Print a report, which may be a part of the whole one."""
+    """Print `report`, which may be a filtered part of `whole`."""
     if options.json:
-        from raft_dissect.report.as_json import report_json  # start-up counts: most reports are text
+        from raft_dissect.report.as_json import report_json  # lazy import: startup time
 
         pieces = report_json(report, run.clock)
         while text := "".join(islice(pieces, _PIECES)):
@@ -138,7 +138,7 @@ def _print_leader(report: Report, time_ns: int, as_json: bool, run: Run) -> None
     from raft_dissect.report.text.terminal import wrapped
 
     if as_json:
-        import json  # as above
+        import json  # lazy import: startup time
 
         print(json.dumps(leader_record(report, time_ns, run.clock)))
     else:
@@ -151,13 +151,13 @@ def _watcher(options: argparse.Namespace) -> Watcher | None:
         if begin or end:
             usage("--ladder-from and --ladder-to require --html")
         return None
-    from raft_dissect.report.html import Watcher  # start-up counts: only this option needs it
+    from raft_dissect.report.html import Watcher  # lazy import: startup time
 
     return Watcher(*(moment_of(text, options) if text else None for text in (begin, end)))
 
 
 def _outputs(options: argparse.Namespace, watcher: Watcher | None) -> list[Output[Report]]:
-    """What is to be written where; wrong usage ends the run before the capture is read."""
+    """Return the requested outputs. Usage errors exit before the capture is read."""
     outputs = []
     if options.trace is not None:
         outputs.append(Output(partial(_write_trace, options), path_of(options.trace)))

@@ -1,4 +1,4 @@
-"""One pass of a command over the capture that its options name, with what every command shows beside its result."""
+"""One pass over the capture that a command's options name, with progress and warnings on standard error."""
 
 from __future__ import annotations
 
@@ -29,13 +29,13 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
     from raft_dissect.values.period import Period
 
-    Beaten = tuple[MessageBatch, int | None]
+    Ticked = tuple[MessageBatch, int | None]
 
 _PROGRESS_SECONDS = 0.2
 
 
 def screen() -> tuple[Style, int | None]:
-    """What whoever reads standard output can see, and where its lines end; None for no end."""
+    """Return the style and the width of standard output. The width is None unless it is a terminal."""
     terminal = sys.stdout.isatty()
     colours = terminal and "NO_COLOR" not in os.environ and os.environ.get("TERM") != "dumb"
     width = shutil.get_terminal_size().columns if terminal else None
@@ -52,9 +52,10 @@ class Run:
         period: Period | None = None,
         **reading: Any,
     ) -> None:
-        """With `analyzes` times run on where the clock of the capture was set back; they are shown as it told them.
+        """Open the capture files.
 
-        Of the capture only a `period` is looked at. `reading` is what else a `Dissection` is told, such as
+        With `analyzes`, time stays monotonic if the capture's clock was set back, but is displayed as captured.
+        `period` limits the packets that are read. `reading` holds further arguments of `Dissection`, such as
         `digest_data`.
         """
         if options.follow and len(options.files) > 1:
@@ -63,7 +64,7 @@ class Run:
         self.clock = Clock(options.tz) if time is None else Clock(options.tz, time.clock_ns)
         self.style, self.width = screen()
         self.given: dict[str, str] = dict(options.name)
-        """What the user calls servers, by id or address."""
+        """The user's names for servers, by id, host or address."""
         self.names = ServerNames(self.given)
         self.files: list[str] = list(options.files)
         self._unreadable: list[CaptureError] = []
@@ -72,14 +73,13 @@ class Run:
         self._ports = options.port
         self._quiet = options.quiet
         self._follow = options.follow
-        watched = sys.stderr.isatty() and not (
-            sys.stdout.isatty() and prints_lines
-        )  # there the lines themselves are progress
+        # Lines that scroll by on the terminal already show progress.
+        watched = sys.stderr.isatty() and not (sys.stdout.isatty() and prints_lines)
         self._progress = watched and not (options.quiet or options.no_progress)
         self._damage: list[Diagnostic] = []
 
     def _open(self, options: argparse.Namespace, time: RunningTime | None, reading: Mapping[str, Any]) -> Dissection:
-        """Open all files; of several, one that cannot be read does not keep the others from being read."""
+        """Open the files. If there are several, skip the unreadable ones and report them at the end."""
         while True:
             try:
                 return Dissection(
@@ -101,7 +101,7 @@ class Run:
 
     @property
     def reads_files(self) -> bool:
-        """Whether all of the capture is there already, so that nobody waits for the next line."""
+        """Whether the input is complete on disk, so that output can be buffered."""
         capture = self.dissection.capture
         return capture is not None and capture.size is not None
 
@@ -114,14 +114,14 @@ class Run:
         return self.dissection.statistics.last_ns or 0
 
     def events(self) -> Iterator[Event]:
-        """Every event, while progress is shown and damaged files are remembered."""
+        """Yield every event, while showing progress and recording file damage."""
         return chain.from_iterable(self.batches())
 
     def batches(self) -> Iterator[MessageBatch]:
         return (batch for batch, _ in self.beats(0))
 
     def beats(self, every_ns: int, *, together: bool = False) -> Iterator[tuple[MessageBatch, int | None]]:
-        """The same with the times at which so many nanoseconds of the capture have passed; see `Dissection.beats`."""
+        """Yield batches with a tick every `every_ns` of capture time; see `Dissection.beats`."""
         with self._ended_by_interrupt() if self._follow else nullcontext():
             beats = self.dissection.beats(every_ns, together=together)
             for batch, beat_ns in self._with_progress(beats) if self._progress else beats:
@@ -132,38 +132,38 @@ class Run:
 
     @contextmanager
     def _ended_by_interrupt(self) -> Iterator[None]:
-        """The first Ctrl-C or SIGTERM ends the capture, so what is known by then is printed; the next ends the run.
+        """Let the first Ctrl-C or SIGTERM end the input, so that results are still printed. A second one aborts.
 
-        A pipe ends with the program that writes into it, which the same Ctrl-C ends as well.
+        A pipe needs no help: the same Ctrl-C ends its writer.
         """
-        import signal  # here because most runs do without it
+        import signal  # lazy import: startup time
 
         usual: dict[int, Any] = {signal.SIGINT: signal.default_int_handler, signal.SIGTERM: signal.SIG_DFL}
-        # Whoever started this run may want no such interrupts.
-        ours = [one for one, handler in usual.items() if signal.getsignal(one) is handler]
+        # Leave signals alone that the parent process ignores, or that have a custom handler.
+        handled = [number for number, handler in usual.items() if signal.getsignal(number) is handler]
 
-        def leave() -> None:
-            for one in ours:
-                signal.signal(one, usual[one])
+        def restore() -> None:
+            for number in handled:
+                signal.signal(number, usual[number])
 
         def stop(*_: object) -> None:
-            leave()
+            restore()
             if self.dissection.capture is not None:
                 self.dissection.capture.stop_following()
 
-        for one in ours:
-            signal.signal(one, stop)
+        for number in handled:
+            signal.signal(number, stop)
         try:
             yield
         finally:
-            leave()
+            restore()
 
-    def _with_progress(self, beats: Iterator[Beaten]) -> Iterator[Beaten]:
+    def _with_progress(self, beats: Iterator[Ticked]) -> Iterator[Ticked]:
         capture = self.dissection.capture
         due = time.monotonic() + _PROGRESS_SECONDS
         shown = False
-        for beaten in beats:
-            yield beaten
+        for ticked in beats:
+            yield ticked
             if time.monotonic() < due:
                 continue
             due = time.monotonic() + _PROGRESS_SECONDS
@@ -177,24 +177,24 @@ class Run:
             print("\r\x1b[K", end="", file=sys.stderr, flush=True)
 
     def finish(self) -> int:
-        """Say what a reader of the result must know, and give the exit code."""
+        """Report damaged files and decryption problems, and return the exit code."""
         sys.stdout.flush()
         for damage in self._damage:
             where = f"after frame {damage.place.frame}" + (f", at byte {damage.offset}" if damage.offset else "")
             complain(f"{self.files[damage.place.file]}: {where}: {damage.detail}")
         for error in self._unreadable:
             complain(str(error))
-        self._say_nothing_inside()
+        self._report_empty_period()
         if self._damage or self._unreadable:
             return DAMAGED
         return self._finish_decryption()
 
     def _finish_decryption(self) -> int:
-        """Say what could not be decrypted; that nothing could is an error where it was asked for."""
+        """Report connections that were not decrypted. It is an error if `--tls-keys` decrypted none."""
         decryption = self.dissection.decryption
         if decryption is None:
             return FINE
-        from raft_dissect.tls.notices import fits_nothing, remarks  # few captures are of TLS
+        from raft_dissect.tls.notices import fits_nothing, remarks  # lazy import: startup time
 
         failed = decryption.required and fits_nothing(decryption)
         for line in remarks(decryption):
@@ -202,27 +202,27 @@ class Run:
                 complain(line)
         return MISSING if failed else FINE
 
-    def _say_nothing_inside(self) -> None:
-        """Say what times there are, if there is no packet in the one that was asked for."""
+    def _report_empty_period(self) -> None:
+        """Report the capture's time range if `--from` and `--to` selected no packet."""
         period = self._period
         if period is None or period.first_ns is None or self.begin_ns:
             return
-        there = f"starts at {self.clock.iso(period.first_ns)}"
+        extent = f"starts at {self.clock.iso(period.first_ns)}"
         if not period.has_begun:
-            there += f" and ends at {self.clock.iso(period.newest_ns)}"
-        self.remark(f"no packets between --from and --to; the capture {there}")
+            extent += f" and ends at {self.clock.iso(period.newest_ns)}"
+        self.remark(f"no packets between --from and --to; the capture {extent}")
 
     def remark(self, line: str) -> None:
-        """Say something on standard error that is no error."""
+        """Print a note on standard error, unless `--quiet` is given."""
         if not self._quiet:
             complain(line)
 
-    def say_nothing_found(self, messages: int, there: str = "") -> None:
-        """Say why there is no line at all: no Raft, or nothing of what was asked for, and what is there instead."""
+    def explain_empty_output(self, messages: int, available: str = "") -> None:
+        """Explain empty output: no Raft traffic, or no match. `available` lists what the filters could match."""
         statistics = self.dissection.statistics
         if statistics.streams["raft"]:
             line = f"none of {counted(messages, 'message')} matches the filters"
-            line += f"; the capture has {there}" if there else ""
+            line += f"; the capture has {available}" if available else ""
         else:
             ports = [port for port, _ in statistics.tls_ports.most_common()]
             others = other_connections(statistics.streams, ports)

@@ -1,15 +1,15 @@
-"""The command `sql`: what dqlite's clients had executed."""
+"""The command `sql`: the statements that dqlite clients executed."""
 
 from __future__ import annotations
 
 import json
 from typing import TYPE_CHECKING
 
+from raft_dissect.commands.argument_types import count
 from raft_dissect.commands.arguments import add_command, add_statement_selection, selection_of
-from raft_dissect.commands.choice import Printer
 from raft_dissect.commands.exits import usage
-from raft_dissect.commands.meanings import count
 from raft_dissect.commands.members import load_members
+from raft_dissect.commands.message_filter import Printer
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_table_formats, export_table, prepare_parquet
 
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientGap
 
 _TOP = 20
-"""Groups that are shown unless somebody asks for more."""
+"""Default of `--limit`."""
 _KEPT_ROWS = 10
-"""Rows of each query of which values are shown."""
+"""Result rows per query that `--values` shows."""
 _BLOCK = 500
-"""Lines that are printed at once where nobody waits for the next one."""
+"""Lines per write when the input is a complete file."""
 
 
 def add(commands: Commands) -> None:
@@ -51,7 +51,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.commands.statements import Statements  # start-up counts: each command imports what it needs
+    from raft_dissect.commands.statements import Statements  # lazy import: startup time
 
     if options.top and options.parquet is not None:
         usage("--parquet writes single statements, and cannot be combined with --top")
@@ -65,12 +65,12 @@ def run(options: argparse.Namespace) -> int:
         _write_parquet(options, run, statements)
     else:
         _print_each(options, run, statements)
-    statements.say_nothing_found()
+    statements.explain_empty_output()
     return run.finish()
 
 
 def _write_parquet(options: argparse.Namespace, run: Run, statements: Iterable[Statement | ClientGap]) -> None:
-    from raft_dissect.clients import Statement  # as above
+    from raft_dissect.clients import Statement  # lazy import: startup time
     from raft_dissect.report.tabular.statements import statement_table
 
     found = (item for item in statements if isinstance(item, Statement))
@@ -78,7 +78,7 @@ def _write_parquet(options: argparse.Namespace, run: Run, statements: Iterable[S
 
 
 def _print_each(options: argparse.Namespace, run: Run, statements: Iterable[Statement | ClientGap]) -> None:
-    from raft_dissect.clients import Statement  # as above
+    from raft_dissect.clients import Statement  # lazy import: startup time
     from raft_dissect.report.clients.keys import ClientRecords, csv_line
     from raft_dissect.report.clients.text import StatementLines
 
@@ -87,7 +87,7 @@ def _print_each(options: argparse.Namespace, run: Run, statements: Iterable[Stat
         run.names, run.clock, run.style, run.width, several=len(run.files) > 1, values=options.values
     )
     head = csv_line(records.names) if options.csv else None if options.json else lines.head()
-    is_unbounded = options.values and options.json  # such a line holds whole values
+    is_unbounded = options.values and options.json  # values are not truncated, so lines can be huge
     with Printer(_BLOCK if run.reads_files and not is_unbounded else 1) as printer:
         for item in statements:
             if head is not None:
@@ -105,7 +105,7 @@ def _print_each(options: argparse.Namespace, run: Run, statements: Iterable[Stat
 
 
 def _print_top(options: argparse.Namespace, run: Run, statements: Iterable[Statement | ClientGap]) -> None:
-    from raft_dissect.clients import Statement  # as above
+    from raft_dissect.clients import Statement  # lazy import: startup time
     from raft_dissect.clients.groups import Groups
     from raft_dissect.report.clients.keys import GROUP, csv_line, group_record
     from raft_dissect.report.clients.text import top_lines, waited_for

@@ -1,11 +1,11 @@
-"""The statements of a run that were asked for, in their order, and where some may be missing."""
+"""Reads and filters the SQL statements of a run, with the gaps in which some may be missing."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
 from raft_dissect.clients import Statement, StatementTracker
-from raft_dissect.commands.choice import listed, times
+from raft_dissect.commands.message_filter import listed, times
 from raft_dissect.report.records import MessageRecords
 from raft_dissect.report.words import other_connections
 from raft_dissect.util.units import counted
@@ -22,23 +22,23 @@ if TYPE_CHECKING:
 
 class Statements:
     def __init__(self, run: Run, selection: Selection, keep_rows: int) -> None:
-        """`keep_rows` is how many rows of each query keep their values."""
+        """`keep_rows` is the number of result rows per query whose values are retained."""
         self._run = run
         self._selection = selection
         self._is_selective = any(selection)
         self._records = MessageRecords(run.files, run.clock)
         self._clients = StatementTracker(keep_rows, at_once=not run.reads_files)
-        self._heard = 0
-        self._chosen = 0
-        self._passed: dict[Stream, None] = {}
-        """Connections of statements that nobody had asked for, until there is one that somebody has."""
+        self._total = 0
+        self._matched = 0
+        self._rejected: dict[Stream, None] = {}
+        """Connections of the rejected statements, collected until the first match."""
 
     def __iter__(self) -> Iterator[Statement | ClientGap]:
-        """Go through the capture once."""
+        """Read the capture, and yield the statements and gaps that match."""
         run, clients = self._run, self._clients
         for batch in run.batches():
             for _, event in batch.others:
-                self._records.learn(event)  # which servers there are, so that they can be asked for
+                self._records.learn(event)  # server ids are needed for --server
                 if isinstance(event, Diagnostic) and event.kind == "limit":
                     self._report_limit(event)
             run.names.learn_identities(self._records.identities)
@@ -55,32 +55,32 @@ class Statements:
             place.time_ns, item.stream, self._records.identities, self._run.begin_ns
         )
         if isinstance(item, Statement):
-            self._heard += 1
-            self._chosen += wanted
-            if not self._chosen:
-                self._passed[item.stream] = None
+            self._total += 1
+            self._matched += wanted
+            if not self._matched:
+                self._rejected[item.stream] = None
         return wanted
 
-    def say_nothing_found(self) -> None:
-        """Say why there is nothing to show, if there is not."""
-        if self._chosen:
+    def explain_empty_output(self) -> None:
+        """Explain on standard error why no statement was printed, if that is so."""
+        if self._matched:
             return
-        if self._heard:
-            line = f"none of {counted(self._heard, 'statement')} matches the filters"
-            self._run.remark(f"{line}; the capture has {self._there()}")
+        if self._total:
+            line = f"none of {counted(self._total, 'statement')} matches the filters"
+            self._run.remark(f"{line}; the capture has {self._available()}")
             return
         statistics = self._run.dissection.statistics
         ports = [port for port, _ in statistics.tls_ports.most_common()]
         others = other_connections(statistics.streams, ports)
         self._run.remark(f"no client SQL found in {counted(statistics.packets, 'packet')}{others}")
 
-    def _there(self) -> str:
-        """What there is where something else was asked for."""
-        there = []
+    def _available(self) -> str:
+        """List the values that occur in the capture, for each filter that is in use."""
+        available = []
         if self._selection.servers or self._selection.peers:
-            servers = [(self._records.identities.receiver(one), one.destination) for one in self._passed]
-            there.append(f"clients {listed({str(one.source) for one in self._passed})}")
-            there.append(f"servers {listed({one.address or str(end) for one, end in servers})}")
+            servers = [(self._records.identities.receiver(stream), stream.destination) for stream in self._rejected]
+            available.append(f"clients {listed({str(stream.source) for stream in self._rejected})}")
+            available.append(f"servers {listed({server.address or str(end) for server, end in servers})}")
         if self._selection.begin or self._selection.end:
-            there.append(times(self._run))
-        return "; ".join(there)
+            available.append(times(self._run))
+        return "; ".join(available)

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.report.tabular.schema import Schema, Table
 
 _BLOCK = 500
-"""Lines that are printed at once where nobody waits for the next one."""
+"""Lines per write when the input is a complete file."""
 
 
 def add_csv(formats: Options) -> None:
@@ -26,7 +26,7 @@ def add_csv(formats: Options) -> None:
 
 
 def add_parquet(formats: Options, written: str) -> None:
-    """Add the option; `written` names the files."""
+    """Add `--parquet`; `written` describes its files in the help."""
     formats.add_argument("--parquet", metavar="DIR", help=f"write {written} (requires pyarrow)")
 
 
@@ -40,10 +40,10 @@ def add_table_formats(command: argparse.ArgumentParser, table: str) -> None:
 
 
 def prepare_parquet(options: argparse.Namespace, tables: Iterable[str]) -> None:
-    """With `--parquet`: create its folder, and end the run now if pyarrow is missing or a file must not be replaced."""
+    """Create the folder of `--parquet`. Exit early if pyarrow is missing or a file must not be overwritten."""
     if options.parquet is None:
         return
-    from raft_dissect.report.tabular.records import require_pyarrow  # start-up counts: most runs write no table
+    from raft_dissect.report.tabular.records import require_pyarrow  # lazy import: startup time
 
     try:
         require_pyarrow()
@@ -56,11 +56,11 @@ def prepare_parquet(options: argparse.Namespace, tables: Iterable[str]) -> None:
 def export_table(options: argparse.Namespace, run: Run, name: str, table: Table) -> None:
     """Write a table into the folder of `--parquet`, or else print it as CSV."""
     if options.parquet is not None:
-        from raft_dissect.report.tabular.arrow import arrow_batches  # as above
+        from raft_dissect.report.tabular.arrow import arrow_batches  # lazy import: startup time
 
         export_batches(options, name, table.schema, arrow_batches(table))
         return
-    from raft_dissect.commands.choice import Printer
+    from raft_dissect.commands.message_filter import Printer
     from raft_dissect.report.as_csv import csv_lines
     from raft_dissect.report.times import Clock
 
@@ -71,7 +71,7 @@ def export_table(options: argparse.Namespace, run: Run, name: str, table: Table)
 
 def export_batches(options: argparse.Namespace, name: str, schema: Schema, batches: Iterable[Any]) -> None:
     """Write Arrow batches into the folder of `--parquet`."""
-    from raft_dissect.report.tabular.arrow import write_parquet  # as above
+    from raft_dissect.report.tabular.arrow import write_parquet  # lazy import: startup time
 
     with whole_file(_path(options, name)) as file:
         write_parquet(file.buffer, schema, batches, {PARQUET_KEY: name})

@@ -1,4 +1,4 @@
-"""The command `wireshark`: the dissector for Wireshark and tshark, put into the user's plugin folder or removed."""
+"""The command `wireshark`: installs, removes or locates the Lua dissector."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The events: one entry for each kind, with everything that is said about it."""
+"""The kinds of events, with their meanings, sentences and severities."""
 
 from __future__ import annotations
 
@@ -22,21 +22,21 @@ if TYPE_CHECKING:
 
 
 class Kind(NamedTuple):
-    """What is said about one kind of event."""
+    """The description of one kind of event."""
 
     meaning: str
-    """For the documentation."""
+    """Its definition, for `explain` and the manual."""
     sentence: str | Callable[[Any], str] = ""
-    """What is told, written as `report/events/sentences.py` says; or what gives that for a fact.
+    """A template for `report/events/sentences.py`, or a function that returns one for a fact.
 
-    It is empty where it takes more than a sentence.
+    Empty for kinds that have their own formatter.
     """
     severity: Literal["problem", "warning", "note", "good", "routine"] = "routine"
-    """How serious it is; it gives the line its colour."""
+    """Determines the colour of the line."""
     noun: str = ""
-    """What the summary of `live` calls it, if it counts it."""
+    """The noun under which the summary of `live` counts it; empty if it is not counted."""
     each: str = ""
-    """The facts of which each is such an event, as soon as its `place` is seen; `certain.py` finds all others."""
+    """The list of facts whose every item emits this event at its `place`; empty if the event has its own detector."""
     topics: tuple[str, ...] = ()
     """Names of the troubleshooting topics in `diagnosis/topics.py` that `explain` prints for it."""
 
@@ -226,7 +226,7 @@ KINDS: dict[str, Kind] = {
         topics=("capture",),
     ),
 }
-"""What `events` and `live` tell, in the order in which the documentation lists it."""
+"""The events of `events` and `live`, in the order of the manual."""
 BEGINNINGS = {
     "election_ended": "election_begun",
     "follower_returned": "follower_silent",
@@ -238,7 +238,7 @@ BEGINNINGS = {
     "configuration_committed": "configuration",
     "configuration_rolled_back": "configuration",
 }
-"""By the events that end something, which one began it."""
+"""Maps each kind that ends something to the kind that began it."""
 LIVE_KINDS: dict[str, Kind] = {
     "finding": Kind("an audit finding, with the keys of `audit --json`"),
     "snapshot_progress": Kind(
@@ -255,33 +255,33 @@ LIVE_KINDS: dict[str, Kind] = {
     "on_time": Kind("the analysis has caught up", "the analysis has caught up", "good"),
     "summary": Kind("the last line: totals, and received and dropped packets per interface"),
 }
-"""What `live` tells beside that: of its own work, and of facts that are not complete yet."""
+"""The events that only `live` emits: its own status, and progress of unfinished facts."""
 
 
 class Restart(NamedTuple):
-    """A server that was started anew."""
+    """A server restarted."""
 
     server: ServerName
 
 
 class EstimatedLeader(NamedTuple):
-    """A server that seems to lead a cluster inside TLS."""
+    """The probable leader of an encrypted cluster."""
 
     leader: ServerName
 
 
 class VoterCount(NamedTuple):
-    """How many voters of a cluster can be reached."""
+    """The number of reachable voters in a cluster."""
 
     voters: int
     up: int
     needed: int
-    """How many make a majority."""
+    """The quorum size."""
     missing: tuple[ServerName, ...]
 
 
 class ConnectionChange(NamedTuple):
-    """Something that happened to a TCP connection between two servers."""
+    """A TCP connection between two servers was opened, closed, reset, refused or timed out."""
 
     sender: ServerName
     """The server that opened it, or tried to."""
@@ -290,13 +290,13 @@ class ConnectionChange(NamedTuple):
 
 
 class ClusterEvent(NamedTuple):
-    """One thing that happened."""
+    """One event in a cluster."""
 
     kind: str
     """One of `KINDS`."""
     place: Place
-    """The packet that proves it; of what silence proves, the last packet before the silence."""
+    """The packet that shows it. For a silence, the last packet before it."""
     fact: object
-    """What it is about, as it is known when it is told: a fact of the analysis, a diagnostic, or a class above."""
+    """The subject, as known when the event is emitted: a fact, a finding, a diagnostic, or a class of this module."""
     cluster: int = 0
-    """Number of the cluster, in the order in which they were seen, from 0."""
+    """Index of the cluster, from 0, in order of appearance."""

@@ -1,4 +1,4 @@
-"""The results for people and programs: one module per format."""
+"""Renders results for people and programs, with one module or folder per format."""
 
 from raft_dissect.results.model import SCHEMA, CaptureFacts, Report
 

@@ -1,4 +1,4 @@
-"""The declared types of the attributes of facts, from which outputs know numbers, text and server ids."""
+"""Reads the type annotations of facts, so that outputs can distinguish numbers, text and server ids."""
 
 from __future__ import annotations
 
@@ -11,14 +11,14 @@ from raft_dissect.cluster.facts import ServerName
 from raft_dissect.values import Place
 
 _FOR_TYPE_CHECKERS = {"Place": Place, "ServerName": ServerName}
-"""Names that modules of facts do not import at run time."""
+"""Names that the fact modules import only under `TYPE_CHECKING`."""
 _ROLES = ("roles", "role_name")
-"""Attributes that are a name or a number, as a server is."""
+"""Attributes of type `str | int` that are not servers."""
 
 
 @cache
 def annotation(owner: type, name: str) -> object:
-    """The type of a field or property; None if the class declares none of this name."""
+    """Return the type of a field or property, or None if the class does not declare it."""
     member = getattr(owner, name, None)
     is_property = isinstance(member, property)
     declared = member.fget.__annotations__.get("return") if is_property else owner.__annotations__.get(name)  # type: ignore[union-attr]  # is_property
@@ -32,7 +32,7 @@ def annotation(owner: type, name: str) -> object:
 
 
 def item_type(owner: type, name: str) -> type:
-    """The class of the items of an attribute that is a tuple."""
+    """Return the item class of a tuple attribute."""
     item: type = get_args(annotation(owner, name))[0]
     return item
 

@@ -29,12 +29,12 @@ _LISTS = [name for name, fact in FACTS.items() if fact.type]
 
 
 def report_json(report: Report, clock: Clock) -> Iterator[str]:
-    """The whole report in pieces; times are ISO 8601 in the clock's time zone, durations seconds, sizes bytes."""
+    """Yield the report as JSON fragments. Times are ISO 8601, durations seconds, and sizes bytes."""
     return json.JSONEncoder(indent=2, default=lambda deferred: deferred()).iterencode(_record(report, clock))
 
 
 def _record(report: Report, clock: Clock) -> Record:
-    """Facts stand in it as functions that give their records: all records at once would take much memory."""
+    """Return the report with callables in place of facts, so that their records are built one at a time."""
     writer = _Writer(report.capture.files, clock)
     return {
         "schema": SCHEMA,
@@ -74,7 +74,7 @@ class _Writer:
         }
 
     def sealed(self, facts: SealedFacts) -> Record:
-        """What is estimated of one cluster; every part says that it is an estimate."""
+        """Return the statistics of one encrypted cluster, with every part marked as an estimate."""
         heartbeat = {"seconds": facts.heartbeat_seconds, "intervals": facts.heartbeats, "estimate": True}
         return {
             "estimate": True,
@@ -102,7 +102,7 @@ class _Writer:
         return with_id_strings(record, "vantage")
 
     def estimated(self, facts: ClusterFacts) -> Record:
-        """A cluster without readable Raft messages, with those lists of `cluster` that can be estimated."""
+        """Return an estimated cluster, with the subset of lists that can be estimated."""
         lists = {name: [*map(self._estimate, getattr(facts, name))] for name in _LISTS if name in ESTIMATED}
         record = {"estimate": True, "confirmed": facts.confirmed, **lists, "vantage": facts.vantage}
         return with_id_strings(record, "vantage")
@@ -115,7 +115,7 @@ class _Writer:
         return [partial(record, fact) for fact in facts]
 
     def _terms(self, facts: ClusterFacts) -> list[Record]:
-        """Each term that a server proved, from the first packet of it."""
+        """Return each term with its first packet and its leaders."""
         first: dict[int, Place] = {}
         for change in facts.term_changes:
             first[change.new] = min(change.place, first.get(change.new, change.place))

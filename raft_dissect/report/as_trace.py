@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 Event = dict[str, Any]
 _SORTED, _PACKED = 4096, 64
-"""Events that are sorted together, and compressed together."""
+"""Events per sorted run, and per compressed block."""
 
 
 class Slice(NamedTuple):
@@ -39,14 +39,14 @@ class Slice(NamedTuple):
 
 
 def trace_json(report: Report, clock: Clock, given: Mapping[str, str] | None = None) -> Iterator[str]:
-    """The whole report as the pieces of one JSON object; its times are microseconds from the begin of the capture."""
+    """Yield the trace as JSON fragments. Its times are microseconds since the start of the capture."""
     begin_ns = report.capture.first_ns or 0
     several = len(report.capture.files) > 1
     names = names_in(report.clusters, given)
     processes = (
         _Process(facts, number, begin_ns, several, names) for number, facts in enumerate(report.clusters, start=1)
     )
-    yield '{"traceEvents": ['  # without displayTimeUnit, which Perfetto took for the unit of the times until 2022
+    yield '{"traceEvents": ['  # no displayTimeUnit: until 2022, Perfetto took it for the unit of `ts`
     for number, event in enumerate(event for process in processes for event in process.events()):
         yield (", " if number else "") + json.dumps(event)
     other = {"begin": clock.iso(begin_ns), "files": ", ".join(report.capture.files)}
@@ -54,7 +54,7 @@ def trace_json(report: Report, clock: Clock, given: Mapping[str, str] | None = N
 
 
 def _by_time(events: Iterator[Event]) -> Iterator[Event]:
-    """Take all events now, and give them in their order. They wait compressed: a storm has hundreds of thousands."""
+    """Consume and sort events. They are held compressed, because an election storm has hundreds of thousands."""
     runs = []
     while run := sorted(islice(events, _SORTED), key=itemgetter("ts")):
         blocks = [zlib.compress(json.dumps(run[at : at + _PACKED]).encode()) for at in range(0, len(run), _PACKED)]
@@ -63,7 +63,7 @@ def _by_time(events: Iterator[Event]) -> Iterator[Event]:
 
 
 class _Process:
-    """The events of one cluster, which is a process with a thread for each server."""
+    """Builds the events of one cluster, which appears as a process with one thread per server."""
 
     def __init__(self, facts: ClusterFacts, number: int, begin_ns: int, several: bool, names: ServerNames) -> None:
         self._server_names = names
@@ -95,7 +95,7 @@ class _Process:
         return len(self._names)
 
     def _server(self, name: ServerName) -> int:
-        """The thread of a server, also of one that is in no list of servers."""
+        """Return a server's thread, creating one if the server is not in the facts."""
         if name not in self._threads:
             self._threads[name] = self._thread(f"server {self._name(name)}")
         return self._threads[name]
@@ -123,7 +123,7 @@ class _Process:
     def _frame(self, place: Place) -> int | str:
         return f"{place.file + 1}:{place.frame}" if self._several else place.frame
 
-    # Slices on the threads of servers: what each one was, one thing at a time
+    # Roles: non-overlapping slices on the servers' threads
 
     def _roles(self) -> Iterator[Event]:
         for server in self._facts.servers:
@@ -134,7 +134,7 @@ class _Process:
                 yield self._slice(role, thread)
 
     def _roles_of(self, name: ServerName, first: Place, last: Place) -> Iterator[Slice]:
-        """The roles of a server, cut where another one begins or its term changes."""
+        """Yield a server's roles, split at each change of role or term."""
         facts = self._facts
         spans = [
             Slice(
@@ -157,7 +157,7 @@ class _Process:
             if election.candidate == name
         ]
         terms = [(change.place, change.new) for change in facts.term_changes if change.server == name]
-        terms.sort(key=lambda one: one[0].time_ns)
+        terms.sort(key=lambda item: item[0].time_ns)
         if not terms or terms[0][0].time_ns > first.time_ns:
             terms.insert(0, (first, -1))
         # A leader's slice ends before it is a candidate again, and a late answer does not prolong a candidacy.
@@ -169,7 +169,7 @@ class _Process:
             text = "follower" if term < 0 else f"follower, term {term}"
             yield Slice(begin, end, text, {"term": None if term < 0 else term, "frame": self._frame(place)})
 
-    # Slices on threads of their own, as many as it takes for those that overlap
+    # Other slices: on extra threads, as many as their overlaps require
 
     def _tracks(self) -> Iterator[Event]:
         for title, slices in (
@@ -179,7 +179,7 @@ class _Process:
             ("catch-ups", self._catch_ups()),
         ):
             lanes: list[tuple[int, int]] = []  # the end of its last slice, and its thread
-            for slice_ in sorted(slices, key=lambda one: one[:2]):
+            for slice_ in sorted(slices, key=lambda item: item[:2]):
                 lane = next((n for n, (end, _) in enumerate(lanes) if end <= slice_.begin_ns), None)
                 if lane is None:
                     lane = len(lanes)
@@ -270,7 +270,7 @@ class _Process:
         return event
 
     def _counters(self) -> Iterator[Event]:
-        """The lag of each follower. A counter's arguments are its curves, so that there is no place for a frame."""
+        """Yield each follower's lag. A counter plots all its arguments, so it cannot carry a frame number."""
         for fact in self._facts.replication:
             name = f"lag {self._name(fact.leader)} > {self._name(fact.follower)}"
             for lag in fact.lag:
@@ -278,14 +278,14 @@ class _Process:
 
 
 def _one_at_a_time(spans: Sequence[Slice]) -> list[Slice]:
-    """The spans, each cut where the next one begins."""
+    """Truncate each span at the start of the next."""
     begins = [span.begin_ns for span in spans[1:]]
     ends = [span.end_ns for span in spans[-1:]]
     return [span._replace(end_ns=min(span.end_ns, end)) for span, end in zip(spans, begins + ends, strict=True)]
 
 
 def _between_spans(spans: Sequence[Slice], first: int, last: int, cuts: Sequence[int]) -> Iterator[tuple[int, int]]:
-    """The time from `first` to `last` that is in no span, cut at some times, which are in order."""
+    """Yield the intervals between `first` and `last` that no span covers, split at the sorted times `cuts`."""
     begin = first
     for end, after in [*((span.begin_ns, span.end_ns) for span in spans), (last, last)]:
         for place in [*cuts[bisect_right(cuts, begin) : bisect_left(cuts, end)], end]:

@@ -1,4 +1,4 @@
-"""Columns of tables for people, and the kinds of their cells, such as a time or a server: for text and HTML."""
+"""Column definitions and cell formatters, shared by the text and HTML tables."""
 
 from __future__ import annotations
 
@@ -14,22 +14,22 @@ if TYPE_CHECKING:
 
 
 Cell = Callable[[Any, Any, Any], Any]
-"""Makes a cell from a fact, a `Writer`, and the `ClusterFacts` that the fact belongs to."""
+"""Formats a cell from a fact, a `Writer`, and the fact's `ClusterFacts`."""
 Column = tuple[str, str, Cell]
-"""The title of a column in text, its title in HTML, and what stands in it; without a title it is not there.
+"""A column's text title, HTML title and formatter. An empty title omits the column from that format.
 
-`#` before a title marks numbers, which stand at the right, and `~` the column that is cut first to fit a terminal.
+A leading `#` marks right-aligned numbers, and `~` the column that is truncated first in a narrow terminal.
 """
 
 
 def column(titles: str, cell: Cell) -> Column:
-    """A column with one title, or with `text|HTML`; it is not there where it has none."""
+    """Define a column. `titles` is one title for both formats, or `text|HTML`."""
     text, bar, html = titles.partition("|")
     return text, html if bar else text, cell
 
 
 def text(name: str, shown: Callable[[Any], str] = str) -> Cell:
-    """The attribute of this name as text, if there is one."""
+    """Format the attribute `name` with `shown`, or show a placeholder if it is None."""
 
     def cell(fact: Any, writer: Writer, _: object) -> str:
         value = getattr(fact, name)
@@ -43,32 +43,32 @@ def count(name: str) -> Cell:
 
 
 def some(name: str) -> Cell:
-    """How many there are of something that is seldom there."""
+    """Format a count that is usually zero; zero shows a placeholder."""
     return lambda fact, writer, _: f"{getattr(fact, name):,}" if getattr(fact, name) else writer.nothing
 
 
 def duration(name: str) -> Cell:
-    """How many seconds something took."""
+    """Format an attribute in seconds."""
     return text(name, units.duration)
 
 
 def size(name: str) -> Cell:
-    """How many bytes something has."""
+    """Format an attribute in bytes."""
     return lambda fact, writer, _: writer.unknown if getattr(fact, name) is None else units.size(getattr(fact, name))
 
 
 def estimated(kind: Callable[[str], Cell]) -> Callable[[str], Cell]:
-    """Cells of some kind whose numbers are estimates, and say so."""
+    """Wrap a formatter, so that it marks its values as estimates with `~`."""
     return lambda name: lambda *of: f"~{kind(name)(*of)}"
 
 
 def part_of(spread: str) -> Callable[[str], Cell]:
-    """Parts of a spread of durations, such as p50."""
+    """Format one statistic, such as p50, of the distribution of durations in the attribute `spread`."""
     return lambda part: text(spread, lambda value: units.duration(getattr(value, part)))
 
 
 def worded(words: Mapping[str, str]) -> Callable[[str], Cell]:
-    """One of a closed set of words, as a person says it."""
+    """Format an enum value with its display text in `words`."""
     return lambda name: text(name, words.__getitem__)
 
 
@@ -77,7 +77,7 @@ def server(name: str) -> Cell:
 
 
 def pair(one: str, other: str) -> Cell:
-    """Two servers, the second of which is spoken to."""
+    """Format two attributes that hold servers as `one > other`."""
     return lambda fact, writer, _: f"{writer.server(getattr(fact, one))} > {writer.server(getattr(fact, other))}"
 
 

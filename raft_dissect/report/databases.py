@@ -18,17 +18,17 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
 
     Written = Mapping[tuple[int, str], str]
-    """The files that were written, by cluster and name of their database."""
+    """Paths of the extracted files, by cluster and database name."""
 
 _HEAD = ("database", "size", "pages", "state")
-_MOST_RUNS = 5
-"""Runs of missing pages that are listed."""
+_MAX_RUNS = 5
+"""Ranges of missing pages that are listed."""
 
 
 def databases_text(
     contents: Sequence[Content | None], written: Written, clock: Clock, style: Style, width: int | None
 ) -> Iterator[str]:
-    """A table for each cluster, with what its databases lack."""
+    """Yield a table of databases per cluster, with a note on missing entries."""
     for number, content in enumerate(contents):
         if content is None or not content.databases:
             continue
@@ -37,7 +37,7 @@ def databases_text(
         yield from wrapped(f"{which} at log index {content.last_index:,}, committed by {when}", width, "", "  ")
         yield from table(_HEAD, map(_row, content.databases), style, frozenset((1, 2)), width=width, flexible=3)
         if content.missing is not None:
-            yield from wrapped(_lacks(content, content.missing), width)
+            yield from wrapped(_missing_entries_note(content, content.missing), width)
         yield from (f"  written to {visible(file)}" for (cluster, _), file in written.items() if cluster == number)
 
 
@@ -49,7 +49,7 @@ def _row(database: Database) -> tuple[str, ...]:
 
 
 def state(database: Database) -> str:
-    """Whether a database is whole, or why it is not."""
+    """Describe whether a database is complete, or what is missing."""
     if database.is_whole or database.is_deleted:
         return "deleted" if database.is_deleted else "complete"
     if database.is_invalid:
@@ -59,13 +59,13 @@ def state(database: Database) -> str:
     if database.n_pages is None:
         return f"header page missing; {counted(len(database.pages), 'other page')} known"
     runs = [str(first) if first == last else f"{first}-{last}" for first, last in database.missing]
-    more = " ..." if len(runs) > _MOST_RUNS else ""
+    more = " ..." if len(runs) > _MAX_RUNS else ""
     lacking = sum(last - first + 1 for first, last in database.missing)
-    return f"{counted(lacking, 'page')} missing: {', '.join(runs[:_MOST_RUNS])}{more}"
+    return f"{counted(lacking, 'page')} missing: {', '.join(runs[:_MAX_RUNS])}{more}"
 
 
-def _lacks(content: Content, missing: tuple[int, int]) -> str:
-    """Why pages may be missing, and what else may be."""
+def _missing_entries_note(content: Content, missing: tuple[int, int]) -> str:
+    """Explain the consequence of the log entries that are missing from the capture."""
     first, last = missing
     entries = f"Entry {last:,} is" if first == last else f"Entries {first:,} to {last:,} are"
     if last == content.last_index:
@@ -81,7 +81,7 @@ def _lacks(content: Content, missing: tuple[int, int]) -> str:
 def database_records(
     contents: Sequence[Content | None], written: Written, files: Sequence[str], clock: Clock
 ) -> Iterator[Record]:
-    """A record for each database."""
+    """Yield one record per database."""
     for number, content in enumerate(contents):
         for database in content.databases if content is not None else ():
             assert content is not None

@@ -1,4 +1,4 @@
-"""The facts about a cluster as JSON objects, the same wherever they are written."""
+"""Facts as JSON objects, shared by `report` and `events`."""
 
 from __future__ import annotations
 
@@ -26,14 +26,14 @@ _KINDS = {fact.type: fact for fact in (*FACTS.values(), *SEALED) if fact.type}
 
 
 class FactRecords:
-    """Makes the records of facts; times are ISO 8601 in the clock's time zone, durations seconds, sizes bytes."""
+    """Builds the records of facts. Times are ISO 8601 in the clock's time zone, durations seconds, sizes bytes."""
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
         self._clock = clock
         self._files = files if len(files) > 1 else ()
 
     def place(self, place: Place) -> Record:
-        """Frame and time of a packet, and its file where there are several."""
+        """Return the frame and time of a packet, and its file if there are several."""
         record: Record = {"frame": place.frame, "time": self._clock.iso(place.time_ns)}
         if self._files:
             record["file"] = self._files[place.file]
@@ -49,7 +49,7 @@ class FactRecords:
 
     def _value(self, fact: object, of: str | Columns) -> object:
         if isinstance(of, dict):
-            return {key: self._value(fact, one) for key, one in of.items()}
+            return {key: self._value(fact, attribute) for key, attribute in of.items()}
         name, _, time = of.partition(".")
         value = getattr(fact, name)
         if time:
@@ -59,9 +59,9 @@ class FactRecords:
         return dict(value) if isinstance(value, dict) else value
 
     def _encoded(self, value: object) -> object:
-        """What stands for a list, a packet, a part that is a fact itself, or one that is not; else the value."""
+        """Convert a tuple, packet, endpoint or nested fact to its JSON form. Other values are returned unchanged."""
         if type(value) is tuple:
-            return [self._encoded(one) for one in value]
+            return [self._encoded(item) for item in value]
         if isinstance(value, Place):
             return self.place(value)
         if isinstance(value, Endpoint):
@@ -77,7 +77,7 @@ class FactRecords:
 
 @cache
 def _server_keys(fact: type) -> list[str]:
-    """The keys of a kind of fact whose values are servers."""
+    """Return the keys of a fact class that hold servers."""
     keys = _KINDS[fact.__name__].keys
     return [key for key, of in keys.items() if isinstance(of, str) and names_servers(fact, of)]
 

@@ -1,4 +1,4 @@
-"""Whether clusters are well, as one line for each and as one JSON record."""
+"""The health of clusters, as one line each and as a JSON record."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ _WORST_FIRST: tuple[HealthState, ...] = ("no_leader", "unknown", "degraded", "he
 
 
 def worst(conditions: Sequence[Condition]) -> HealthState:
-    """The state of the cluster that needs somebody most."""
-    return min((one.state for one in conditions), key=_WORST_FIRST.index)
+    """Return the worst state of the clusters."""
+    return min((condition.state for condition in conditions), key=_WORST_FIRST.index)
 
 
 def health_lines(conditions: Sequence[Condition], clock: Clock, names: ServerNames) -> Iterator[str]:
-    """A line for each cluster."""
-    for number, one in enumerate(conditions, start=1):
-        line = names.shortened(_line(one, clock), _servers(one))
+    """Yield one line per cluster."""
+    for number, condition in enumerate(conditions, start=1):
+        line = names.shortened(_line(condition, clock), _servers(condition))
         yield visible(f"cluster {number}: {line}" if len(conditions) > 1 else line)
 
 
 def verdict(condition: Condition, names: ServerNames) -> str:
-    """The state and what to do, without the leader and the counts; empty for a healthy cluster."""
+    """Return the state and the next step, without leader and counts; empty for a healthy cluster."""
     if condition.state == "healthy":
         return ""
     details = "; ".join(filter(None, (condition.reason, condition.next_step)))
@@ -47,42 +47,44 @@ def _servers(condition: Condition) -> tuple[ServerName, ...]:
     return () if condition.members is None else (*condition.members.voters, *condition.members.others)
 
 
-def _line(one: Condition, clock: Clock) -> str:
-    estimate = ESTIMATED if one.estimated else ""
-    if one.state == "unknown":
-        return f"unknown: {one.reason}; {one.next_step}{estimate}"
-    since = "" if one.since is None else f"since {clock.time(one.since.time_ns, 0)}"
-    parts = [] if one.members is None else [members_up(one.members, leads=one.leader is not None)]
-    if one.leader is None:
+def _line(condition: Condition, clock: Clock) -> str:
+    estimate = ESTIMATED if condition.estimated else ""
+    if condition.state == "unknown":
+        return f"unknown: {condition.reason}; {condition.next_step}{estimate}"
+    since = "" if condition.since is None else f"since {clock.time(condition.since.time_ns, 0)}"
+    parts = [] if condition.members is None else [members_up(condition.members, leads=condition.leader is not None)]
+    if condition.leader is None:
         head = f"no leader {since}".rstrip() + ": "
     else:
-        details = ", ".join(filter(None, ("" if one.term is None else f"term {one.term}", since)))
-        role = "is probably leader" if one.estimated else "is leader"
-        head = f"{one.state}: server {one.leader} {role}{details and f' ({details})'}; "
-    if one.next_step is not None:
-        parts.append(one.next_step)
+        details = ", ".join(filter(None, ("" if condition.term is None else f"term {condition.term}", since)))
+        role = "is probably leader" if condition.estimated else "is leader"
+        head = f"{condition.state}: server {condition.leader} {role}{details and f' ({details})'}; "
+    if condition.next_step is not None:
+        parts.append(condition.next_step)
     return head + "; ".join(parts) + estimate
 
 
 def health_record(conditions: Sequence[Condition], clock: Clock) -> Record:
-    """The same as one record; of several clusters there is one for each, in their order, under `clusters`."""
-    records = [with_id_strings(_record(one, clock), "leader", "voters", "up", "behind") for one in conditions]
+    """Return the object of `health --json`. Several clusters are listed under `clusters`."""
+    records = [
+        with_id_strings(_record(condition, clock), "leader", "voters", "up", "behind") for condition in conditions
+    ]
     if len(records) == 1:
         return {"schema": SCHEMA, **records[0]}
     return {"schema": SCHEMA, "state": worst(conditions), "clusters": records}
 
 
-def _record(one: Condition, clock: Clock) -> Record:
+def _record(condition: Condition, clock: Clock) -> Record:
     return {
-        "state": one.state,
-        "leader": one.leader,
-        "term": one.term,
-        "since": None if one.since is None else clock.iso(one.since.time_ns),
-        **_members_record(one.members, clock),
-        "writes_succeed": one.writes_succeed,
-        "reason": one.reason,
-        "next_step": one.next_step,
-        "estimate": one.estimated,
+        "state": condition.state,
+        "leader": condition.leader,
+        "term": condition.term,
+        "since": None if condition.since is None else clock.iso(condition.since.time_ns),
+        **_members_record(condition.members, clock),
+        "writes_succeed": condition.writes_succeed,
+        "reason": condition.reason,
+        "next_step": condition.next_step,
+        "estimate": condition.estimated,
     }
 
 
@@ -97,15 +99,17 @@ def _members_record(members: Quorum | None, clock: Clock) -> Record:
             "needed": None,
             "may_fail": None,
         }
-    absent = {*members.unseen, *(one.server for one in members.missing)}
+    absent = {*members.unseen, *(absence.server for absence in members.missing)}
     return {
         "voters": list(members.voters),
         "voters_known": members.is_known,
         "up": [name for name in members.voters if name not in absent],
         "behind": list(members.behind),
         "missing": [
-            with_id_strings({"server": one.server, "kind": one.kind, "since": clock.iso(one.begun.time_ns)}, "server")
-            for one in members.missing
+            with_id_strings(
+                {"server": absence.server, "kind": absence.kind, "since": clock.iso(absence.begun.time_ns)}, "server"
+            )
+            for absence in members.missing
         ],
         "needed": members.needed if members.all_vote else None,
         "may_fail": members.may_fail,

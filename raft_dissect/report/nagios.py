@@ -36,7 +36,7 @@ def status_line(status: Status, text: str) -> str:
 
 
 def plugin_lines(conditions: Sequence[Condition], lines: Iterable[str]) -> list[str]:
-    """The line of the worst cluster with the performance data of all, then the lines of the other clusters."""
+    """Return the worst cluster's line with the performance data of all, then the other clusters' lines."""
     state, others = worst(conditions), list(lines)
     first = status_line(STATUS[state], others.pop([condition.state for condition in conditions].index(state)))
     data = [
@@ -48,7 +48,7 @@ def plugin_lines(conditions: Sequence[Condition], lines: Iterable[str]) -> list[
 
 
 def _performance_data(condition: Condition) -> Iterator[str]:
-    """Values as `label=value;warning;critical;minimum;maximum`; those that the capture does not show are left out."""
+    """Yield the known values as `label=value;warning;critical;minimum;maximum`."""
     members = condition.members
     if members is not None and condition.state != "unknown":
         yield f"voters_up={members.up};;;0;{len(members.voters)}"
@@ -59,5 +59,5 @@ def _performance_data(condition: Condition) -> Iterator[str]:
 
 
 def _without_pipes(text: str) -> str:
-    """A pipe would begin the performance data, and can be part of a name."""
+    """Replace pipes, which can occur in names and would start the performance data."""
     return text.replace("|", "/")

@@ -1,4 +1,4 @@
-"""How much a leader replicated per second of the time that it led."""
+"""Replication rates, per second of leadership."""
 
 from __future__ import annotations
 
@@ -9,33 +9,33 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import Leadership, ReplicationFact
 
-_LEAST_SECONDS = 0.01
-"""Less than any interval of heartbeats: what a leader sent at once says nothing of how much it sends in a second."""
+_MIN_SECONDS = 0.01
+"""Shorter than any heartbeat interval. A single burst gives no meaningful rate."""
 
 
 def leading_seconds(fact: ReplicationFact, leaders: Sequence[Leadership]) -> float:
-    """Seconds from the first request to the last one, less the time between in which the leader did not lead."""
+    """Return the seconds between the first and the last request during which the sender was leader."""
     first, last = fact.place.time_ns, fact.last.time_ns
     led = sum(
-        max(0, min(last, reign.last.time_ns) - max(first, reign.first.time_ns))
-        for reign in leaders
-        if reign.leader == fact.leader
+        max(0, min(last, leadership.last.time_ns) - max(first, leadership.first.time_ns))
+        for leadership in leaders
+        if leadership.leader == fact.leader
     )
     return (led or last - first) / 1e9
 
 
 def data_unknown(fact: ReplicationFact) -> bool:
-    """Whether there were entries, and their data was not captured, as with a short snaplen."""
+    """Whether entries were sent but their data was not captured, as with a short snaplen."""
     return bool(fact.entries) and not fact.bytes
 
 
 def per_second(amount: int, seconds: float) -> float | None:
-    """An amount per second; None where too little time has passed to divide by."""
-    return amount / seconds if seconds >= _LEAST_SECONDS else None
+    """Return a rate, or None if the interval is too short."""
+    return amount / seconds if seconds >= _MIN_SECONDS else None
 
 
 def rate(amount: float | None, unknown: str = "-") -> str:
-    """A number per second, such as 0.25, 12.5 or 1,250."""
+    """Format a rate, such as 0.25, 12.5 or 1,250."""
     if amount is None:
         return unknown
     return f"{amount:,.0f}" if amount >= 100 else f"{amount:.3g}"

@@ -1,4 +1,4 @@
-"""Messages and diagnostics as JSON records, one flat dictionary or one line each."""
+"""Messages and diagnostics as JSON records or lines."""
 
 from __future__ import annotations
 
@@ -22,17 +22,17 @@ if TYPE_CHECKING:
 Record = dict[str, Any]
 _encode = json.JSONEncoder().encode
 AHEAD = 1000
-"""Events that are looked ahead in files, to know who is who before a message is written."""
+"""Lookahead in files, in events, so that a receiver is identified before its first message is written."""
 _MAX_AHEAD_BYTES = 8 << 20
-"""Bytes of their headers, which hold a word or two for each entry of a message."""
+"""Limit on the headers in the lookahead, which grow with the number of entries."""
 _MAX_TEMPLATES = 1024
-"""Streams of which lines are kept that can be filled in: most of a long capture are over."""
+"""Size of the template cache. In a long capture, most cached streams have ended."""
 
 
 class MessageRecords:
-    """Makes the records of `messages --json`; `files` are named in them when there are several.
+    """Builds the records of `messages --json`. They name their file if there are several `files`.
 
-    It must be given every event, also those that are not shown, because handshakes and configurations say who is who.
+    It must learn from every event, including filtered ones, because handshakes and configurations identify the servers.
     """
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
@@ -44,14 +44,14 @@ class MessageRecords:
         self._changes = 0
 
     def learn(self, event: Event) -> None:
-        """Learn from an event who is at which end of a stream."""
+        """Update the servers' identities from an event."""
         if isinstance(event, Message):
             self._learn_from(event)
         elif isinstance(event, StreamOpened):
             self.identities.opened(event.stream)
 
     def ahead(self, events: Iterable[Event], *, at_once: bool = False) -> Iterator[Event]:
-        """Learn from events, and yield each `AHEAD` events later: a receiver may identify itself only then."""
+        """Learn from events, and yield each one `AHEAD` events later, by which time its receiver may be identified."""
         waiting: deque[Event] = deque()
         size, ahead = 0, 0 if at_once else AHEAD
         for event in events:
@@ -71,7 +71,7 @@ class MessageRecords:
                 self.identities.configuration(message.change(number) or ())
 
     def line(self, event: Message | Diagnostic) -> str:
-        """The record of a message or diagnostic as a line of JSON, without its end."""
+        """Return a message or diagnostic as a line of JSON, without a newline."""
         return self._message_line(event) if isinstance(event, Message) else _encode(self.diagnostic(event))
 
     def _message_line(self, message: Message) -> str:
@@ -114,7 +114,7 @@ class MessageRecords:
         return with_id_strings(record, "candidate_id")
 
     def ends(self, stream: Stream) -> Record:
-        """The keys of a message that describe its stream, and the servers at its ends as far as they are known now."""
+        """Return the keys that describe a stream and its servers, as currently identified."""
         sender, receiver = self.identities.sender(stream), self.identities.receiver(stream)
         record = {
             "src": str(stream.source),
@@ -158,7 +158,7 @@ def _size_of(event: Event) -> int:
 
 
 def place_record(place: Place, files: Sequence[str], clock: Clock) -> Record:
-    """Which packet it is, and when it was; with its file, unless `files` is empty."""
+    """Return the frame and time of a packet, and its file unless `files` is empty."""
     record: Record = {"frame": place.frame}
     if files:
         record["file"] = files[place.file]
@@ -167,35 +167,35 @@ def place_record(place: Place, files: Sequence[str], clock: Clock) -> Record:
 
 
 def is_plain(message: Message) -> bool:
-    """Whether a message is whole, and so are all its fields integers: then its record differs from others in these."""
+    """Whether a message is complete and has only integer fields, so that a `Template` can format it."""
     if message.missing != 0 or message.changes or message.payload_sha256 is not None:
         return False
     return is_plain_shape(message.preamble)
 
 
 def is_plain_shape(preamble: wire.Preamble) -> bool:
-    """Whether all fields of such a header are written as integers alone, which the id in a vote request is not."""
+    """Whether such a header has only integer fields. RequestVote does not: its id is also written as a string."""
     type_, version, length, _ = preamble
     return type_ != table.REQUEST_VOTE and plain_head(type_, version, length) is not None
 
 
 class Template:
-    """The line of one plain message, with what differs in others of the same stream and kind left open."""
+    """A format string for the JSON lines of plain messages with the same stream and type."""
 
     __slots__ = ("_entries", "_preamble", "_text", "_unpack")
 
     def __init__(self, message: Message, record: Record) -> None:
-        """`record` is that of `message`."""
+        """Build the template from a message and its record."""
         preamble = message.preamble
         head = plain_head(preamble.type, preamble.version, preamble.header_length)
         assert head is not None, "the message must be plain"
         self._unpack = head.unpack_from
         self._preamble = preamble
         self._entries = preamble.type == table.APPEND_ENTRIES
-        self._text = _left_open(record, {**_OPEN, **dict.fromkeys(message.fields, "%d")})
+        self._text = _format_string(record, {**_PLACEHOLDERS, **dict.fromkeys(message.fields, "%d")})
 
     def fits(self, message: Message) -> bool:
-        """Whether the line of a message of this stream differs only in what is open."""
+        """Whether this template can format another message of the same stream."""
         if message.missing != 0 or message.changes or message.payload_sha256 is not None:
             return False
         preamble = message.preamble
@@ -204,7 +204,7 @@ class Template:
         return self._entries and preamble.type == table.APPEND_ENTRIES and preamble.version == self._preamble.version
 
     def line(self, message: Message, frame: int, file: str | None, time: str, time_ns: int) -> str:
-        """The line of a message that fits; `file` is the name of its file in JSON, if it is to be there."""
+        """Format a message that `fits`. `file` is the JSON-encoded file name, or None to omit it."""
         header = message.header
         words: tuple[Any, ...] = self._unpack(header)
         if self._entries:
@@ -217,7 +217,7 @@ class Template:
         return self._text % (frame, file, time, time_ns, offset, *words)
 
 
-_OPEN: Final = {
+_PLACEHOLDERS: Final = {
     "frame": "%d",
     "file": "%s",
     "time": '"%s"',
@@ -227,29 +227,31 @@ _OPEN: Final = {
     "payload_length": "%d",
     "entries": "[%s]",
 }
-"""What is left open beside a message's own fields, and how it is written; in the order in which `line` fills it in."""
-_OPEN_ENTRY: Final = {"index": "%d", "term": "%d", "size": "%d"}
+"""Placeholders other than the message's own fields, in the order in which `Template.line` fills them."""
+_ENTRY_PLACEHOLDERS: Final = {"index": "%d", "term": "%d", "size": "%d"}
 
 
-def _left_open(record: Record, opened: Mapping[str, str]) -> str:
-    """The line of a record for the operator %, to which what stands under the keys of `opened` is left."""
-    items = [f"{_encode(key)}: {opened.get(key) or _encode(value).replace('%', '%%')}" for key, value in record.items()]
+def _format_string(record: Record, placeholders: Mapping[str, str]) -> str:
+    """Return a record as a %-format string, with placeholders for the keys of `placeholders`."""
+    items = [
+        f"{_encode(key)}: {placeholders.get(key) or _encode(value).replace('%', '%%')}" for key, value in record.items()
+    ]
     return "{" + ", ".join(items) + "}"
 
 
 _ENTRY_TEXTS: Final[dict[int, str]] = {}
-"""By type of an entry: its record with what is in `_OPEN_ENTRY` left open."""
+"""Format string of an entry's record, by entry type."""
 
 
 def _entry_text(type_: int) -> str:
     text = _ENTRY_TEXTS.get(type_)
     if text is None:
-        text = _ENTRY_TEXTS[type_] = _left_open(_entry_record(0, EntryHeader(0, type_, 0)), _OPEN_ENTRY)
+        text = _ENTRY_TEXTS[type_] = _format_string(_entry_record(0, EntryHeader(0, type_, 0)), _ENTRY_PLACEHOLDERS)
     return text
 
 
 def _entries_text(header: bytes, words: tuple[int, ...]) -> str:
-    """The entries of a header as JSON, without the brackets around them."""
+    """Return the entries of a header as JSON, without the enclosing brackets."""
     _, index, _, _, n_entries = words
     if not n_entries:
         return ""
@@ -277,4 +279,7 @@ def _entries(message: Message) -> list[Record]:
 
 
 def configuration_record(servers: Sequence[wire.ConfigurationServer]) -> list[Record]:
-    return [with_id_strings({"id": one.id, "address": one.address, "role": one.role_name}, "id") for one in servers]
+    return [
+        with_id_strings({"id": server.id, "address": server.address, "role": server.role_name}, "id")
+        for server in servers
+    ]

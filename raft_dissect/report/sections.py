@@ -1,4 +1,4 @@
-"""The tables about a cluster that people read: one entry for each, from which text and HTML are made."""
+"""The tables of the report. Each is defined once, for both text and HTML."""
 
 from __future__ import annotations
 
@@ -72,21 +72,21 @@ class Section(NamedTuple):
     rows: Callable[[ClusterFacts], Sequence[Any]]
     columns: Sequence[Column]
     topic: str = "log"
-    """The HTML page has the sections in the order of `TOPICS`."""
+    """The HTML page orders its sections by `TOPICS`."""
     note: str = ""
-    """What the columns of text mean."""
+    """Legend of the text table."""
     html_note: str = ""
-    """What the columns of HTML mean."""
+    """Legend of the HTML table."""
 
 
-# Cells of one table
+# Cell formatters
 
 
 def _role(fact: ServerFact, writer: Writer, facts: ClusterFacts) -> str:
     configuration = facts.configuration
     if not fact.roles:
         return writer.nothing
-    if configuration and all(one.id != fact.name for one in configuration.servers):
+    if configuration and all(member.id != fact.name for member in configuration.servers):
         return "removed"
     return str(fact.roles[-1])
 
@@ -104,8 +104,8 @@ def _granted_by(fact: Election, context: Context, _: object) -> str:
 
 
 def _refused_by(refused: Sequence[Refusal], context: Context) -> str:
-    # A candidate that asks again is refused again.
-    reasons = dict.fromkeys((one.voter, one.reason) for one in refused)
+    # Repeated requests get repeated refusals.
+    reasons = dict.fromkeys((refusal.voter, refusal.reason) for refusal in refused)
     return ", ".join(f"{context.server(voter)} ({REASONS[reason]})" for voter, reason in reasons)
 
 
@@ -132,7 +132,7 @@ def _most_behind(fact: ReplicationFact, writer: Writer, _: object) -> str:
 
 
 def _commit(part: str) -> Cell:
-    """How long commits take, or less than what where the next heartbeat is the first to show them."""
+    """Format the commit latency, or its upper bound if only a later heartbeat shows the commit."""
 
     def cell(fact: ReplicationFact, writer: Writer, _: object) -> str:
         if fact.commit_seconds is not None:
@@ -144,7 +144,7 @@ def _commit(part: str) -> Cell:
 
 
 def _up_to(fact: Snapshot, writer: Writer, _: object) -> str:
-    return "/".join(writer.unknown if one is None else str(one) for one in (fact.last_index, fact.last_term))
+    return "/".join(writer.unknown if part is None else str(part) for part in (fact.last_index, fact.last_term))
 
 
 def _resent(fact: PathFact, page: Page, _: object) -> str:
@@ -155,7 +155,7 @@ def _resent(fact: PathFact, page: Page, _: object) -> str:
 
 
 def refusals(refused: Sequence[Refusal], page: Page) -> list[str]:
-    """Who refused, for each reason; a candidate that asks again is refused again."""
+    """Return one phrase per reason, listing each refusing voter once."""
     by_reason: dict[str, set[str]] = {}
     for refusal in refused:
         by_reason.setdefault(REASONS[refusal.reason], set()).add(page.server(refusal.voter))
@@ -175,10 +175,10 @@ def _because_of(fact: Transfer, context: Context, _: object) -> str:
 
 
 def _by_role(fact: ConfigurationFact, writer: Writer) -> dict[str | int, list[str]]:
-    """The servers of a configuration by role, in the order in which the roles first come."""
+    """Group the names in a configuration by role, in order of first appearance."""
     by_role: dict[str | int, list[str]] = {}
-    for one in fact.servers:
-        by_role.setdefault(one.role_name, []).append(writer.server(one.id))
+    for member in fact.servers:
+        by_role.setdefault(member.role_name, []).append(writer.server(member.id))
     return by_role
 
 
@@ -191,11 +191,11 @@ def _in_role(role: str) -> Cell:
 
 
 def _spares(fact: ConfigurationFact, context: Context, _: object) -> str:
-    """Spares, and servers whose role has no name."""
-    spares = (one for one in fact.servers if one.role_name == "spare")
-    others = (one for one in fact.servers if isinstance(one.role_name, int))
-    names = [context.server(one.id) for one in spares]
-    names += [f"{context.server(one.id)} (role {one.role})" for one in others]
+    """List the spares, and servers with an undefined role."""
+    spares = (member for member in fact.servers if member.role_name == "spare")
+    others = (member for member in fact.servers if isinstance(member.role_name, int))
+    names = [context.server(member.id) for member in spares]
+    names += [f"{context.server(member.id)} (role {member.role})" for member in others]
     return " ".join(names) or context.nothing
 
 
@@ -204,15 +204,15 @@ def _why(fact: TermChange, *_: object) -> str:
 
 
 def _rejected(facts: ClusterFacts) -> list[SimpleNamespace]:
-    """Rejections of one kind and reason between two servers in one term are one row: the first, and how many."""
+    """Group rejections by kind, servers, term and reason. Each row is the first one, with a count."""
     groups: dict[tuple[object, ...], list[Rejection]] = {}
-    for one in facts.rejections:
-        groups.setdefault((one.kind, one.by, one.of, one.term, one.reason), []).append(one)
+    for fact in facts.rejections:
+        groups.setdefault((fact.kind, fact.by, fact.of, fact.term, fact.reason), []).append(fact)
     return [SimpleNamespace(**same[0]._asdict(), times=len(same), all=same) for same in groups.values()]
 
 
 def _indexes(fact: SimpleNamespace, writer: Writer, _: object) -> str:
-    indexes = [one.rejected for one in fact.all if one.rejected is not None]
+    indexes = [rejection.rejected for rejection in fact.all if rejection.rejected is not None]
     return _range(min(indexes), max(indexes)) if indexes else writer.nothing
 
 
@@ -231,7 +231,7 @@ def _row(fact: Written, writer: Writer, _: object) -> str:
 
 
 def link_fault(fact: LinkFault, *_: object) -> str:
-    """What is wrong with a link, with the loss rate where it was measured."""
+    """Describe a link fault, with its loss rate if that was measured."""
     return LINK_FAULTS[fact.kind] + ("" if fact.loss_rate is None else f" ({fact.loss_rate:.0%})")
 
 
@@ -244,7 +244,7 @@ def _real_address(address: str) -> str:
 
 
 def _endpoint(name: str) -> Cell:
-    """A server that is estimated from TLS; its address if it shares a host, and `all` if there is none."""
+    """A server that is estimated from TLS; its address if it shares a host, and `all` if there is nmember."""
 
     def cell(fact: Any, page: Page, facts: Any) -> str:
         endpoint = getattr(fact, name)
@@ -260,19 +260,19 @@ def _range(first: int, last: int) -> str:
     return str(first) if last <= first else f"{first}-{last}"
 
 
-# The table
+# Section definitions
 
 
 def _columns(kind: Callable[[str], Cell], /, **titles: str) -> list[Column]:
-    """Columns of one kind: their attributes with their titles."""
+    """Define columns with one formatter; `titles` maps attributes to titles."""
     return [column(title, kind(name)) for name, title in titles.items()]
 
 
 def _section(title: str, rows: str | Callable[[ClusterFacts], Sequence[Any]], *columns: Column, **more: str) -> Section:
-    """A section; `rows` gives the facts that are its rows, or names them: then it has their columns of `FACTS`, too."""
+    """Define a section. `rows` returns its facts, or names a list in `FACTS`, whose shared columns are added."""
     if not isinstance(rows, str):
         return Section(title, rows, columns, **more)
-    *before, last = columns  # the frame stands last
+    *before, last = columns  # the frame stays the last column
     return Section(title, attrgetter(rows), (*before, *FACTS[rows].shown, last), **more)
 
 
@@ -280,8 +280,8 @@ _TIME = column("time", time("place"))
 _TERM = column("#term", text("term"))
 _FRAME = column("#frame", frame("place"))
 _REPLICATION = attrgetter("replication")
-_WHO = column("~link|", pair("leader", "follower"))
-_LEADER_AND_FOLLOWER = (_WHO, *_columns(server, leader="|leader", follower="|follower"))
+_LINK = column("~link|", pair("leader", "follower"))
+_LEADER_AND_FOLLOWER = (_LINK, *_columns(server, leader="|leader", follower="|follower"))
 
 TOPICS = ("leadership", "log", "network")
 SECTIONS: dict[str, Section] = {
@@ -425,7 +425,7 @@ SECTIONS: dict[str, Section] = {
         "Log truncations",
         "truncations",
         _TIME,
-        _WHO,
+        _LINK,
         *_columns(server, follower="|follower", leader="|leader"),
         _TERM,
         column("overwritten|", lambda fact, *_: _range(fact.first_index, fact.first_index + fact.entries - 1)),
@@ -561,7 +561,7 @@ SECTIONS: dict[str, Section] = {
         topic="network",
     ),
 }
-"""By their names within the HTML page, in the order of text."""
+"""The sections by HTML anchor, in the order of the text report."""
 ESTIMATED: dict[str, Section] = {
     "estimated_servers": _section(
         "Servers (estimated)",
@@ -592,7 +592,7 @@ ESTIMATED: dict[str, Section] = {
     ),
     **{key: SECTIONS[key] for key in ("absences", "link_faults", "unreached")},
 }
-"""The same for a cluster without readable Raft messages. Text has its servers and leaders in `SEALED`."""
+"""The sections of an estimated cluster. The text report takes its servers and leaders from `SEALED`."""
 SEALED: dict[str, Section] = {
     "sealed_servers": _section(
         "Encrypted traffic: servers (~: estimated from TLS record sizes and timing)",
@@ -633,4 +633,4 @@ SEALED: dict[str, Section] = {
         *_columns(frame, first="#frame"),
     ),
 }
-"""About servers inside TLS, whose facts are `SealedFacts`; text alone has them."""
+"""The text-only sections about encrypted traffic, whose facts are `SealedFacts`."""

@@ -1,4 +1,4 @@
-"""Server ids as strings, beside the numbers: jq 1.6, JavaScript and pandas round the 64-bit ids of dqlite."""
+"""String copies of server ids in JSON, because jq 1.6, JavaScript and pandas round dqlite's 64-bit ids."""
 
 from __future__ import annotations
 

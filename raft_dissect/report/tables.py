@@ -1,4 +1,4 @@
-"""The kinds of facts: what each means, and what the outputs have of it."""
+"""The kinds of facts, with their JSON keys, CSV columns and descriptions for the manual."""
 
 from __future__ import annotations
 
@@ -16,46 +16,46 @@ if TYPE_CHECKING:
     from raft_dissect.report.writer import Writer
 
 Columns = dict[str, str]
-"""For each column the fact's attribute that stands in it, or `attribute.part` of a packet, a spread or a stream."""
+"""Maps each column to an attribute of the fact, or to `attribute.part` of a packet, distribution or stream."""
 Keys = dict[str, "str | Columns"]
-"""The same for the keys of an object; a value may be an object with keys of its own."""
+"""Maps each JSON key to an attribute, or to the keys of a nested object."""
 
 
 class Fields(NamedTuple):
-    """Some values of a fact."""
+    """A group of a fact's values, and where they appear."""
 
     keys: Keys
-    """Those in JSON."""
+    """JSON keys."""
     columns: Columns
-    """Those in CSV."""
+    """CSV columns."""
     shown: tuple[Column, ...] = ()
-    """Those in text and HTML that `sections.py` does not have."""
+    """Text and HTML columns, in addition to those in `sections.py`."""
     meaning: str = ""
-    """For the documentation, if it needs to be said."""
+    """Description for the manual, if one is needed."""
 
 
 class Fact(NamedTuple):
     type: str
-    """The class of these facts; empty for what is a table in CSV alone."""
+    """Name of the facts' class; empty for a table that exists only in CSV."""
     meaning: str
-    """For the documentation."""
+    """Description for the manual."""
     place: str
-    """The attribute with the first packet that shows it."""
+    """The attribute that holds the fact's first packet."""
     keys: Keys
-    """Those in JSON, behind frame and time of that packet."""
+    """JSON keys, after the frame and time of that packet."""
     columns: Columns
-    """Those in CSV; there is no table without any."""
+    """CSV columns; without any, there is no table."""
     shown: list[Column]
-    """Those in text and HTML, beside the columns of the section that has these facts as rows."""
+    """Text and HTML columns, in addition to those in `sections.py`."""
 
 
 def _json(*names: str, **renamed: str | Columns) -> Fields:
-    """Values that only JSON has."""
+    """Define values that appear only in JSON."""
     return Fields({**{name: name for name in names}, **renamed}, {})
 
 
 def _csv(*names: str, **renamed: str) -> Fields:
-    """Values that only CSV has."""
+    """Define values that appear only in CSV."""
     return Fields({}, {**{name: name for name in names}, **renamed})
 
 
@@ -64,12 +64,12 @@ def _both(*names: str, **renamed: str) -> Fields:
 
 
 def _everywhere(name: str, titles: str, kind: Callable[[str], Cell], meaning: str = "") -> Fields:
-    """An attribute that all outputs have: also a column in text and HTML, with its titles and kind of cells."""
+    """Define a value for JSON, CSV, text and HTML; `titles` and `kind` describe its table column."""
     return Fields({name: name}, {name: name}, (column(titles, kind(name)),), meaning and f"`{name}` is {meaning}")
 
 
 def _packet(place: str, key: str = "") -> Fields:
-    """When another packet was, and in CSV which one."""
+    """Define a further packet of a fact: its time, and in CSV also its frame."""
     key = key or place
     return Fields({key: f"{place}.time"}, {key: f"{place}.time", f"{place}_frame": f"{place}.frame"})
 
@@ -79,24 +79,26 @@ def _spread(name: str) -> Fields:
 
 
 def _fact(type_: str, meaning: str, *fields: Fields, place: str = "place", placed: bool = True) -> Fact:
-    """A kind of fact; in CSV its rows begin with the packet that shows it, unless they are not `placed`."""
-    meanings = (meaning, *(some.meaning for some in fields))
+    """Define a kind of fact. If `placed`, its CSV rows start with the time, frame and file of its first packet."""
+    meanings = (meaning, *(group.meaning for group in fields))
     fact = Fact(type_, "; ".join(filter(None, meanings)), place, {}, {}, [])
     if placed:
         fact.columns.update(time=f"{place}.time", frame=f"{place}.frame", file=f"{place}.file")
-    for some in fields:
-        fact.keys.update(some.keys)
-        fact.columns.update(some.columns)
-        fact.shown.extend(some.shown)
+    for group in fields:
+        fact.keys.update(group.keys)
+        fact.columns.update(group.columns)
+        fact.shown.extend(group.shown)
     return fact
 
 
-def _unless_said(name: str) -> Cell:
-    """A server's host, unless one of its addresses says the same."""
+def _unless_advertised(name: str) -> Cell:
+    """Format a server's source host, unless it is the host of one of its addresses."""
 
     def cell(fact: ServerFact, writer: Writer, _: object) -> str:
         host = getattr(fact, name)
-        return writer.nothing if host is None or host in {split(one)[0] for one in fact.addresses} else str(host)
+        return (
+            writer.nothing if host is None or host in {split(address)[0] for address in fact.addresses} else str(host)
+        )
 
     return cell
 
@@ -128,7 +130,7 @@ FACTS: dict[str, Fact] = {
         _packet("last_seen"),
         _json("known_by", "restarts"),
         _csv(restarts="restarts.time"),
-        _everywhere("host", "src host|source host", _unless_said, "the source of its last connection"),
+        _everywhere("host", "src host|source host", _unless_advertised, "the source of its last connection"),
         place="first_seen",
         placed=False,
     ),
@@ -360,14 +362,14 @@ FACTS: dict[str, Fact] = {
         _csv("offset", "size", "detail"),
     ),
 }
-"""By the name that a kind of fact has in the analysis, in JSON and in CSV; in the order of JSON."""
+"""By the name of the list in `ClusterFacts`, JSON and CSV, in the order of the JSON report."""
 SEALED = (
     _estimated("SealedPeer", "address", "connections", "short_connections", records="sent", bytes="sent_bytes"),
     _estimated("SealedLeader", "leader", answered="rounds"),
     _estimated("SealedBurst", "records", "bytes", "looks_like", src="sender", dst="receiver"),
     _estimated("SealedSilence", "server"),
 )
-"""What is estimated of servers inside TLS, which is not in CSV."""
+"""The facts about encrypted traffic, which have no CSV tables."""
 ESTIMATED = (
     "servers",
     "leaders",
@@ -379,7 +381,7 @@ ESTIMATED = (
     "vantage",
     "unreached",
 )
-"""The facts that an estimated cluster has too. Their tables in CSV end with the column `estimate`."""
+"""The facts that an estimated cluster also has. Their CSV tables end with the column `estimate`."""
 UNREADABLE = ("term", "elections", "last_seen", "last_seen_frame")
 """Keys and columns that are empty for an estimated cluster, because only Raft messages show them."""
 TABLES: dict[str, Columns] = {
@@ -387,4 +389,4 @@ TABLES: dict[str, Columns] = {
     for name, fact in FACTS.items()
     if fact.columns
 }
-"""The tables of CSV and their columns; those of clusters have the number of the cluster before them."""
+"""The CSV tables and their columns. Tables about clusters get the cluster number as first column."""

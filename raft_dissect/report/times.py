@@ -1,4 +1,4 @@
-"""Times as text: UTC or another time zone, with nanoseconds."""
+"""Formats capture times in UTC or another time zone."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 
 class Clock:
-    """Formats nanoseconds since the Unix epoch for one time zone; consecutive times share most of their work."""
+    """Formats nanoseconds since the Unix epoch in one time zone. The latest second is cached."""
 
     def __init__(self, zone: tzinfo = timezone.utc, clock_ns: Callable[[int], int] = int) -> None:
-        """`clock_ns` says what the clock of the capture said at a time, where that is another one."""
+        """`clock_ns` maps the analysis's monotonic time back to the captured time, if the clock was set back."""
         self.nanoseconds = clock_ns
         self._zone = zone
         self._second = -1
@@ -26,23 +26,23 @@ class Clock:
 
     def iso(self, time_ns: int) -> str:
         """ISO 8601 with nanoseconds, such as 2026-11-23T04:46:26.214704000Z."""
-        time_ns = self._turn(time_ns)
+        time_ns = self._seek(time_ns)
         before, after = self._iso
         return f"{before}.{time_ns % SECOND_NS:09d}{after}"
 
     def day(self, time_ns: int) -> str:
         """Date, time to the second and zone, such as 2026-11-23 04:46:26 UTC."""
-        self._turn(time_ns)
+        self._seek(time_ns)
         return f"{self._moment:%Y-%m-%d %H:%M:%S %Z}"
 
     def time(self, time_ns: int, digits: int = 6) -> str:
         """Time of day with `digits` digits of the second, such as 04:46:26.214704."""
-        time_ns = self._turn(time_ns)
+        time_ns = self._seek(time_ns)
         fraction = f".{time_ns % SECOND_NS:09d}"[: digits + 1] if digits else ""
         return self._time_of_day + fraction
 
-    def _turn(self, time_ns: int) -> int:
-        """Make ready the second of a time; give what the clock said then."""
+    def _seek(self, time_ns: int) -> int:
+        """Update the cache for the second of `time_ns`, and return the captured time."""
         clock_ns = self.nanoseconds(time_ns)
         second = clock_ns // SECOND_NS
         if second != self._second:

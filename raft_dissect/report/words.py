@@ -1,4 +1,4 @@
-"""How facts are said to a person: the words for reasons and outcomes, short names of servers, sizes, durations."""
+"""Display text for the enum values of facts, and phrases that several outputs share."""
 
 from __future__ import annotations
 
@@ -145,9 +145,9 @@ def roles(by_role: Mapping[str | int, Sequence[str]]) -> str:
 
 
 def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -> str:
-    """What else connections carry, as the end of a sentence; with TLS, what can be done about it.
+    """Return a clause that counts the connections without Raft, with advice if some carry TLS.
 
-    `tls_ports` are those that connections with TLS go to, most of them first.
+    `tls_ports` are the destination ports of TLS connections, most frequent first.
     """
     others = [f"{count:,} with {STREAM_KINDS[kind]}" for kind, count in sorted(kinds.items()) if kind != "raft"]
     text = f"; other connections: {', '.join(others)}" if others else ""
@@ -157,12 +157,12 @@ def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -
 
 
 def about_wrappers(wrappers: Sequence[str]) -> str:
-    """What to do about packets that are wrapped in something that tshark may unwrap, as the end of a sentence."""
+    """Return a clause that recommends tshark for unsupported encapsulations; empty if there are none."""
     return f"; install tshark and use --via-tshark to unwrap {' and '.join(wrappers)}" if wrappers else ""
 
 
 def about_tls(ports: Sequence[int]) -> str:
-    """That there is TLS, on ports if they are known, and what opens it."""
+    """Return a sentence that names the TLS ports, and says how to read their traffic."""
     named = ", ".join(map(str, ports[:_MOST_PORTS])) + (" and others" if len(ports) > _MOST_PORTS else "")
     where = f"port {named} carries" if len(ports) == 1 else f"ports {named} carry" if ports else "the traffic is"
     return (

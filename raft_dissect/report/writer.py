@@ -1,4 +1,4 @@
-"""How servers, times and durations are named for people: the same way everywhere in one output."""
+"""Formats servers, times and frames consistently within one output."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ if TYPE_CHECKING:
 
 
 class Writer:
-    """What text (`page.Page`) and HTML (`html.context.Context`) have in common."""
+    """The base of `text.page.Page` and `html.context.Context`."""
 
     nothing = "-"
-    """What stands where there is nothing."""
+    """Placeholder for an absent value."""
     unknown = "?"
-    """What stands where there is something that the capture does not say."""
+    """Placeholder for a value that the capture does not show."""
 
     def __init__(self, clock: Clock, names: ServerNames, several: bool) -> None:
         self.clock = clock
         self.several = several
-        """Whether a frame number says nothing without the number of its file."""
+        """Whether there are several files, so that a frame number needs a file number."""
         self._names = names
 
     def server(self, name: ServerName) -> str:
         return self._names.short(name)
 
     def servers(self, names: Iterable[ServerName]) -> str:
-        """The short names of several servers, in the order of their names, ids first."""
+        """Return the names of several servers, sorted by id and then by host."""
         ordered = sorted(names, key=lambda name: (isinstance(name, str), name))
         return ", ".join(map(self.server, ordered)) or self.nothing
 
@@ -41,17 +41,17 @@ class Writer:
         return self._names.shortened(sentence, names)
 
     def time(self, place: Place | int | None, digits: int = 3) -> str:
-        """Time of day of a place, or of nanoseconds since the epoch."""
+        """Format the time of day of a packet, or of nanoseconds since the epoch."""
         if place is None:
             return self.nothing
         return self.clock.time(place if isinstance(place, int) else place.time_ns, digits)
 
     def between(self, first: Place, last: Place | None) -> str:
-        """How long it took from one place to another."""
+        """Format the time between two packets."""
         return self.nothing if last is None else duration((last.time_ns - first.time_ns) / 1e9)
 
     def frame(self, place: Place | None) -> Any:
-        """The number of a frame, with that of its file before it when there are several; in HTML an element."""
+        """Format a frame number, as `file:frame` if there are several files. The HTML subclass returns an element."""
         if place is None or not place.frame:
             return self.nothing
         return f"{place.file + 1}:{place.frame}" if self.several else str(place.frame)

@@ -1,4 +1,4 @@
-"""The Wireshark dissector: where it is, how it gets into the user's Wireshark and out of it, and pyshark with it."""
+"""The Wireshark dissector: locating, installing and removing it, and using it with pyshark."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ __all__ = [
 
 
 def __getattr__(name: str) -> Any:
-    """`SCRIPT` is what `path()` returns: the file is made when it is first needed."""
+    """Resolve `SCRIPT` lazily, because `path()` creates the file."""
     if name != "SCRIPT":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     return path()

@@ -1,4 +1,4 @@
-"""dqlite's client protocol for the Wireshark dissector: its fields, and its table as a value that Lua can have."""
+"""dqlite's client protocol for the Wireshark dissector: its filter fields, and its table for conversion to Lua."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 _TYPES = {"text": "string", "blob": "bytes", "unused": "bytes"}
 _NOT_SHOWN = ("parameters", "parameters32", "rows", "rows_before_error", "list")
-"""Kinds that are shown by what is in them."""
+"""Container kinds, of which only the items are shown."""
 
 GENERATED = (
     Filter("dqlite.request", "uint8", "request type", "requests"),
@@ -26,17 +26,17 @@ GENERATED = (
     Filter("dqlite.response_to", "framenum", "frame of the request", "responses", "Response to"),
     Filter("dqlite.response_time", "relative_time", "time since the request", "responses"),
 )
-"""What the dissector says beside the fields of the table."""
+"""Fields that the dissector derives, in addition to those of the table."""
 NAMES = {
-    "dqlite.request": {one.number: one.name for one in table.REQUESTS},
-    "dqlite.response": {one.number: one.name for one in table.RESPONSES},
+    "dqlite.request": {message.number: message.name for message in table.REQUESTS},
+    "dqlite.response": {message.number: message.name for message in table.RESPONSES},
     "dqlite.role": table.ROLES,
 }
-"""Of fields whose values have names."""
+"""Value names of the enum fields."""
 
 
 def _places() -> Iterator[tuple[str, Field]]:
-    """Every field of the table with the message that has it, items of lists included."""
+    """Yield every field of the table, including list items, with the name of its message."""
     for field in table.CLIENT_HEAD:
         if field.name in ("words", "schema"):
             yield "every message", field
@@ -47,7 +47,7 @@ def _places() -> Iterator[tuple[str, Field]]:
 
 
 def client_filters() -> list[Filter]:
-    """All fields of the client protocol, those of the table last."""
+    """Return all fields of the client protocol, the derived ones first."""
     by_name: dict[str, list[tuple[str, Field]]] = {}
     for where, field in _places():
         by_name.setdefault(field.name, []).append((where, field))
@@ -71,31 +71,31 @@ def _field(field: Field) -> dict[str, object]:
 
 def _messages(messages: tuple[table.ClientMessageType, ...]) -> dict[int, object]:
     return {
-        one.number: {
-            "name": one.name,
+        item.number: {
+            "name": item.name,
             "forms": [
                 {"schema": form.schema, "fields": [_field(field) for field in form.fields]}
-                for form in one.forms
+                for form in item.forms
                 if not form.legacy
             ],
         }
-        for one in messages
+        for item in messages
     }
 
 
 def client_tables() -> dict[str, object]:
-    """The table of the client protocol."""
+    """Return the table of the client protocol as plain values."""
     return {
         "requests": _messages(table.REQUESTS),
         "responses": _messages(table.RESPONSES),
         "fields": [
             {
-                "name": one.name,
-                "type": one.type,
-                "title": one.label,
-                "values": NAMES.get(one.name),
-                "meaning": one.meaning,
+                "name": item.name,
+                "type": item.type,
+                "title": item.label,
+                "values": NAMES.get(item.name),
+                "meaning": item.meaning,
             }
-            for one in client_filters()
+            for item in client_filters()
         ],
     }

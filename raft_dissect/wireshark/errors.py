@@ -1,39 +1,39 @@
-"""Why the dissector could not be put into Wireshark, or a capture not be read with it."""
+"""Errors from installing the dissector, or from reading a capture with it."""
 
 from __future__ import annotations
 
 
 class WiresharkError(Exception):
-    """The root of these errors; `str()` is one line for the user that says what is wrong and what to do about it."""
+    """The base class. `str()` is one line for the user, with the problem and its remedy."""
 
 
 class TsharkMissingError(WiresharkError):
-    """tshark is not installed, or it does not say what it should."""
+    """tshark is not installed, cannot be run, or lacks Lua support."""
 
 
 class TsharkTooOldError(WiresharkError):
-    """tshark is older than the oldest release that the dissector was tried with."""
+    """tshark is older than the oldest tested release."""
 
 
 class ForeignScriptError(WiresharkError):
-    """A file of this name is there already, and it is not ours: it is left as it is."""
+    """Another script has the dissector's file name. It was left unchanged."""
 
 
 class NotLoadedError(WiresharkError):
-    """The script is in its place, but tshark does not load it; it was taken away again."""
+    """tshark does not load the dissector. An attempted installation was rolled back."""
 
 
 class TsharkFailedError(WiresharkError):
-    """tshark or dumpcap ended with an error: a file that is cut off, a filter or an interface that does not exist."""
+    """tshark or dumpcap failed, for example on a truncated file, an invalid filter or an unknown interface."""
 
 
 class DissectorError(WiresharkError):
-    """The dissector failed at a packet, which may hold messages that are not shown."""
+    """The dissector raised a Lua error on a packet, so its messages may be missing."""
 
 
 class PysharkMissingError(WiresharkError):
-    """pyshark is not installed, or not whole."""
+    """pyshark or one of its dependencies is not installed."""
 
 
 class PysharkTooOldError(WiresharkError):
-    """pyshark is older than the oldest release that the captures were tried with."""
+    """pyshark is older than the oldest tested release."""

@@ -1,4 +1,4 @@
-"""One field as Wireshark knows it."""
+"""The definition of a Wireshark field."""
 
 from __future__ import annotations
 
@@ -6,20 +6,20 @@ from typing import NamedTuple
 
 
 class Filter(NamedTuple):
-    """A field of the dissector, which display filters can name."""
+    """A field of the dissector, usable in display filters."""
 
     name: str
-    """As display filters spell it."""
+    """Its name in display filters."""
     type: str
-    """As Lua's ProtoField spells it."""
+    """The name of its type in Lua's ProtoField."""
     meaning: str
     where: str
-    """The messages or structures that have it."""
+    """The messages or structures that contain it."""
     title: str = ""
 
     @property
     def label(self) -> str:
-        """The field's name for people."""
+        """The field's title in the packet details."""
         words = self.name.rpartition(".")[2].replace("_", " ").split()
         words = ["number", "of", *words[1:]] if words[0] == "n" else words
         spelled = ["ID" if word == "id" else word for word in words]

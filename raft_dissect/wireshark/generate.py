@@ -1,4 +1,4 @@
-"""Builds the Wireshark dissector: its tables from the wire table, the rest from the parts in lua/."""
+"""Builds the Lua dissector from the wire table and the hand-written parts in `lua/`."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ PARTS = (
     "dissector",
     "statistics",
 )
-"""In this order, each a file in lua/; the tables stand behind the first."""
+"""The files in `lua/`, in the order of concatenation. The generated tables follow the first."""
 
 _VARIABLE = ("entries", "configuration", "address")
 _NAMES: Mapping[str, tuple[str, Mapping[int, str]]] = {
@@ -37,16 +37,16 @@ _NAMES: Mapping[str, tuple[str, Mapping[int, str]]] = {
     "craft.handshake.type": ("DQLITE.names", table.DQLITE_REQUESTS),
     "craft.client": ("DQLITE.names", table.DQLITE_REQUESTS),
 }
-"""Of fields whose values have names: what their table is called."""
+"""For each enum field, the Lua name of its value table, and the table."""
 
 
 class Expert(NamedTuple):
-    """One remark, Wireshark's expert info."""
+    """One kind of expert info."""
 
     name: str
-    """As display filters spell it."""
+    """Its name in display filters."""
     key: str
-    """What the parts in lua/ call it."""
+    """Its key in the Lua table `E`."""
     group: str
     severity: str
     meaning: str
@@ -85,7 +85,7 @@ GENERATED = (
         "craft.payload_of", "framenum", "frame with the header of the message that this payload continues", "payload"
     ),
 )
-"""What the dissector says beside the fields of the wire table."""
+"""Fields that the dissector derives, in addition to those of the wire table."""
 
 EXPERTS = (
     Expert("craft.malformed", "malformed", "malformed", "error", "Malformed message"),
@@ -107,11 +107,10 @@ EXPERTS = (
     Expert("craft.transfer", "transfer", "sequence", "chat", "Leadership transfer"),
     Expert("craft.many", "many", "undecoded", "note", "Too many entries or servers to display"),
 )  # fmt: skip
-"""What the dissector remarks."""
 
 
 def _preamble(field: table.Field) -> str:
-    """The reserved bytes of the preamble have a longer name, because results have reserved bytes too."""
+    """Return a preamble field's filter name. Reserved bytes are qualified, because results also have some."""
     return f"craft.preamble.{field.name}" if field.kind == "unused" else f"craft.{field.name}"
 
 
@@ -125,7 +124,7 @@ _STRUCTURES = (
 
 
 def _places() -> Iterator[tuple[str, str, table.Field]]:
-    """Every field of the wire table with its name in filters and where it stands."""
+    """Yield every field of the wire table with its filter name and the structure that contains it."""
     for field in table.PREAMBLE:
         yield _preamble(field), "every message", field
     for message in table.MESSAGES:
@@ -153,7 +152,7 @@ def _type_of(fields: Iterable[table.Field]) -> str:
 
 
 def filters() -> list[Filter]:
-    """All fields, those of the wire table first."""
+    """Return all fields, those of the wire table first."""
     by_name: dict[str, list[tuple[str, table.Field]]] = {}
     for name, where, field in _places():
         if field.kind not in ("entries", "configuration"):
@@ -172,7 +171,7 @@ def filters() -> list[Filter]:
 
 
 def _flags() -> list[dict[str, object]]:
-    """Every bit that a flag has in some message: the same flag is another bit in another message."""
+    """Return one field per flag and bit position, because a flag's position depends on the message."""
     bits = {(f"craft.{name}", bit) for _, _, field in _places() for bit, name in enumerate(field.bits)}
     return [
         {"name": each.name, "type": "flag", "title": each.label, "bit": bit, "meaning": each.meaning}
@@ -182,17 +181,17 @@ def _flags() -> list[dict[str, object]]:
     ]
 
 
-# Lua's spelling
+# Conversion to Lua
 
 
 class _Word(str):
-    """A name of the script's own, which has no quotes."""
+    """A Lua identifier, which is written without quotes."""
 
     __slots__ = ()
 
 
 def _lua(value: object, indent: str = "") -> str:
-    """A value as Lua spells it, with a line for each part that has parts itself; what is None is left out."""
+    """Return a value as a Lua literal, with one line per nested table. Keys whose value is None are omitted."""
     if isinstance(value, int | _Word):
         return str(value)
     if isinstance(value, str | bytes):
@@ -211,7 +210,7 @@ def _lua(value: object, indent: str = "") -> str:
 
 
 def _fields(name: str, fields: Iterable[table.Field]) -> list[dict[str, object]]:
-    """The fields of a structure."""
+    """Describe the fields of a structure for Lua."""
     return [
         {
             "name": _preamble(field) if name == "preamble" else f"{name}.{field.name}",
@@ -224,7 +223,7 @@ def _fields(name: str, fields: Iterable[table.Field]) -> list[dict[str, object]]
 
 
 def _form(form: table.Form) -> dict[str, object]:
-    """One form; its fields are in two parts, before and behind the one of variable size."""
+    """Describe a message form for Lua, with its fields split around the one of variable size."""
     variable = [place for place, field in enumerate(form.fields) if field.kind in _VARIABLE]
     split = variable[0] if variable else len(form.fields)
     head, tail = form.fields[:split], form.fields[split + 1 :]
@@ -244,8 +243,8 @@ def _form(form: table.Form) -> dict[str, object]:
 
 
 def tables() -> str:
-    """The wire table in Lua."""
-    from raft_dissect import __version__  # the package imports its parts when it is imported itself
+    """Return the wire table as Lua source."""
+    from raft_dissect import __version__  # avoids a circular import
 
     protocols = (table.DQLITE_PROTOCOL, table.DQLITE_PROTOCOL_LEGACY)
     values: dict[str, object] = {
@@ -269,7 +268,9 @@ def tables() -> str:
         "LAYOUTS": [layout.label for layout in table.LAYOUTS],
         "PREAMBLE": _fields("preamble", table.PREAMBLE),
         **{name: _fields(prefix, fields) for name, prefix, _, fields in _STRUCTURES},
-        "MESSAGES": {one.number: {"name": one.name, "forms": list(map(_form, one.forms))} for one in table.MESSAGES},
+        "MESSAGES": {
+            kind.number: {"name": kind.name, "forms": list(map(_form, kind.forms))} for kind in table.MESSAGES
+        },
         "DECLARED": {
             "fields": [
                 {
@@ -291,6 +292,6 @@ def tables() -> str:
 
 
 def script() -> str:
-    """The whole script."""
+    """Return the complete dissector."""
     first, *others = (package_file(f"wireshark/lua/{name}.lua").decode() for name in PARTS)
     return "\n".join([first, tables(), *others])

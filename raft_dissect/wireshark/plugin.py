@@ -1,4 +1,4 @@
-"""Put the dissector into the folder from which Wireshark loads Lua scripts, check that it loads, and remove it."""
+"""Installs the dissector in Wireshark's personal plugin folder, checks that it loads, and removes it."""
 
 from __future__ import annotations
 
@@ -12,19 +12,19 @@ from raft_dissect.wireshark.errors import ForeignScriptError, NotLoadedError, Ts
 from raft_dissect.wireshark.script_file import NAME, write_whole
 
 OLDEST = (4, 0)
-"""The oldest release of Wireshark that the dissector was tried with."""
+"""The oldest tested release of Wireshark."""
 _MARK = "-- raft_dissect: "
-"""What our script begins with."""
+"""The start of our script."""
 _VERSION = re.compile(r'^local VERSION = "([^"]*)"$', re.MULTILINE)
 _FOLDER = "Personal Lua Plugins"
-_PATIENCE = 60
-"""Seconds that tshark may take to start."""
+_TIMEOUT = 60
+"""Timeout for a tshark query, in seconds."""
 
 
 def plugin_folder(tshark: str = "tshark") -> Path:
-    """The folder from which Wireshark loads the user's own Lua scripts; it may not be there yet.
+    """Return Wireshark's personal Lua plugin folder, which may not exist yet.
 
-    Raises TsharkMissingError and TsharkTooOldError.
+    Raises TsharkMissingError or TsharkTooOldError.
     """
     check_version(tshark)
     for line in _run(tshark, "-G", "folders").stdout.splitlines():
@@ -35,17 +35,17 @@ def plugin_folder(tshark: str = "tshark") -> Path:
 
 
 def installed_version(tshark: str = "tshark") -> str | None:
-    """The release of the script in that folder; None when ours is not there. Raises as `plugin_folder` does."""
+    """Return the version of the installed dissector, or None. Raises like `plugin_folder`."""
     return _version_of(plugin_folder(tshark) / NAME)
 
 
 def install(tshark: str = "tshark") -> Path:
-    """Write the script into that folder, over an older one of ours, and check that tshark loads it; returns its path.
+    """Install or replace the dissector, check that tshark loads it, and return its path.
 
-    Raises as `plugin_folder` does; ForeignScriptError when another file has its name; NotLoadedError when tshark does
-    not load it, in which case everything is as before; OSError when the folder cannot be written.
+    Raises like `plugin_folder`. Also raises ForeignScriptError if another script has its name, NotLoadedError if tshark
+    does not load it (after rolling back), and OSError if the folder is not writable.
     """
-    from raft_dissect.wireshark.generate import script  # only this function needs it
+    from raft_dissect.wireshark.generate import script  # lazy import: startup time
 
     target = plugin_folder(tshark) / NAME
     before = target.read_bytes() if target.exists() else None
@@ -64,9 +64,9 @@ def install(tshark: str = "tshark") -> Path:
 
 
 def remove(tshark: str = "tshark") -> Path | None:
-    """Remove the script from that folder; returns where it was, None when there was none.
+    """Remove the installed dissector, and return its path, or None if it was not installed.
 
-    Raises as `plugin_folder` does, ForeignScriptError when the file is not ours, and OSError.
+    Raises like `plugin_folder`. Also raises ForeignScriptError if the file is another script, and OSError.
     """
     target = plugin_folder(tshark) / NAME
     if not target.exists():
@@ -78,7 +78,7 @@ def remove(tshark: str = "tshark") -> Path | None:
 
 
 def check_version(tshark: str) -> str:
-    """The version of tshark, such as 4.0.17. Raises TsharkMissingError and TsharkTooOldError."""
+    """Return tshark's version, such as 4.0.17. Raises TsharkMissingError or TsharkTooOldError."""
     found = re.search(r"\b(\d+)\.(\d+)\.\d+", _run(tshark, "--version").stdout.partition("\n")[0])
     if found is None:
         raise TsharkMissingError(f"{tshark} does not report a version; is it Wireshark's tshark?")
@@ -88,14 +88,14 @@ def check_version(tshark: str) -> str:
 
 
 def problem(tshark: str, *options: str) -> str | None:
-    """Why tshark does not load the script, with these options; None if it does.
+    """Return why tshark does not load the dissector with these options, or None if it does.
 
-    tshark itself ends with 0 even where a script is broken. Raises TsharkMissingError.
+    The exit code is not enough, because tshark exits with 0 even if a script is broken. Raises TsharkMissingError.
     """
     run = _run(tshark, "-G", "protocols", *options)
-    complaints = [line.strip() for line in run.stderr.splitlines() if NAME in line]
-    if complaints:
-        return complaints[0]
+    errors = [line.strip() for line in run.stderr.splitlines() if NAME in line]
+    if errors:
+        return errors[0]
     if run.returncode:
         return f"`-G protocols` exited with code {run.returncode}"
     if any(line.split("\t")[2:3] == ["craft"] for line in run.stdout.splitlines()):
@@ -110,14 +110,14 @@ def _run(tshark: str, *arguments: str) -> subprocess.CompletedProcess[str]:
         raise TsharkMissingError(f"{tshark} is not installed; on Debian and Ubuntu, install the package tshark")
     try:
         return subprocess.run(
-            [tshark, *arguments], capture_output=True, text=True, errors="replace", check=False, timeout=_PATIENCE
+            [tshark, *arguments], capture_output=True, text=True, errors="replace", check=False, timeout=_TIMEOUT
         )
     except (OSError, subprocess.TimeoutExpired) as error:
         raise TsharkMissingError(f"cannot run {tshark}: {error}") from error
 
 
 def _version_of(target: Path) -> str | None:
-    """The release of a script of ours; None for any other file and for none."""
+    """Return the version of our script at `target`; None if the file is missing or another script."""
     try:
         text = target.read_text(errors="replace")
     except FileNotFoundError:

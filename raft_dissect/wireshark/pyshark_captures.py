@@ -1,4 +1,4 @@
-"""pyshark's captures, with processes that end when they should: this module imports pyshark, which is slow."""
+"""pyshark's capture classes with reliable process cleanup. Import this lazily, because pyshark is slow to import."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ _LUA_ERROR = re.compile(rb' name="_ws\.lua\.error" showname="([^"]*craft\.lua[^"
 
 
 class Cutter:
-    """Cuts tshark's XML into packets; looks at each byte once, however large a packet is."""
+    """Splits tshark's XML stream into packets, in linear time even for huge packets."""
 
     def __init__(self) -> None:
         self._waiting = bytearray()
 
     def cut(self, data: bytes) -> Iterator[bytes]:
-        """The packets that end in this next piece."""
+        """Consume the next chunk, and yield the packets that it completes."""
         waiting = self._waiting
         start, seen = 0, max(0, len(waiting) - len(_END))
         waiting += data
@@ -49,17 +49,17 @@ class Cutter:
 
 
 class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
-    """What is the same for files and interfaces: reading without an event loop, and closing.
+    """Runs tshark without an event loop, for both file and live captures.
 
-    pyshark drives its processes by asyncio: it sets the child watcher of the whole program, cannot be used where a loop
-    runs, and leaves pipes open. Here it makes the arguments of tshark and the packets, and no more.
+    pyshark manages its processes with asyncio. That replaces the program's child watcher, fails inside a running loop,
+    and leaks pipes. Here pyshark only builds tshark's arguments and the packet objects.
     """
 
     _tshark: InstalledTshark
     _programs: set[Programs]
 
     def _setup_eventloop(self) -> None:
-        """There is none."""
+        """Do nothing: no event loop is used."""
 
     def _get_tshark_path(self) -> str:
         return self._tshark.path
@@ -73,7 +73,7 @@ class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
     def _packets_from_tshark_sync(
         self, packet_count: int | None = None, existing_process: None = None
     ) -> Iterator[Any]:
-        del existing_process  # pyshark itself never gives one
+        del existing_process  # pyshark never passes one
         return self._read(packet_count, None)
 
     def _read(self, packet_count: int | None, deadline: float | None) -> Iterator[Any]:
@@ -114,17 +114,17 @@ class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
             packets.close()  # type: ignore[attr-defined] # it is a generator
 
     async def packets_from_tshark(self, *arguments: object, **options: object) -> None:
-        """Not offered: a capture is read in the caller's own thread; `asyncio.to_thread` gives it another one."""
+        """Unsupported, because reading is synchronous. Use `asyncio.to_thread`."""
         raise NotImplementedError("asynchronous reading is not supported: use asyncio.to_thread(capture.load_packets)")
 
     def close(self) -> None:
-        """End the processes and close what is open; iterating goes no further."""
+        """Stop the processes and close their pipes, which ends any iteration."""
         for programs in tuple(self._programs):
             programs.close()
         self._programs.clear()
 
     async def close_async(self) -> None:
-        """The same."""
+        """Like `close`."""
         self.close()
 
     def __del__(self) -> None:
@@ -133,7 +133,7 @@ class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
 
 
 class RaftFileCapture(_OwnProcesses, FileCapture):  # type: ignore[misc] # pyshark has no types
-    """A pyshark.FileCapture that knows C-Raft."""
+    """A pyshark.FileCapture with the C-Raft dissector."""
 
     def __init__(self, tshark: InstalledTshark, path: str | os.PathLike[str], options: dict[str, Any]) -> None:
         self._tshark = tshark
@@ -142,7 +142,7 @@ class RaftFileCapture(_OwnProcesses, FileCapture):  # type: ignore[misc] # pysha
 
 
 class RaftLiveCapture(_OwnProcesses, LiveCapture):  # type: ignore[misc] # pyshark has no types
-    """A pyshark.LiveCapture that knows C-Raft."""
+    """A pyshark.LiveCapture with the C-Raft dissector."""
 
     def __init__(
         self,
@@ -154,19 +154,19 @@ class RaftLiveCapture(_OwnProcesses, LiveCapture):  # type: ignore[misc] # pysha
     ) -> None:
         self._tshark = tshark
         self._programs = set()
-        # Not the constructor of LiveCapture: it starts tshark only to ask it which interfaces there are.
+        # Skip LiveCapture.__init__, which starts tshark just to list the interfaces.
         Capture.__init__(self, **options)
         self.interfaces = list(interfaces)
         self.bpf_filter = bpf_filter
         self.monitor_mode = monitor_mode
 
     def _verify_capture_parameters(self) -> None:
-        """Whether an interface is there, dumpcap says itself."""
+        """Do nothing: dumpcap reports an unknown interface."""
 
     def get_parameters(self, packet_count: int | None = None) -> list[str]:
-        """What tshark is called with, beside its output: it reads what dumpcap writes.
+        """Return tshark's arguments for reading dumpcap's output.
 
-        With `-i -`, as pyshark has it, tshark would start a second dumpcap, which writes all packets into a file.
+        With pyshark's `-i -`, tshark would start a second dumpcap, which writes all packets to a file.
         """
         parameters: list[str] = Capture.get_parameters(self, packet_count=packet_count)
         return [*parameters, "-r", "-"]
@@ -176,9 +176,9 @@ class RaftLiveCapture(_OwnProcesses, LiveCapture):  # type: ignore[misc] # pysha
 
 
 def _packet(xml: bytes) -> Any:
-    """Make a packet of pyshark from one of tshark's.
+    """Parse one packet of tshark's XML.
 
-    pyshark takes out what cannot be in XML character by character, which takes as long as all the rest.
+    pyshark removes invalid XML characters one at a time, which doubles the parsing time, so this does it in bulk.
     """
     xml = xml.translate(None, _NOT_XML).decode(errors="ignore").encode()
     for character in _NOT_CHARACTERS:
@@ -187,7 +187,7 @@ def _packet(xml: bytes) -> Any:
 
 
 def _check(xml: bytes) -> None:
-    """Raise DissectorError when our script failed at this packet."""
+    """Raise DissectorError if the dissector failed on this packet."""
     failure = _LUA_ERROR.search(xml)
     if failure:
         raise DissectorError(f"the dissector failed on a packet: {failure[1].decode(errors='replace')}")

@@ -1,4 +1,4 @@
-"""The messages in a packet of pyshark, from the bytes that the dissector shows of them."""
+"""Rebuilds messages from the dissector's fields in a pyshark packet."""
 
 from __future__ import annotations
 
@@ -16,32 +16,32 @@ _ADDRESSES = ("ip", "ipv6")
 
 
 class ShownMessage(Message):
-    """A message as Wireshark shows it, with what it knows from other packets.
+    """A message decoded by Wireshark, with its sender, receiver and matching request or response.
 
-    A packet tells nothing of the one in which a message began: `first` is the same as `place`, `offset` is None, and
-    the stream has no handshake. Its number is Wireshark's tcp.stream times two, plus one for the direction from the
-    lower port to the higher.
+    A single packet does not show where the message began, so `first` equals `place`, `offset` is None, and the stream
+    has no handshake. The stream number is twice Wireshark's tcp.stream, plus one for the direction from the lower port
+    to the higher.
     """
 
     __slots__ = ("receiver_id", "response_in", "response_time_ns", "response_to", "sender_id")
 
     sender_id: int | None
-    """Id of the server that sent it; None as long as its handshake was not seen."""
+    """The sender's id; None until its handshake has been seen."""
     receiver_id: int | None
-    """Id of the server that listens at its destination."""
+    """The id of the server that listens at the destination."""
     response_in: int | None
-    """Frame of the result of this request; known when tshark goes through the capture twice (`-2`)."""
+    """Frame of this request's response. Requires tshark's two-pass mode (`-2`)."""
     response_to: int | None
-    """Frame of the request that this result answers."""
+    """Frame of this response's request."""
     response_time_ns: int | None
     """Nanoseconds since that request."""
 
 
 def messages(packet: Any, *, layout: str | None = None) -> list[ShownMessage]:
-    """The messages that end in a packet of pyshark, in their order.
+    """Return the messages that end in a pyshark packet, in order.
 
-    `layout` is the label of a layout of the wire table, to prefer where the same bytes belong to several.
-    Raises ValueError for a packet of pyshark's JSON and EK modes and for a summary.
+    `layout` is the label of the wire format version to assume when a message is ambiguous. Raises ValueError for
+    packets from pyshark's JSON, EK or summary modes.
     """
     return list(_messages(packet, layout))
 
@@ -50,7 +50,7 @@ def _messages(packet: Any, layout: str | None) -> Iterator[ShownMessage]:
     source = destination = ""
     transport: Mapping[str, Any] = {}
     for layer in _layers(packet):
-        name, fields = layer.layer_name, layer._all_fields  # the public accessors compare all names each time
+        name, fields = layer.layer_name, layer._all_fields  # the public accessors scan all fields on each call
         if name in _ADDRESSES:
             source, destination = str(fields[f"{name}.src"]), str(fields[f"{name}.dst"])
         elif name == "tcp":
@@ -60,7 +60,7 @@ def _messages(packet: Any, layout: str | None) -> Iterator[ShownMessage]:
 
 
 def _layers(packet: Any) -> list[Any]:
-    from pyshark.packet.layers.xml_layer import XmlLayer  # pyshark is slow to import; whoever has a packet has it
+    from pyshark.packet.layers.xml_layer import XmlLayer  # lazy import: pyshark is slow to import
 
     layers: list[Any] = getattr(packet, "layers", None) or [None]
     if not all(isinstance(layer, XmlLayer) for layer in layers):
@@ -103,10 +103,9 @@ def _message(fields: Mapping[str, Any], stream: Stream, place: Place, layout: st
 
 
 def _shown(fields: Mapping[str, Any]) -> bytes:
-    """The bytes of a message from its first one on, as far as fields stand for them without a hole.
+    """Reassemble a message's leading bytes from its fields, up to the first hole.
 
-    Each field says where its bytes stand among those that Wireshark has put together, and which they are. A flag has
-    none of its own.
+    Each field has its offset in Wireshark's reassembled buffer, and its raw bytes. Flags have no bytes of their own.
     """
     start = int(fields["craft.type"].pos)
     pieces = sorted(

@@ -1,4 +1,4 @@
-"""Programs, each of which reads what the one before it writes: started together, read from, and always ended."""
+"""Runs a pipeline of programs, and always terminates them."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _CHUNK = 1 << 16
-_PATIENCE = 3
-"""Seconds that a program may take to end after it was asked to, before it is killed."""
+_KILL_AFTER = 3
+"""Seconds between SIGTERM and SIGKILL."""
 _NOISE = "Running as user"
-"""How the line begins by which Wireshark's programs greet root."""
+"""The start of the warning that Wireshark's programs print when run as root."""
 
 
 class Programs:
-    """The output of the last of several programs; it is a context manager.
+    """A context manager that runs a pipeline, and reads the last program's output.
 
-    Raises TsharkMissingError when one of them cannot be started.
+    Raises TsharkMissingError if a program cannot be started.
     """
 
     def __init__(self, commands: Sequence[Sequence[str]]) -> None:
         self._running: list[subprocess.Popen[bytes]] = []
-        self._complaints: list[IO[bytes]] = []
+        self._stderr_files: list[IO[bytes]] = []
         self._closed = False
         try:
             for command in commands:
@@ -54,31 +54,31 @@ class Programs:
 
     def _start(self, command: Sequence[str]) -> None:
         before = self._running[-1].stdout if self._running else None
-        # A file takes any number of complaints; a pipe that nobody reads would stop the program.
-        complaints = tempfile.TemporaryFile()  # noqa: SIM115 - `close` closes it
-        self._complaints.append(complaints)
+        # Send stderr to a file, because an unread pipe would fill up and block the program.
+        stderr = tempfile.TemporaryFile()  # noqa: SIM115 - `close` closes it
+        self._stderr_files.append(stderr)
         self._running.append(
             subprocess.Popen(
-                command, bufsize=0, stdin=before or subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=complaints
+                command, bufsize=0, stdin=before or subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=stderr
             )
         )
         if before is not None:
-            before.close()  # so that the program before notices when this one ends
+            before.close()  # so that the previous program gets EPIPE when this one exits
 
     @property
     def closed(self) -> bool:
-        """Whether they have been ended."""
+        """Whether `close` was called."""
         return self._closed
 
     @property
     def ids(self) -> list[int]:
-        """Their process ids."""
+        """The process ids."""
         return [process.pid for process in self._running]
 
     def read(self, deadline: float | None = None) -> bytes:
-        """What comes next, empty at the end; `deadline` is a time of `time.monotonic()`.
+        """Return the next chunk of output, or empty bytes at its end.
 
-        Raises TimeoutError when nothing has come until then.
+        Raises TimeoutError if nothing arrives before `deadline`, a value of `time.monotonic()`.
         """
         wait = None if deadline is None else max(0.0, deadline - time.monotonic()) * 1000
         if not self._poll.poll(wait):
@@ -86,15 +86,15 @@ class Programs:
         return os.read(self._output.fileno(), _CHUNK)
 
     def finish(self) -> None:
-        """Wait for their end after all was read. Raises TsharkFailedError with what they complain of."""
+        """Wait for the programs to exit. Raises TsharkFailedError with the message of one that failed."""
         codes = [process.wait() for process in self._running]
-        for process, code, complaints in zip(self._running, codes, self._complaints, strict=True):
+        for process, code, stderr in zip(self._running, codes, self._stderr_files, strict=True):
             if code:
                 program = os.path.basename(os.fsdecode(process.args[0]))  # type: ignore[index, arg-type] # it is a list
-                raise TsharkFailedError(_reason(program, code, complaints))
+                raise TsharkFailedError(_reason(program, code, stderr))
 
     def close(self) -> None:
-        """End them, if they have not ended, and close what is open."""
+        """Terminate the programs that still run, and close their files."""
         self._closed = True
         for process in self._running:
             if process.stdout is not None:
@@ -102,18 +102,18 @@ class Programs:
             process.terminate()
         for process in self._running:
             try:
-                process.wait(_PATIENCE)
+                process.wait(_KILL_AFTER)
             except subprocess.TimeoutExpired:
                 process.kill()
                 process.wait()
-        for complaints in self._complaints:
-            complaints.close()
+        for stderr in self._stderr_files:
+            stderr.close()
 
 
-def _reason(program: str, code: int, complaints: IO[bytes]) -> str:
-    """Why a program failed, in one line."""
-    complaints.seek(0)
-    lines = complaints.read().decode(errors="replace").splitlines()
-    said = [line.strip() for line in lines if line.strip() and not line.startswith(_NOISE)]
-    own = [line for line in said if line.startswith(f"{program}: ")]
-    return (own or said or [f"{program} exited with code {code} and no error message"])[0]
+def _reason(program: str, code: int, stderr: IO[bytes]) -> str:
+    """Return the line of a failed program's standard error that best explains the failure."""
+    stderr.seek(0)
+    lines = stderr.read().decode(errors="replace").splitlines()
+    messages = [line.strip() for line in lines if line.strip() and not line.startswith(_NOISE)]
+    own = [line for line in messages if line.startswith(f"{program}: ")]
+    return (own or messages or [f"{program} exited with code {code} and no error message"])[0]

@@ -1,4 +1,4 @@
-"""pyshark with the C-Raft dissector: what must be installed is checked, and its captures are set up."""
+"""Checks the requirements for pyshark, and creates its captures with the C-Raft dissector."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ if TYPE_CHECKING:
     from raft_dissect.wireshark.pyshark_captures import RaftFileCapture, RaftLiveCapture
 
 OLDEST_PYSHARK = (0, 6)
-"""The oldest release of pyshark that this was tried with."""
+"""The oldest tested release of pyshark."""
 _INSTALL = install_command("pyshark>=0.6")
 _LUA_ERRORS = '(_ws.lua.error && _ws.expert.message contains "craft.lua")'
-"""Packets at which our script failed are shown whatever the filter is, so that nothing is lost in silence."""
+"""Added to every display filter, so that a dissector error cannot drop a packet silently."""
 _REFUSED = {
     "use_json": "pyshark's JSON mode keeps only one message per frame",
     "use_ek": "pyshark's EK mode does not support the fields of Lua dissectors",
@@ -37,7 +37,7 @@ _REFUSED = {
     "eventloop": "these captures use no event loop",
     "tshark_path": "use tshark",
 }
-"""Options of pyshark that are not taken, with the reason."""
+"""Unsupported pyshark options, with the reason."""
 
 
 class InstalledTshark(NamedTuple):
@@ -47,7 +47,7 @@ class InstalledTshark(NamedTuple):
     version: str
 
     def dumpcap(self) -> str:
-        """The dumpcap beside it, or else on the path. Raises TsharkMissingError."""
+        """Return the dumpcap next to this tshark, or else in PATH. Raises TsharkMissingError."""
         found = shutil.which("dumpcap", path=os.path.dirname(self.path)) or shutil.which("dumpcap")
         if found is None:
             raise TsharkMissingError("dumpcap is not installed; on Debian and Ubuntu it comes with tshark")
@@ -64,17 +64,16 @@ def file_capture(
     tshark: str = "tshark",
     **options: Any,
 ) -> RaftFileCapture:
-    """Give a pyshark.FileCapture of a capture file that knows C-Raft; use it in a `with` statement.
+    """Return a pyshark.FileCapture with the C-Raft dissector, for use in a `with` statement.
 
-    `ports` are TCP ports of servers and `tls_ports` those on which Raft is inside TLS, both needed only where content
-    does not tell; `tls_keys` is a key log file. Only packets that `display_filter` lets pass are given: those of
-    C-Raft, or all with None. `options` are those of pyshark.FileCapture; packets are not kept unless `keep_packets` is
-    given. Nothing is read before the capture is iterated over.
+    `ports` and `tls_ports` are the servers' plaintext and TLS ports; they are needed only if detection by content
+    fails. `tls_keys` is a key log file. `display_filter` selects packets, and None selects all. `options` are passed to
+    pyshark.FileCapture, with `keep_packets` off by default. Nothing is read before iteration.
 
-    Raises PysharkMissingError, PysharkTooOldError, TsharkMissingError, TsharkTooOldError; NotLoadedError when tshark
-    does not load the dissector; ValueError for a port that does not exist and for an option that would lose messages;
-    FileNotFoundError. Iterating raises TsharkFailedError when tshark ends with an error, which includes a file that is
-    cut off, behind the packets before; DissectorError when the dissector itself fails.
+    Raises PysharkMissingError, PysharkTooOldError, TsharkMissingError, TsharkTooOldError, NotLoadedError,
+    FileNotFoundError, and ValueError for an invalid port or an option that would lose messages. Iteration raises
+    DissectorError if the dissector fails, and TsharkFailedError if tshark does; for a truncated file, that is after its
+    complete packets.
     """
     found, loading = _prepare(tshark)
     prepared = _options(loading, _preferences(ports, tls_ports, tls_keys), display_filter, options)
@@ -95,11 +94,10 @@ def live_capture(
     tshark: str = "tshark",
     **options: Any,
 ) -> RaftLiveCapture:
-    """Give a pyshark.LiveCapture of one interface or several that knows C-Raft; use it in a `with` statement.
+    """Return a pyshark.LiveCapture with the C-Raft dissector, for use in a `with` statement.
 
-    `bpf_filter` says in libpcap's words what is captured, `monitor_mode` is for Wi-Fi. The other arguments are those of
-    `file_capture`, and so are the errors; an interface that cannot be captured on is a TsharkFailedError when the
-    capture is iterated over.
+    `bpf_filter` is a libpcap capture filter, and `monitor_mode` applies to Wi-Fi. The other arguments and the errors
+    are those of `file_capture`. An unusable interface raises TsharkFailedError on iteration.
     """
     found, loading = _prepare(tshark)
     found.dumpcap()
@@ -111,20 +109,20 @@ def live_capture(
 
 
 def _prepare(tshark: str) -> tuple[InstalledTshark, list[str]]:
-    """Check all that is needed; returns which tshark there is, and how it loads the dissector."""
+    """Check the requirements. Return the tshark to use, and its arguments for loading the dissector."""
     _check_pyshark()
     version = check_version(tshark)
     path = shutil.which(tshark)
-    assert path is not None  # it said its version
+    assert path is not None  # it just ran
     return InstalledTshark(path, version), _loading(tshark)
 
 
 def _check_pyshark() -> None:
-    from importlib.metadata import PackageNotFoundError, version  # slow, and needed here alone
+    from importlib.metadata import PackageNotFoundError, version  # lazy import: slow
 
     try:
         found = version("pyshark")
-        import pyshark  # noqa: F401 - only whether it can be imported
+        import pyshark  # noqa: F401 - only checks that it can be imported
     except (PackageNotFoundError, ImportError) as error:
         raise PysharkMissingError(_missing(error)) from error
     if tuple(map(int, re.findall(r"\d+", found)[:2])) < OLDEST_PYSHARK:
@@ -141,13 +139,13 @@ def _missing(error: Exception) -> str:
 
 
 def _loading(tshark: str) -> list[str]:
-    """The arguments by which tshark loads the dissector: none where this release of it is installed as a plugin."""
+    """Return tshark's arguments for loading the dissector; none if this version is installed as a plugin."""
     script = path()
     given = ["-X", f"lua_script:{script}"]
     trouble = problem(tshark, *given)
     if trouble is None:
         return given
-    from raft_dissect import __version__  # the package imports its parts when it is imported itself
+    from raft_dissect import __version__  # avoids a circular import
 
     if installed_version(tshark) == __version__ and problem(tshark) is None:
         return []
@@ -164,7 +162,7 @@ def _preferences(
         if numbers:
             preferences[name] = ",".join(map(str, sorted(numbers)))
     if tls_keys is not None:
-        if not os.path.isfile(tls_keys):  # tshark would say nothing
+        if not os.path.isfile(tls_keys):  # tshark would ignore it silently
             raise FileNotFoundError(f"no such key log file: {os.fspath(tls_keys)}")
         preferences["tls.keylog_file"] = os.path.abspath(tls_keys)
     return preferences
@@ -173,7 +171,7 @@ def _preferences(
 def _options(
     loading: Sequence[str], preferences: Mapping[str, str], display_filter: str | None, options: dict[str, Any]
 ) -> dict[str, Any]:
-    """The options of pyshark's captures."""
+    """Return the keyword arguments for pyshark's capture classes."""
     for name, reason in _REFUSED.items():
         if options.get(name):
             raise ValueError(f"{name} is not supported: {reason}")

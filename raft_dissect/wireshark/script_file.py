@@ -1,4 +1,4 @@
-"""The dissector as a file, which tshark wants: built from its parts when it is asked for, and kept for next time."""
+"""Writes the dissector to a cached file on demand, because tshark loads scripts only from files."""
 
 from __future__ import annotations
 
@@ -12,25 +12,24 @@ NAME = "craft.lua"
 
 
 def path() -> Path:
-    """The dissector as a file, for `tshark -X lua_script:FILE`, which needs no installation.
+    """Return the path of the dissector, for `tshark -X lua_script:FILE` without installation.
 
-    The file is in the user's cache folder, or in one for temporary files where that cannot be written. Raises OSError
-    when neither can.
+    The file is in the user's cache folder, or else in a temporary folder. Raises OSError if neither is writable.
     """
-    from raft_dissect.wireshark.generate import script  # whoever reads what pyshark gives does not need it
+    from raft_dissect.wireshark.generate import script  # lazy import: `messages()` does not need it
 
     content = script().encode()
-    # Several releases, used at the same time, do not write over each other's.
+    # The checksum keeps different versions from overwriting each other's file.
     place = Path(f"{crc32(content):08x}", NAME)
     for folder in (os.environ.get("XDG_CACHE_HOME", ""), os.path.expanduser("~/.cache")):
         if os.path.isabs(folder):
             with suppress(OSError):
-                return _kept(Path(folder, "raft_dissect", place), content)
-    return _kept(_temporary_folder() / place, content)
+                return _cached(Path(folder, "raft_dissect", place), content)
+    return _cached(_temporary_folder() / place, content)
 
 
 def write_whole(target: Path, content: bytes) -> None:
-    """Write a file that is there whole or not at all, whoever else writes it."""
+    """Write a file atomically, even with concurrent writers."""
     fresh = target.with_suffix(f".{os.urandom(8).hex()}")
     try:
         fresh.write_bytes(content)
@@ -39,8 +38,8 @@ def write_whole(target: Path, content: bytes) -> None:
         fresh.unlink(missing_ok=True)
 
 
-def _kept(target: Path, content: bytes) -> Path:
-    """The file with this content, which is written only if it is not there."""
+def _cached(target: Path, content: bytes) -> Path:
+    """Return `target`, writing it first unless it already has this content."""
     with suppress(OSError):
         if target.read_bytes() == content:
             return target
@@ -50,8 +49,8 @@ def _kept(target: Path, content: bytes) -> Path:
 
 
 def _temporary_folder() -> Path:
-    """A folder of this user alone. Raises PermissionError when others can write there: tshark runs what is in it."""
-    from tempfile import gettempdir  # slow, and seldom needed
+    """Return a private temporary folder. Raises PermissionError if others can write to it: tshark runs its files."""
+    from tempfile import gettempdir  # lazy import: slow
 
     folder = Path(gettempdir(), f"raft_dissect-{os.getuid()}")
     folder.mkdir(mode=0o700, exist_ok=True)

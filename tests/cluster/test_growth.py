@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect import Dissection, analyze
 from raft_dissect.cluster.facts import Transfer, Truncation
-from raft_dissect.commands.choice import Printer
+from raft_dissect.commands.message_filter import Printer
 from raft_dissect.diagnosis import diagnose
 from raft_dissect.diagnosis.causes import folded
 from raft_dissect.report import as_trace

@@ -1,1 +1,1 @@
-"""What clients had executed, as text, JSON and CSV."""
+"""Clients' SQL statements as text, JSON and CSV."""

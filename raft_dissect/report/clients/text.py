@@ -1,4 +1,4 @@
-"""Statements as lines of text, and what they add up to as a table."""
+"""The text of `sql`: one line per statement, and the totals of `--top`."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientGap
     from raft_dissect.wire.client_codec import Value
 
-_ROOMY = 120
-"""Columns from which on there is room for database, transaction and microseconds."""
+_WIDE = 120
+"""Minimum width for the database, transaction and wait columns, and for microseconds."""
 _CLIENT, _NARROW_CLIENT = 21, 11
 _DATABASE = 12
 _START = "{:>7} {:<15}"
 _LINE = f"{_START} {{:<{_CLIENT}}} {{:<{_DATABASE}}} {{:>5}} {{:>7}} {{:<17}} {{:<10}} "
-"""Frame, time, client, database, transaction, how long, what that mostly went to, and result."""
+"""Frame, time, client, database, transaction, duration, longest wait and result."""
 _NARROW_START = "{:>7} {:<12}"
 _NARROW_LINE = f"{{0:>7}} {{1:<12}} {{2:<{_NARROW_CLIENT}}} {{5:>7}} {{7:<10}} "
 _SELECTED = re.compile(r"\b(SELECT(?: DISTINCT)?) (?!\.\.\. ).{4,}? FROM\b", re.IGNORECASE | re.DOTALL)
 _TO_LAST_FROM = re.compile(r".* FROM\b", re.IGNORECASE | re.DOTALL)
 _INSERTED = re.compile(r"\b(INTO \S+) ?\([^()]{4,}\)", re.IGNORECASE)
 _SLOW_SECONDS = 0.02
-"""What takes less is not slow, whatever part of the time it is."""
+"""Shortest average wait that is reported as a bottleneck."""
 _LONGEST = {
     "execution": "SQLite's execution, or statements queued before it",
     "lock": "the write lock",
@@ -42,12 +42,12 @@ _LONGEST = {
     "leader": "the leader's own disk",
 }
 _MAX_SHOWN = 2000
-"""Words, values, or characters of a value that a line is built from; `visible` shows no more characters than that."""
+"""Limit on the words, values and value lengths in a line. `visible` truncates at the same length."""
 _UNKNOWN = "(prepared before the capture)"
 
 
 class StatementLines:
-    """Makes the lines of `sql`; `width` is where they end, None for no end. With `values` they show content."""
+    """Formats the lines of `sql`, truncated at `width` unless that is None. `values` shows private content."""
 
     def __init__(
         self,
@@ -65,7 +65,7 @@ class StatementLines:
         self._width = width
         self._several = several
         self._values = values
-        self._roomy = width is None or width >= _ROOMY
+        self._roomy = width is None or width >= _WIDE
         self._line = _LINE if self._roomy else _NARROW_LINE
         self._clients: dict[Stream, str] = {}
         self._database = lru_cache(maxsize=1024)(lambda name: cut(name, _DATABASE))
@@ -84,7 +84,7 @@ class StatementLines:
             self._database(statement.database or "?"),
             "-" if transaction is None else transaction.number,
             "-" if seconds is None else duration(seconds),
-            _mostly(statement) if self._roomy else "",
+            _longest_wait(statement) if self._roomy else "",
             _result(statement),
         )
         left = None if self._width is None else max(self._width - len(start), 0)
@@ -103,7 +103,7 @@ class StatementLines:
         return f"{place.file + 1}:{place.frame}" if self._several else str(place.frame)
 
     def _client(self, stream: Stream) -> str:
-        """Its host or name, and its port; there are few clients with many statements each."""
+        """Return the client's host or name with its port; cached, because few clients send many statements."""
         client = self._clients.get(stream)
         if client is None:
             client = shortened(_client(self._names, stream.source), _CLIENT if self._roomy else _NARROW_CLIENT)
@@ -120,20 +120,20 @@ class StatementLines:
         if statement.failure is None:
             return cut(text + _open_for(statement), width) if statement.ends_transaction else self._fitted(text, width)
         holder = self._holder(statement)
-        said = f"{statement.failure.text}{holder and f' {holder} ({_writing(statement)})'}: {text}"
-        if holder and width is not None and len(said) > width:
-            said = f"{holder}: {text}"  # the result before it says `locked`
-        return cut(said, width)
+        line = f"{statement.failure.text}{holder and f' {holder} ({_writing(statement)})'}: {text}"
+        if holder and width is not None and len(line) > width:
+            line = f"{holder}: {text}"  # the result column already shows `locked`
+        return cut(line, width)
 
     def _waited(self, statement: Statement, text: str, width: int | None) -> str:
-        """The text of a statement that waited for the lock, with its holder and, if there is room, the transaction."""
+        """Describe a statement that waited for the lock, with the holder and, if it fits, the holder's transaction."""
         error = "" if statement.failure is None else f"{statement.failure.text}; "
         start = f"{error}waited for a lock held {self._holder(statement)}"
         full = f"{start} ({_writing(statement)}): {text}"
         return full if width is None or len(full) <= width else f"{start}: {text}"
 
     def _holder(self, statement: Statement) -> str:
-        """Who kept a statement from writing, and for how long."""
+        """Name the client that held the write lock, and for how long."""
         holder, ended = statement.locked_by, statement.ended
         if holder is None or ended is None:
             return ""
@@ -142,7 +142,7 @@ class StatementLines:
 
 
 def _writing(statement: Statement) -> str:
-    """With what the holder of the lock began to write."""
+    """Describe the statement with which the holder took the lock."""
     holder = statement.locked_by
     if holder is None:
         return ""
@@ -151,7 +151,7 @@ def _writing(statement: Statement) -> str:
 
 
 def fitted(sql: str, width: int | None) -> str:
-    """A statement in its normal form; a long one without names of columns, so that tables and conditions are seen."""
+    """Shorten a normalized statement by omitting column lists, so that tables and conditions stay visible."""
     if width is None or len(sql) <= width:
         return sql
     # Each SELECT after the last FROM would search to the end of the text in vain, which is quadratic.
@@ -160,7 +160,7 @@ def fitted(sql: str, width: int | None) -> str:
 
 
 def _open_for(statement: Statement) -> str:
-    """How long the transaction was open that a statement has ended."""
+    """Return a suffix with the duration of the transaction that a statement ended."""
     seconds = statement.transaction.seconds if statement.transaction is not None else None
     return "" if seconds is None else f" (open for {duration(seconds)})"
 
@@ -185,8 +185,8 @@ def _literal(value: Value) -> str:
     return "NULL" if content is None else repr(content[:_MAX_SHOWN]) if isinstance(content, str) else str(content)
 
 
-def _mostly(statement: Statement) -> str:
-    """What most of the time of a change went to."""
+def _longest_wait(statement: Statement) -> str:
+    """Name the longest phase of a write, with its duration."""
     if statement.lock_wait_seconds is not None:
         return f"{duration(statement.lock_wait_seconds)} lock"
     waits = statement.waits
@@ -206,10 +206,10 @@ def _result(statement: Statement) -> str:
 
 
 def waited_for(groups: Groups, names: ServerNames, width: int | None) -> list[str]:
-    """What clients have waited for, as far as the capture shows it: sentences, a line or more for each."""
+    """Return the wrapped sentences on where the clients' time went, lock conflicts and the longest transaction."""
     sentences = [
         *where_time_went(groups.writes, groups.waits, groups.lock_wait_seconds),
-        *_who_locked(groups, names),
+        *_worst_lock_holder(groups, names),
         *_longest_transaction(groups, names),
     ]
     return [line for sentence in sentences for line in wrapped(sentence, width, "")]
@@ -219,13 +219,13 @@ def _client(names: ServerNames, client: Endpoint) -> str:
     return f"{names.short(client.host)}:{client.port}"
 
 
-def _who_locked(groups: Groups, names: ServerNames) -> Iterator[str]:
-    """Who kept most statements from writing."""
+def _worst_lock_holder(groups: Groups, names: ServerNames) -> Iterator[str]:
+    """Yield a sentence on the lock holder that blocked the most statements."""
     held = [(conflict, holder) for conflict in groups.conflicts.known() if (holder := conflict.holder) is not None]
     if not held:
         return
-    conflict, holder = max(held, key=lambda one: one[0].times)
-    who = _client(names, holder.stream.source)
+    conflict, holder = max(held, key=lambda pair: pair[0].times)
+    client_name = _client(names, holder.stream.source)
     until = holder.until
     wrote = (
         "still held the lock at the end" if until is None else f"held the lock for {duration(holder.seconds(until))}"
@@ -233,22 +233,23 @@ def _who_locked(groups: Groups, names: ServerNames) -> Iterator[str]:
     others = sum(conflict.times for conflict, _ in held) - conflict.times
     perhaps = "" if holder.is_certain else ", possibly"
     more = f"; other clients blocked {others:,} more" if others else ""
-    found = f"{counted(conflict.times, 'statement')} found the database locked{perhaps} by {who}"
+    found = f"{counted(conflict.times, 'statement')} found the database locked{perhaps} by {client_name}"
     yield f"{found}, which {wrote}: {holder.sql}{more}"
 
 
 def _longest_transaction(groups: Groups, names: ServerNames) -> Iterator[str]:
     longest = groups.longest
     if longest is not None and longest.seconds is not None:
-        who = _client(names, longest.stream.source)
+        client_name = _client(names, longest.stream.source)
         yield (
-            f"The longest transaction was open for {duration(longest.seconds)}: tx {longest.number} from {who}, "
+            f"The longest transaction was open for {duration(longest.seconds)}: tx {longest.number} from "
+            f"{client_name}, "
             f"{counted(longest.statements, 'statement')}"
         )
 
 
 def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Iterator[str]:
-    """What so many changes have waited for together; `lock_wait_seconds` is part of `waits.execution`."""
+    """Yield the breakdown of the time of `changes` writes. `lock_wait_seconds` is part of `waits.execution`."""
     if not changes:
         return
     seconds = {**waits._asdict(), "execution": max(waits.execution - lock_wait_seconds, 0.0), "lock": lock_wait_seconds}
@@ -265,7 +266,7 @@ def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Ite
 
 
 def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | None) -> list[str]:
-    """The table of the groups that took most time, and how many others there are; a limit of 0 shows all."""
+    """Return the table of the groups with the most total time, and their errors. A limit of 0 shows all."""
     total, failures = sum(group.count for group in groups), sum(group.failures for group in groups)
     lines = [in_all(total, sum(group.seconds for group in groups), failures)]
     lines += group_table(groups, limit or None, style, width)
@@ -277,7 +278,7 @@ def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | No
 
 
 def _error_table(groups: Sequence[Group], limit: int | None, style: Style, width: int | None) -> list[str]:
-    """Why statements failed, the most frequent first. A statement that fails at once is far down by its time."""
+    """List errors by frequency. They need their own table, because fast failures rank low by time."""
     errors = [(count, error, group) for group in groups for error, count in group.errors.items()]
     errors.sort(key=lambda row: row[0], reverse=True)
     rows = [[f"{count:,}", error, fitted(text_of(group), width)] for count, error, group in errors[:limit]]
@@ -288,13 +289,13 @@ def _error_table(groups: Sequence[Group], limit: int | None, style: Style, width
 
 
 def in_all(count: int, seconds: float, failures: int) -> str:
-    """What all statements add up to."""
+    """Return the line with the totals of all statements."""
     failed = f", {failures:,} failed" if failures else ""
     return f"{counted(count, 'statement')}, {duration(seconds)} in total{failed}"
 
 
 def group_table(groups: Sequence[Group], limit: int | None, style: Style, width: int | None) -> list[str]:
-    """A head and a line for each of the first groups, without columns that say nothing of any group."""
+    """Return the table of the first groups, omitting the columns `failed` and `bytes` if they are all zero."""
     head = ["count", "total", "slowest", "failed", "rows", "changed", "bytes", "statement"]
     rows = [
         [
@@ -321,7 +322,7 @@ def group_table(groups: Sequence[Group], limit: int | None, style: Style, width:
 
 
 def text_of(group: Group) -> str:
-    """What the statements of a group have in common, or why that is not said."""
+    """Return a group's normalized SQL, or a placeholder if it is unknown."""
     if group.is_rest:
         return "(other statements: fast, or prepared before the capture)"
     return group.sql if group.sql is not None else _UNKNOWN

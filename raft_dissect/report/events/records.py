@@ -22,7 +22,7 @@ _PLACED = ("frame", "time", "file", "time_ns")
 
 
 class EventRecords:
-    """Makes the records of events: the kind, the packet that proves it, and the fact as `report --json` has it."""
+    """Builds the JSON records of events: the kind, the packet, and the fact's keys as in `report --json`."""
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
         self._clock = clock
@@ -30,14 +30,14 @@ class EventRecords:
         self._records = MessageRecords(files, clock)
 
     def record(self, event: ClusterEvent) -> Record:
-        """The record of an event; `time_ns` is its time as an integer, `cluster` counts from 0."""
-        told = {key: value for key, value in self._fact(event.fact).items() if key not in _PLACED}
+        """Return the record of an event. `cluster` counts from 0."""
+        keys = {key: value for key, value in self._fact(event.fact).items() if key not in _PLACED}
         return {
             "event": event.kind,
             **self._facts.place(event.place),
             "time_ns": self._clock.nanoseconds(event.place.time_ns),
             "cluster": event.cluster,
-            **told,
+            **keys,
         }
 
     def _fact(self, fact: object) -> Record:

@@ -1,8 +1,8 @@
-"""The sentences of events: those in `events/kinds.py`, filled in with the attributes of a fact.
+"""Fills the sentence templates of `events/kinds.py` with the attributes of a fact.
 
-- `{leader}` is an attribute. Its name says how it is written: this one as a server, `{seconds}` as a duration.
-- `{behind:entries}` is the attribute `behind`, written as `entries` is.
-- `[ after {seconds}]` is left out when the attribute is None. Without brackets there is a question mark then.
+- `{leader}` is an attribute. Its name selects the format: a server here, a duration for `{seconds}`.
+- `{behind:entries}` is the attribute `behind` in the format of `entries`.
+- `[ after {seconds}]` is omitted if the attribute is None. Outside brackets, None becomes a question mark.
 """
 
 from __future__ import annotations
@@ -40,7 +40,7 @@ _WORDS: dict[str, Mapping[Any, str]] = {
 
 
 class Sentences:
-    """Makes sentences in which each server has the same short name every time."""
+    """Formats the sentences of events with consistent server names."""
 
     def __init__(self, names: ServerNames) -> None:
         self._names = names
@@ -60,24 +60,24 @@ class Sentences:
         }
 
     def sentence(self, kind: Kind, fact: object) -> str:
-        """What happened; text from the wire is harmless in it."""
+        """Return the sentence for a fact, with control characters from the wire escaped."""
         text = kind.sentence if isinstance(kind.sentence, str) else kind.sentence(fact)
-        parts = re.split(r"[\[\]]", text)  # every other one stood in brackets
-        said = (self._part(part, fact, in_brackets=number % 2 == 1) for number, part in enumerate(parts))
-        return visible("".join(said))
+        parts = re.split(r"[\[\]]", text)  # the odd parts were in brackets
+        result = (self._part(part, fact, in_brackets=number % 2 == 1) for number, part in enumerate(parts))
+        return visible("".join(result))
 
     def _part(self, part: str, fact: object, *, in_brackets: bool) -> str:
-        said = ""
+        result = ""
         for text, name, like, _ in Formatter().parse(part):
-            said += text
+            result += text
             if name is None:
                 continue
             value = attrgetter(name)(fact)
             if value is None and in_brackets:
                 return ""
             written = self._formats[like] if like else self._formats.get(name, str)
-            said += "?" if value is None else written(value)
-        return said
+            result += "?" if value is None else written(value)
+        return result
 
     def _server(self, name: ServerName) -> str:
         return f"server {self._names.short(name)}"

@@ -1,4 +1,4 @@
-"""Events as lines of text: when, what, who, why, and the frame that proves it."""
+"""Events as lines of text, with their time and frame."""
 
 from __future__ import annotations
 
@@ -21,65 +21,65 @@ if TYPE_CHECKING:
     from raft_dissect.report.text.terminal import Style
     from raft_dissect.report.times import Clock
 
-_MOST_KINDS = 6
-"""Kinds of repeated events that are named."""
+_MAX_KINDS = 6
+"""Maximum number of kinds listed in a summary of repetitions."""
 _ENDLESS = 10_000
-"""Columns where nothing says how many there are."""
+"""Line width if the output is not a terminal."""
 
 
 def severity(event: ClusterEvent) -> str:
-    """Return how serious an event is, which decides its colour. A finding has a severity of its own."""
+    """Return the severity that determines an event's colour. A finding has its own."""
     if event.kind == "finding_begun" and isinstance(event.fact, Finding):
         return event.fact.severity
     return KINDS[event.kind].severity
 
 
 class EventText:
-    """Makes the lines of events; `width` is where they end, None for no end."""
+    """Formats events as lines, wrapped at `width` unless that is None."""
 
     def __init__(
         self, clock: Clock, style: Style, width: int | None, several: bool = False, names: ServerNames | None = None
     ) -> None:
-        """With `several` files the number of a frame has that of its file before it; `names` are shared with others."""
+        """With `several` files, frames are shown as `file:frame`. `names` may be shared with other formatters."""
         self._names = names = ServerNames() if names is None else names
         self._page = Page(clock, style, names, width, several)
         self._sentences = Sentences(names)
         self._clusters = 1
         self.folding = Folding()
-        """Which events are told."""
+        """Decides which events are printed, and which are only counted."""
 
     def lines(self, event: ClusterEvent) -> list[str]:
-        """The lines of an event, one unless the terminal is narrow."""
+        """Return the wrapped lines of an event."""
         return self.timed(event.place.time_ns, self.sentence(event), severity(event))
 
     def folded(self, events: Iterable[ClusterEvent]) -> list[str]:
-        """The lines that there are to print when something happens: none where it only repeats what was told."""
-        return self._all(one for event in events for one in self.folding.take(event))
+        """Return the lines for new events, omitting those that are folded as repetitions."""
+        return self._all(item for event in events for item in self.folding.take(event))
 
     def passed(self, now_ns: int, *, is_over: bool = False) -> list[str]:
-        """The lines that there are to print when time has passed: of what was repeated, and of what lasts."""
+        """Advance to `now_ns`, and return the lines that become due: repetition counts and postponed events."""
         return self._all(self.folding.pass_to(now_ns, is_over=is_over))
 
     def _all(self, found: Iterable[ClusterEvent | Repetitions]) -> list[str]:
         lines = []
-        for one in found:
-            if isinstance(one, Repetitions):
-                lines += self.timed(one.time_ns, self.repetitions(one), "note")
+        for item in found:
+            if isinstance(item, Repetitions):
+                lines += self.timed(item.time_ns, self.repetitions(item), "note")
             else:
-                lines += self.lines(one)
+                lines += self.lines(item)
         return lines
 
     def repetitions(self, found: Repetitions) -> str:
-        """How many more events there were, and of which kinds."""
+        """Return the sentence that counts folded events by kind."""
         when = "the last minute" if found.minutes == 1 else f"the last {found.minutes} minutes"
-        most = found.kinds.most_common(_MOST_KINDS)
+        most = found.kinds.most_common(_MAX_KINDS)
         others = found.kinds.total() - sum(times for _, times in most)
         kinds = [f"{times:,} {kind}" for kind, times in most] + [f"{others:,} others"] * bool(others)
         frames = f"frames {self._page.frame(found.first)} to {self._page.frame(found.last)}"
         return f"{found.kinds.total():,} more events in {when}: {', '.join(kinds)} ({frames})"
 
     def sentence(self, event: ClusterEvent) -> str:
-        """What happened, in which cluster if there are several, and the frame that proves it."""
+        """Return an event's sentence with its frame, and with its cluster if there are several."""
         self._clusters = max(self._clusters, event.cluster + 1)
         cluster = f"cluster {event.cluster + 1}: " if self._clusters > 1 else ""
         frame = f" (frame {self._page.frame(event.place)})" if event.place.frame else ""
@@ -91,11 +91,11 @@ class EventText:
         return sentence
 
     def at(self, time_ns: int, kind: Kind, fact: object) -> list[str]:
-        """The lines of something that no packet proves."""
+        """Return the lines of an event that has no packet."""
         return self.timed(time_ns, self._sentences.sentence(kind, fact), kind.severity)
 
     def timed(self, time_ns: int, sentence: str, level: str) -> list[str]:
-        """The lines of a sentence behind its time."""
+        """Return a sentence as lines, prefixed with its time and coloured by `level`."""
         start = f"{self._page.time(time_ns)}  "
         first, *others = wrapped(sentence, self._page.width or _ENDLESS, start, " " * len(start))
         colour = SEVERITY_COLOURS.get(level)

@@ -1,4 +1,4 @@
-"""The report as one HTML page that needs no network and no script."""
+"""The report as one self-contained HTML page, which works without a network or JavaScript."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ __all__ = ["Watched", "Watcher", "html_page"]
 
 
 def __getattr__(name: str) -> Any:
-    """Import what writes the page when it is used: its five megabytes are not needed while a capture is read."""
+    """Import the renderer on first use, so that its 5 MB of memory are not taken while the capture is read."""
     if name != "html_page":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from raft_dissect.report.html.page import html_page

@@ -1,4 +1,4 @@
-"""How a page names servers, times and frames, and which frames have a place of their own in it."""
+"""The formatting context of an HTML page: names, times, frames, and links between drawings and tables."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 NOTHING = "\N{EN DASH}"
-"""What stands where nothing is known."""
+"""Placeholder for an absent or unknown value."""
 
 
 class Context(Writer):
-    """Names things in the same way everywhere on one page."""
+    """Formats servers, times and frames consistently on one page."""
 
     nothing = unknown = NOTHING
 
@@ -36,35 +36,35 @@ class Context(Writer):
         self._begin = ""
 
     def within(self, begin: str) -> Context:
-        """The same names, with ids that begin differently: those of a part of the page that is there more than once."""
+        """Return a context whose element ids have the prefix `begin`, for one of several clusters."""
         other = copy(self)
         other._begin = begin
         return other
 
     def id(self, key: str) -> str:
-        """The id of an element that is not there twice in this part of the page."""
+        """Return a page-wide unique element id for a key."""
         return self._begin + key
 
-    def told(self, kind: str, fact: object) -> str:
-        """What the event of this kind says about a fact."""
+    def sentence(self, kind: str, fact: object) -> str:
+        """Return the event sentence of this kind for a fact."""
         return self._sentences.sentence(KINDS[kind], fact)
 
     def titled_server(self, name: ServerName) -> Element:
-        """The short name of a server, which shows the whole one to a pointer."""
+        """Return a server's name, with its full id as a tooltip."""
         short = self.server(name)
         return element("span", short, title=None if short == str(name) else str(name))
 
     # Frames
 
     def filter(self, place: Place) -> str:
-        """The display filter that shows a place in Wireshark; empty where no packet is meant."""
+        """Return the Wireshark display filter for a packet; empty if the place has no frame."""
         if not place.frame:
             return ""
         file = f" in {self._files[place.file]}" if self.several else ""
         return f"frame.number == {place.frame}{file}"
 
     def frame(self, place: Place | None, *, row: bool = True) -> Element | str:
-        """A frame's number, of which one click selects the display filter; a `row` about it is its place."""
+        """Return a frame number that copies its display filter on click. The first `row` with it becomes its anchor."""
         if place is None or not place.frame:
             return NOTHING
         key = _key(place)
@@ -77,24 +77,24 @@ class Context(Writer):
         return element("span", before, copied, class_="frame", title=title, id=key if first else None)
 
     def frames(self, places: Sequence[Place]) -> Element | str:
-        """The first ten of several frames."""
+        """Return the first ten frames."""
         shown = [part for place in places[:10] for part in (" ", self.frame(place))]
         return element("span", *shown[1:]) if shown else NOTHING
 
     def spelled_frame(self, place: Place) -> Element:
-        """A frame as its whole display filter."""
+        """Return a frame as a complete display filter."""
         before = f"{place.file + 1}: " if self.several else None
         copied = element("code", f"frame.number == {place.frame}", class_="copy")
         return element("span", before, copied, class_="frame", title=f"{self.time(place, 6)}")
 
     def link(self, place: Place | None, *children: Element | str | None, **attributes: str) -> Element:
-        """A part of a drawing that leads to the row of a table about the same frame, where there is one."""
+        """Wrap part of a drawing in a link to the table row of its frame, if there is one."""
         known = place is not None and _key(place) in self._rows
         href = f"#{_key(place)}" if known and place is not None else None
         return element("a" if known else "g", *children, href=href, **attributes)
 
     def described(self, text: str, place: Place | None) -> str:
-        """A tooltip: what happened, and the display filter of its frame."""
+        """Return a tooltip: the text, and the display filter of its frame."""
         shown = "" if place is None else self.filter(place)
         return f"{text} \N{MIDDLE DOT} {shown}" if shown else text
 

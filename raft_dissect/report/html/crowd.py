@@ -1,4 +1,4 @@
-"""Puts together what would overlap in a drawing, so that it stays readable and small however much happened."""
+"""Groups overlapping marks and bars, so that a drawing stays readable and small for any number of events."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ class Bar(NamedTuple):
     stretches: list[Stretch]
 
     def share(self, x: Callable[[int], float]) -> float | None:
-        """How much of a bar of several stretches they cover, at least a fifth so that it can be seen."""
+        """Return the fraction of a grouped bar that its stretches cover, at least 0.2 so that it stays visible."""
         if len(self.stretches) == 1:
             return None
         covered = sum(x(stretch.last_ns) - x(stretch.first_ns) for stretch in self.stretches)
@@ -33,7 +33,7 @@ class Bar(NamedTuple):
 
 
 def short_count(count: int) -> str:
-    """A number in at most four characters."""
+    """Format a number in at most four characters."""
     for unit, power in (("", 0), ("k", 3), ("M", 6)):
         if count < 10 ** (power + 3) or unit == "M":
             break
@@ -41,9 +41,9 @@ def short_count(count: int) -> str:
 
 
 def crowds(marks: Iterable[Mark], x: Callable[[int], float], apart: float) -> list[Crowd]:
-    """Marks that are less than `apart` pixels from the first one of a crowd join it.
+    """Group marks that are less than `apart` pixels from a group's first mark.
 
-    A crowd of several is as wide as its number, so it takes a bit more to stand beside it.
+    A group is drawn with its count, so it needs more distance than a single mark.
     """
     found: list[Crowd] = []
     for mark in sorted(marks, key=lambda mark: mark.place.time_ns):
@@ -56,7 +56,7 @@ def crowds(marks: Iterable[Mark], x: Callable[[int], float], apart: float) -> li
 
 
 def bars(stretches: Sequence[Stretch], x: Callable[[int], float], apart: float, least: float = 0) -> list[Bar]:
-    """Stretches as bars of at least so many pixels; those that are no further apart than `apart` become one."""
+    """Convert stretches to bars at least `least` pixels wide, merging those closer than `apart`."""
     found: list[Bar] = []
     for stretch in sorted(stretches, key=lambda stretch: stretch.first_ns):
         left = x(stretch.first_ns)

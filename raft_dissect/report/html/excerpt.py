@@ -1,4 +1,4 @@
-"""The messages of some telling seconds, collected in bounded number while a capture is read."""
+"""Collects a bounded number of messages for the page's ladder while the capture is read."""
 
 from __future__ import annotations
 
@@ -23,57 +23,57 @@ if TYPE_CHECKING:
     Of = Callable[[Stream], bool]
 
 MOST_MESSAGES = 2000
-"""That are kept of an interval, or of all places that may turn out to be the most telling one."""
+"""Maximum number of messages kept of a selected interval."""
 _BEFORE = 12
-"""Messages before a telling one that are kept with it."""
+"""Messages kept before a trigger: a RequestVote, InstallSnapshot or TimeoutNow."""
 _AFTER = 140
-"""Messages from a telling one on that are kept, unless they come later than this:"""
+"""Messages kept from a trigger on, for at most `_AFTER_NS`."""
 _AFTER_NS = 2_000_000_000
 _AGAIN_NS = 500_000_000
-"""From a telling message on until another one is worth a beginning of its own."""
+"""A trigger that comes this long after the previous one starts a new excerpt."""
 _FEW = 30
-"""Messages of a cluster that are too few to be a ladder if the next ones are kept as well."""
+"""An excerpt with fewer messages is extended by the adjacent ones."""
 _PLACES = 4
-"""Telling messages of each type around which others are kept."""
+"""Maximum number of excerpts per type of trigger."""
 _TYPE = 0xFF
-"""Of the column of shapes: the type of the message."""
-_TELLING = (table.REQUEST_VOTE, table.INSTALL_SNAPSHOT, table.TIMEOUT_NOW)
+"""Mask of the message type in a batch's `shapes`."""
+_TRIGGERS = (table.REQUEST_VOTE, table.INSTALL_SNAPSHOT, table.TIMEOUT_NOW)
 
 
 class Sighting(NamedTuple):
-    """A message, or a hole in a stream, as the ladder shows it."""
+    """One row of the ladder: a message, or a gap in a stream."""
 
     place: Place
     sender: ServerName
     receiver: ServerName
     name: str
-    """Of the message, or the kind of the diagnostic."""
+    """The message type, or the kind of the diagnostic."""
     details: str
     quiet: bool
-    """Whether it is a heartbeat or a success, which say nothing new."""
+    """Whether it is a heartbeat or a successful response."""
     steady: bool
-    """Whether it is AppendEntries of any kind or a success."""
+    """Whether it is any AppendEntries or a successful response."""
     refusal: bool
     diagnostic: bool
 
 
 class Excerpt(NamedTuple):
-    """The messages of one interval, in the order of time."""
+    """The messages of one interval, in time order."""
 
     sightings: tuple[Sighting, ...]
     first_ns: int
     last_ns: int
     left_out: int
-    """Messages of the interval that are not kept, as there are too many."""
+    """Messages of the interval that exceeded the limit."""
     asked_for: bool
-    """Whether somebody asked for this interval."""
+    """Whether the user selected this interval."""
 
 
 _Kept = Message | Diagnostic
 
 
 class IntervalCollector:
-    """Keeps the messages of an interval that somebody asked for."""
+    """Keeps the messages of the interval that the user selected."""
 
     def __init__(self, begin: Moment | None, end: Moment | None) -> None:
         self._begin = begin
@@ -93,7 +93,7 @@ class IntervalCollector:
                 if self._first_ns <= time_ns < self._last_ns:
                     self._keep(batch, row)
         for _, event in batch.others:
-            if _is_hole(event) and self._first_ns <= event.place.time_ns < self._last_ns:
+            if _is_gap(event) and self._first_ns <= event.place.time_ns < self._last_ns:
                 self._kept.append(event)
 
     def _keep(self, batch: MessageBatch, row: int) -> None:
@@ -105,21 +105,21 @@ class IntervalCollector:
             self._left_out[stream] += 1
 
     def ladder(self, identities: Identities, of: Of, _: Sequence[int], end_ns: int) -> Excerpt:
-        """What was kept of the streams for which `of` is true, of a capture that ends at `end_ns`."""
+        """Return the excerpt for the streams that match `of`. `end_ns` is the end of the capture."""
         last_ns = min(self._last_ns, end_ns)
         left_out = sum(count for stream, count in self._left_out.items() if of(stream))
         return Excerpt(_sightings(self._kept, identities, of), self._first_ns, last_ns, left_out, True)
 
 
-class TellingCollector:
-    """Keeps the messages around the first ones of those that tell of a change, until it is known what matters most."""
+class HighlightCollector:
+    """Keeps excerpts around the first triggers, because the most notable one is known only at the end."""
 
     def __init__(self) -> None:
         self._excerpts: list[list[_Kept]] = [[]]
         self._shared: list[int | None] = [None]
-        """How many messages each has from the one before, if it goes on where that one ends."""
+        """For each excerpt that directly continues the previous one, the number of messages that they share."""
         self._ended = False
-        """Whether an excerpt ended at the row that is looked at."""
+        """Whether an excerpt ended at the current row."""
         self._current: list[_Kept] | None = self._excerpts[0]
         self._since_ns = 0
         self._left = _AFTER
@@ -131,15 +131,15 @@ class TellingCollector:
         row = 0
         self._ended = False
         while row < rows:
-            row = self._next_telling(batch, row) if self._current is None else self._continue(batch, row)
+            row = self._next_trigger(batch, row) if self._current is None else self._continue(batch, row)
         for number in range(max(rows - _BEFORE, 0), rows):
             self._recent.append(batch.message(number))
         for _, event in batch.others:
-            if _is_hole(event) and self._current is not None:
+            if _is_gap(event) and self._current is not None:
                 self._current.append(event)
 
     def _continue(self, batch: MessageBatch, row: int) -> int:
-        """Keep messages from a row on, and give the first row that is not kept."""
+        """Extend the current excerpt from `row`, and return the first row that it does not take."""
         assert self._current is not None
         wanted = self._wanted()
         while row < len(batch) and self._left:
@@ -157,10 +157,10 @@ class TellingCollector:
         return row
 
     def _wanted(self) -> list[int]:
-        return [type_ for type_ in _TELLING if self._places[type_] < _PLACES]
+        return [type_ for type_ in _TRIGGERS if self._places[type_] < _PLACES]
 
-    def _next_telling(self, batch: MessageBatch, begin: int) -> int:
-        """Begin to keep messages at the next one that is telling, and give its row, or the end."""
+    def _next_trigger(self, batch: MessageBatch, begin: int) -> int:
+        """Start an excerpt at the next trigger, and return its row, or the batch's length if there is none."""
         wanted = self._wanted()
         rows = len(batch)
         shapes = values(batch.shapes, begin, rows)
@@ -179,7 +179,7 @@ class TellingCollector:
         return row
 
     def ladder(self, identities: Identities, of: Of, moments: Sequence[int], _: int) -> Excerpt:
-        """The messages around the first one of some moments around which messages of these streams were kept."""
+        """Return the excerpt that covers the first possible of `moments`, for the streams that match `of`."""
         found = [_sightings(excerpt, identities, of) for excerpt in self._excerpts]
         numbers = [number for number, sightings in enumerate(found) if sightings]
         if not numbers:
@@ -187,13 +187,13 @@ class TellingCollector:
         ends = {number: (found[number][0].place.time_ns, found[number][-1].place.time_ns) for number in numbers}
         covering = (n for time_ns in moments for n in reversed(numbers) if ends[n][0] <= time_ns <= ends[n][1])
         number = next(covering, numbers[0])
-        chosen = self._gone_on(number, found[number], identities, of)
+        chosen = self._extended(number, found[number], identities, of)
         return Excerpt(chosen, chosen[0].place.time_ns, chosen[-1].place.time_ns, 0, False)
 
-    def _gone_on(
+    def _extended(
         self, number: int, sightings: tuple[Sighting, ...], identities: Identities, of: Of
     ) -> tuple[Sighting, ...]:
-        """An excerpt with those that go on where it ends, until there are enough messages."""
+        """Extend an excerpt by those that directly continue it, until it has enough messages."""
         kept = list(self._excerpts[number])
         for excerpt, shared in zip(self._excerpts[number + 1 :], self._shared[number + 1 :], strict=True):
             if shared is None or len(sightings) >= _FEW:
@@ -203,7 +203,7 @@ class TellingCollector:
         return sightings
 
 
-def _is_hole(event: Event) -> TypeGuard[Diagnostic]:
+def _is_gap(event: Event) -> TypeGuard[Diagnostic]:
     return isinstance(event, Diagnostic) and event.kind == "gap" and event.stream is not None
 
 

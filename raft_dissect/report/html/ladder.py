@@ -1,4 +1,4 @@
-"""The message ladder: the messages of some seconds, one below the other, between the lines of their servers."""
+"""The message ladder of the HTML page: a sequence diagram of a few seconds."""
 
 from __future__ import annotations
 
@@ -20,13 +20,13 @@ if TYPE_CHECKING:
 _TIME = 118
 _FRAME = 180
 _LINES = 225
-_MOST_LINES_WIDTH = 500
+_MAX_LINES_WIDTH = 500
 _TOP = 40
 _ROW = 18
 _LONG_RUN = 12
-"""Messages of normal replication that follow one another, from which on most of them are one row."""
+"""Runs of at least this many routine messages are collapsed into one row."""
 _BEGIN = 4
-"""Of them that are drawn one by one at the beginning, and at the end:"""
+"""A collapsed run keeps its first `_BEGIN` and last `_END` messages."""
 _END = 2
 _CHARACTER = 6.5
 
@@ -35,13 +35,13 @@ class MessageLadder:
     def __init__(self, ladder: Excerpt, servers: Sequence[ServerName], context: Context) -> None:
         self._ladder = ladder
         self._context = context
-        speaking = {name for sighting in ladder.sightings for name in (sighting.sender, sighting.receiver)}
-        names = [name for name in servers if name in speaking]
-        names += sorted(speaking.difference(names), key=str)
-        step = min(120.0, _MOST_LINES_WIDTH / max(len(names) - 1, 1))
+        involved = {name for sighting in ladder.sightings for name in (sighting.sender, sighting.receiver)}
+        names = [name for name in servers if name in involved]
+        names += sorted(involved.difference(names), key=str)
+        step = min(120.0, _MAX_LINES_WIDTH / max(len(names) - 1, 1))
         self._x = {name: _LINES + step * number for number, name in enumerate(names)}
         self._text = _LINES + step * (len(names) - 1) + 34
-        self._together = 0
+        self._collapsed = 0
 
     def figure(self) -> Element:
         rows = list(self._rows())
@@ -55,9 +55,9 @@ class MessageLadder:
         )
 
     def _rows(self) -> Iterator[list[Sighting]]:
-        """Each message, or many that only go on with what went on before, together.
+        """Yield the messages of each row: one, or a collapsed run.
 
-        Whoever asked for these seconds sees all that is no heartbeat.
+        In an interval that the user selected, only heartbeats and successful responses are collapsed.
         """
         asked = self._ladder.asked_for
         for steady, group in groupby(self._ladder.sightings, lambda s: s.quiet if asked else s.steady):
@@ -65,7 +65,7 @@ class MessageLadder:
             if not steady or len(run) < _LONG_RUN:
                 yield from ([sighting] for sighting in run)
                 continue
-            self._together += len(run) - _BEGIN - _END
+            self._collapsed += len(run) - _BEGIN - _END
             yield from ([sighting] for sighting in run[:_BEGIN])
             yield run[_BEGIN:-_END]
             yield from ([sighting] for sighting in run[-_END:])
@@ -78,9 +78,9 @@ class MessageLadder:
         )
         if not ladder.asked_for:
             yield "This is the most eventful interval. Select another with --ladder-from TIME and --ladder-to TIME."
-        if self._together:
+        if self._collapsed:
             what = "heartbeats and responses" if ladder.asked_for else "AppendEntries and responses"
-            yield f"{self._together:,} routine {what} are collapsed."
+            yield f"{self._collapsed:,} routine {what} are collapsed."
         if ladder.left_out:
             yield f"{counted(ladder.left_out, 'later message')} omitted. Choose a shorter interval to see them."
 
@@ -110,11 +110,11 @@ class MessageLadder:
             towards = end - 1 if end > begin else end + 1
             arrow = element("line", x1=begin, x2=towards, y1=y - 4, y2=y - 4, marker_end="url(#arrow)")
         target = element("rect", x=0, y=y - 13, width=WIDTH, height=_ROW, class_="target")
-        said = element("text", name, details, x=self._text, y=y)
-        return self._row(sighting.place, text, y, target, arrow, said, _kind(sighting))
+        caption = element("text", name, details, x=self._text, y=y)
+        return self._row(sighting.place, text, y, target, arrow, caption, _kind(sighting))
 
     def _row(
-        self, place: Place, text: str, y: float, target: Element | None, line: Element, said: Element, class_: str
+        self, place: Place, text: str, y: float, target: Element | None, line: Element, caption: Element, class_: str
     ) -> Element:
         context = self._context
         frame = f"{place.file + 1}:" if context.several else ""
@@ -125,7 +125,7 @@ class MessageLadder:
             element("text", context.time(place, 6), x=12, y=y, class_="time"),
             element("text", f"{frame}{place.frame}", x=_FRAME, y=y, text_anchor="end", class_="time"),
             line,
-            said,
+            caption,
             class_=f"message {class_}",
         )
 
@@ -137,8 +137,8 @@ class MessageLadder:
         )
         left, right = min(self._x.values()), max(self._x.values())
         line = element("line", x1=left, x2=right, y1=y - 4, y2=y - 4)
-        said = element("text", text, x=self._text, y=y)
-        return self._row(run[0].place, text, y, None, line, said, "quiet together")
+        caption = element("text", text, x=self._text, y=y)
+        return self._row(run[0].place, text, y, None, line, caption, "quiet together")
 
 
 def _kind(sighting: Sighting) -> str:

@@ -1,4 +1,4 @@
-"""What a timeline shows of each server: its roles, its terms, and what it did and answered."""
+"""The content of each server's lane in the timeline: roles, terms, actions and responses."""
 
 from __future__ import annotations
 
@@ -38,20 +38,20 @@ MarkKind = Literal[
     "gap",
 ]
 _SILENCE_NS = 1_000_000_000
-"""A server that sends nothing for longer than this, although there is a leader, is not seen."""
+"""A server is drawn as silent after this long without a message, not counting leaderless time."""
 _HEARTBEATS = 4
-"""And for more than so many heartbeats."""
+"""The silence must also exceed this many heartbeat intervals."""
 
 _CANDIDATE_NS = 6_000_000_000
-"""A candidate tries again within twice the election timeout, which is 3 s where it is longest by default."""
+"""A candidate retries within twice the election timeout, whose longest default is 3 s."""
 
 
 class Mark(NamedTuple):
-    """Something that happened at one moment."""
+    """An instantaneous event."""
 
     kind: MarkKind
     about: object
-    """What `words` makes a text of, which few of the many marks of a storm ever show."""
+    """The argument of `words`. The text is built lazily, because few marks of a storm are shown."""
     place: Place
     words: Callable[[Any], str] = str
 
@@ -61,16 +61,16 @@ class Mark(NamedTuple):
 
 
 class Stretch(NamedTuple):
-    """Something that lasted."""
+    """A state with a duration."""
 
     first_ns: int
     last_ns: int
     about: object
-    """As of a mark."""
+    """The argument of `words`, as in `Mark`."""
     place: Place | None
     words: Callable[[Any], str] = str
     term: int | None = None
-    """In which a server led."""
+    """The term of a leadership."""
 
     @property
     def seconds(self) -> float:
@@ -82,26 +82,26 @@ class Stretch(NamedTuple):
 
 
 class Lane(NamedTuple):
-    """One server in the course of time."""
+    """The history of one server."""
 
     seen: list[Stretch]
     candidate: list[Stretch]
     leader: list[Stretch]
     terms: list[Mark]
-    """Each time that it entered a term; the text is the term's number."""
+    """One mark per term change, whose text is the new term."""
     did: list[Mark]
-    """What it did of itself: elections, transfers, restarts."""
+    """Its own actions: elections, transfers and restarts."""
     answered: list[Mark]
-    """What it answered: votes, rejections, entries that it gave up."""
+    """Its responses: votes, rejections and truncations."""
     snapshots: list[Stretch]
-    """That were sent to it."""
+    """Snapshots that it received."""
     missing: list[Stretch]
     faults: list[Stretch]
-    """Of the links on which it sends."""
+    """Faults of its outgoing links."""
 
 
 class Link(NamedTuple):
-    """Something that goes from one server to another at one moment."""
+    """An arrow from one server's lane to another's."""
 
     source: ServerName
     target: ServerName
@@ -111,7 +111,7 @@ class Link(NamedTuple):
 
 
 def silence_limit(facts: ClusterFacts) -> int:
-    """Nanoseconds of silence that are more than what an idle server shows."""
+    """Return the longest silence that is normal for an idle server, in nanoseconds."""
     heartbeats = [fact.heartbeat_seconds.p95 for fact in facts.replication if fact.heartbeat_seconds is not None]
     return max(_SILENCE_NS, round(_HEARTBEATS * max(heartbeats, default=0) * 1e9))
 
@@ -119,12 +119,12 @@ def silence_limit(facts: ClusterFacts) -> int:
 def lanes(
     facts: ClusterFacts, presence: Mapping[ServerName, list[Interval]], context: Context, last_ns: int
 ) -> dict[ServerName, Lane]:
-    """One lane for each server; `last_ns` is where the capture ends."""
+    """Return each server's lane. `last_ns` is the end of the capture."""
     made: defaultdict[ServerName, Lane] = defaultdict(lambda: Lane(*([] for _ in Lane._fields)))
     limit = silence_limit(facts)
-    nobody = united((interval.first.time_ns, interval.last.time_ns) for interval in facts.leaderless)
+    leaderless = united((interval.first.time_ns, interval.last.time_ns) for interval in facts.leaderless)
     for server in facts.servers:
-        intervals = _seen(server, presence.get(server.name), nobody, limit, last_ns)
+        intervals = _seen(server, presence.get(server.name), leaderless, limit, last_ns)
         for absence in facts.absences:
             if absence.server == server.name and absence.kind != "cut_off":
                 back_ns = last_ns if absence.ended is None else absence.ended.time_ns
@@ -141,9 +141,9 @@ def lanes(
 
 
 def _seen(
-    server: ServerFact, presence: Sequence[Interval] | None, nobody: Sequence[Interval], limit: int, last_ns: int
+    server: ServerFact, presence: Sequence[Interval] | None, leaderless: Sequence[Interval], limit: int, last_ns: int
 ) -> list[Interval]:
-    """When a server counts as seen: silences are bridged that are short, or in which there was no leader to answer."""
+    """Return the intervals in which a server was active, bridging short silences and leaderless periods."""
     if presence is None:
         if server.first_seen is None or server.last_seen is None:
             return []
@@ -153,7 +153,7 @@ def _seen(
         if result:
             silent_from = result[-1][1]
             silence = first - silent_from
-            if silence <= limit or silence - _common(nobody, silent_from, first) <= limit:
+            if silence <= limit or silence - _common(leaderless, silent_from, first) <= limit:
                 result[-1] = (result[-1][0], last)
                 continue
         if first < last_ns:
@@ -162,13 +162,13 @@ def _seen(
 
 
 def _cut_out(intervals: list[Interval], begin: int, end: int) -> None:
-    """Take a time out of intervals that follow one another."""
+    """Remove `begin` to `end` from sorted, disjoint intervals, in place."""
     near = slice(max(bisect_left(intervals, (begin, 0)) - 1, 0), bisect_left(intervals, (end, 0)))
     intervals[near] = _without(intervals[near], begin, end)
 
 
 def _without(intervals: Iterable[Interval], begin: int, end: int) -> Iterator[Interval]:
-    """The parts of intervals that lie outside of a time."""
+    """Yield the parts of the intervals outside `begin` to `end`."""
     for first, last in intervals:
         if last <= begin or first >= end:
             yield first, last
@@ -180,7 +180,7 @@ def _without(intervals: Iterable[Interval], begin: int, end: int) -> Iterator[In
 
 
 def _common(intervals: Sequence[Interval], first: int, last: int) -> int:
-    """How much of the time from `first` to `last` lies in some intervals, which follow one another."""
+    """Return the overlap of `first` to `last` with sorted, disjoint intervals."""
     begin = max(bisect_left(intervals, (first, 0)) - 1, 0)
     end = bisect_left(intervals, (last, 0))
     return sum(max(0, min(last, until) - max(first, since)) for since, until in intervals[begin:end])
@@ -189,7 +189,7 @@ def _common(intervals: Sequence[Interval], first: int, last: int) -> int:
 def _add_terms(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: Context) -> None:
     for change in facts.term_changes:
         made[change.server].terms.append(Mark("configuration", change.new, change.place))
-    words = partial(context.told, "leader_estimated" if facts.estimated else "leader")
+    words = partial(context.sentence, "leader_estimated" if facts.estimated else "leader")
     for leadership in facts.leaders:
         first, last = leadership.first.time_ns, leadership.last.time_ns
         stretch = Stretch(first, last, leadership, leadership.first, words, leadership.term)
@@ -205,17 +205,17 @@ def _election(context: Context, election: Election) -> str:
     )
 
 
-def _asked(context: Context, election: Election) -> str:
+def _request(context: Context, election: Election) -> str:
     return f"{'pre-vote' if election.pre_vote else 'vote'} for server {context.server(election.candidate)}"
 
 
 def _granted(context: Context, election: Election) -> str:
-    return f"{_asked(context, election)} in term {election.term} granted"
+    return f"{_request(context, election)} in term {election.term} granted"
 
 
 def _refused(context: Context, refused: tuple[Election, Refusal]) -> str:
     election, refusal = refused
-    return f"{_asked(context, election)} in term {election.term} refused: {REASONS[refusal.reason]}"
+    return f"{_request(context, election)} in term {election.term} refused: {REASONS[refusal.reason]}"
 
 
 def _add_elections(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: Context) -> None:
@@ -234,15 +234,15 @@ def _add_elections(made: Mapping[ServerName, Lane], facts: ClusterFacts, context
 
 
 class _CandidateEnds:
-    """Says until when candidates were candidates: they are, until they win, follow somebody, or learn of another term.
+    """Finds the end of a candidacy: the next round, a leader of its term or later, or another term change.
 
-    Where the packets show none of that the last answer is the end, which is less than what is true.
+    If the capture shows none of these, the last response is used, which underestimates the duration.
     """
 
     def __init__(self, facts: ClusterFacts) -> None:
         self._leaders = sorted((leader.first.time_ns, leader.term) for leader in facts.leaders)
         self._turns: dict[ServerName, list[int]] = {}
-        """When each server tried again, or took over another's term."""
+        """The times at which each server started a round, or adopted another server's term."""
         for election in facts.elections:
             self._turns.setdefault(election.candidate, []).append(election.place.time_ns)
         for change in facts.term_changes:
@@ -264,23 +264,23 @@ class _CandidateEnds:
 
 def _add_events(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: Context) -> None:
     for server in facts.servers:
-        text = context.told("restart", Restart(server.name))
+        text = context.sentence("restart", Restart(server.name))
         made[server.name].did.extend(Mark("restart", text, place) for place in server.restarts)
     for transfer in facts.transfers:
-        text = context.told("transfer_ended", transfer)
+        text = context.sentence("transfer_ended", transfer)
         made[transfer.leader].did.append(Mark("transfer", text, transfer.place))
     for rejection in facts.rejections:
         if rejection.kind in ("append_entries", "install_snapshot"):
-            text = context.told("rejection", rejection)
+            text = context.sentence("rejection", rejection)
             made[rejection.by].answered.append(Mark("rejected", text, rejection.place))
     for truncation in facts.truncations:
-        text = context.told("truncation", truncation)
+        text = context.sentence("truncation", truncation)
         made[truncation.follower].answered.append(Mark("truncated", text, truncation.place))
 
 
 def _add_snapshots(made: Mapping[ServerName, Lane], snapshots: Sequence[Snapshot], context: Context) -> None:
     for snapshot in snapshots:
-        text = context.told("snapshot_ended", snapshot)
+        text = context.sentence("snapshot_ended", snapshot)
         first = snapshot.started.time_ns
         last = (snapshot.answered or snapshot.finished or snapshot.started).time_ns
         if last > first:
@@ -301,7 +301,7 @@ def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: C
 
 
 def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: int) -> list[Stretch]:
-    """The warnings and problems that packets show, from the first packet until they ended."""
+    """Return the warnings and problems that have evidence, from their first packet until their end."""
     found = []
     for finding in findings:
         if finding.evidence and finding.severity != "note":
@@ -318,13 +318,13 @@ def _finding(context: Context, finding: Finding) -> str:
 
 
 def links(facts: ClusterFacts, context: Context) -> list[Link]:
-    """What goes from one server to another, and is worth an arrow."""
+    """Return the arrows for leadership transfers and snapshots."""
     transfers = [
-        Link(one.leader, one.target, "transfer", context.told("transfer_ended", one), one.place)
-        for one in facts.transfers
+        Link(fact.leader, fact.target, "transfer", context.sentence("transfer_ended", fact), fact.place)
+        for fact in facts.transfers
     ]
     snapshots = [
-        Link(one.leader, one.follower, "snapshot", context.told("snapshot_ended", one), one.started)
-        for one in facts.snapshots
+        Link(fact.leader, fact.follower, "snapshot", context.sentence("snapshot_ended", fact), fact.started)
+        for fact in facts.snapshots
     ]
     return transfers + snapshots

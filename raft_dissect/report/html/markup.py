@@ -1,4 +1,4 @@
-"""Elements of HTML and SVG, which cannot be written without being escaped, and what is around every drawing."""
+"""Builds HTML and SVG elements, always escaping their content."""
 
 from __future__ import annotations
 
@@ -15,14 +15,13 @@ if TYPE_CHECKING:
 Child = Element | str | None
 Value = str | float | None
 WIDTH = 1200
-"""Pixels of every drawing."""
+"""Width of every drawing, in pixels."""
 
 
 def element(tag: str, *children: Child, **attributes: Value) -> Element:
-    """An element with its children: elements, text, or None for nothing.
+    """Return an element. Children are elements or text, and None is skipped.
 
-    In the names of attributes `_` stands for `-`, and one at the end is dropped, as in `class_`. Attributes that are
-    None are left out.
+    In attribute names, `_` becomes `-` and a trailing one is dropped, as in `class_`. None omits an attribute.
     """
     made = Element(tag)
     for name, value in attributes.items():
@@ -33,7 +32,7 @@ def element(tag: str, *children: Child, **attributes: Value) -> Element:
 
 
 def append(parent: Element, children: Iterable[Child]) -> None:
-    """Add children at the end of an element."""
+    """Append children to an element."""
     for child in children:
         if isinstance(child, str):
             _append_text(parent, visible(child))
@@ -50,7 +49,7 @@ def figure(
     context: Context,
     description: str = "",
 ) -> Element:
-    """A drawing and the sentences below it; the last of its classes is one that no other drawing has."""
+    """Return an SVG drawing with captions. The last word of `class_` must be unique within its cluster."""
     key = class_.rpartition(" ")[2]
     name, about = context.id(f"{key}-title"), context.id(f"{key}-description")
     drawing = element(
@@ -68,19 +67,19 @@ def figure(
 
 
 def raw(tag: str, content: str) -> Element:
-    """A `style` or `script` element, whose content is our own and is not text."""
+    """Return a `style` or `script` element. Its content is not escaped, so it must be trusted."""
     made = Element(tag)
     made.text = content
     return made
 
 
 def serialized(tree: Element) -> str:
-    """An element as HTML."""
+    """Return an element as HTML."""
     return tostring(tree, encoding="unicode", method="html")
 
 
 def number(value: float) -> str:
-    """A number of an attribute; a tenth of a pixel is as fine as anybody sees."""
+    """Format a coordinate, to a tenth of a pixel."""
     return f"{value:.1f}".removesuffix(".0")
 
 

@@ -1,4 +1,4 @@
-"""The whole page: what was found on top, then what happened when, then every fact in tables."""
+"""Assembles the page: status and findings first, then the timeline and plots, then the tables."""
 
 from __future__ import annotations
 
@@ -32,8 +32,8 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
     from raft_dissect.results.model import CaptureFacts, Report
 
-_MOST_EVIDENCE = 12
-"""Frames of one finding."""
+_MAX_EVIDENCE = 12
+"""Frames listed per finding."""
 _ESTIMATE = (
     "The Raft messages are encrypted. Roles are estimated from the sizes and timing of TLS records, and faults from "
     "TCP, ARP and ICMP."
@@ -47,9 +47,9 @@ def html_page(
     given: Mapping[str, str] | None = None,
     ports: Collection[int] = (),
 ) -> Iterator[str]:
-    """The page in parts, which are to be written one after another as UTF-8; `watched` is in the order of clusters.
+    """Yield the page in fragments, to be written as UTF-8. `watched` has one item per cluster.
 
-    `given` are names of servers, and `ports` those that are known to carry Raft.
+    `given` holds the user's names for servers, and `ports` are known to carry Raft.
     """
     context = Context(clock, report.capture.files, names_in(report.all_clusters, given))
     page = _Page(report, context, watched, ports)
@@ -63,7 +63,7 @@ def html_page(
 
 
 def _policy() -> str:
-    """Forbids everything but our own style and script, which are named by their hashes."""
+    """Return a Content Security Policy that allows only our style and script, by their hashes."""
 
     def named(content: str) -> str:
         digest = base64.b64encode(hashlib.sha256(content.encode()).digest()).decode()
@@ -75,7 +75,7 @@ def _policy() -> str:
 
 
 class _ClusterPart(NamedTuple):
-    """A cluster as its part of the page shows it."""
+    """The data for one cluster's part of the page."""
 
     number: int
     facts: ClusterFacts
@@ -83,7 +83,7 @@ class _ClusterPart(NamedTuple):
     """None for an estimated cluster, which has no messages."""
     context: Context
     title: str
-    """What headings begin with; empty when there is only one cluster."""
+    """Prefix of its headings; empty if there is only one cluster."""
     tables: list[TablePart]
 
 
@@ -97,7 +97,7 @@ class _Page:
         all_watched = [*watched, *(None for _ in report.estimated)]
         for number, (facts, seen) in enumerate(zip(report.all_clusters, all_watched, strict=True), start=1):
             own = context.within(f"cluster-{number}-") if several else context
-            # Tables come first: frames have their place in them, which drawings lead to.
+            # Build the tables first: they register the anchors to which the drawings link.
             tables = list(Tables(facts, own).sections())
             self._clusters.append(
                 _ClusterPart(number, facts, seen, own, f"Cluster {number}: " if several else "", tables)
@@ -143,7 +143,7 @@ class _Page:
         yield main
         yield raw("script", SCRIPT)
 
-    # The top
+    # Header
 
     def _title(self) -> Iterator[Element]:
         capture, context = self._report.capture, self._context
@@ -166,10 +166,10 @@ class _Page:
         if len(self._clusters) == 1:
             yield self._tiles(self._clusters[0].facts)
         elif self._clusters:
-            yield element("ul", *(self._introduced(cluster) for cluster in self._clusters), class_="clusters")
+            yield element("ul", *(self._cluster_link(cluster) for cluster in self._clusters), class_="clusters")
 
-    def _introduced(self, cluster: _ClusterPart) -> Element:
-        """Which cluster it is, in one line that leads to it."""
+    def _cluster_link(self, cluster: _ClusterPart) -> Element:
+        """Return a list item that links to a cluster and names its servers."""
         link = element("a", f"Cluster {cluster.number}", href=f"#cluster-{cluster.number}")
         names = (
             f"{self._context.server(server.name)} ({addresses_of(server)[-1]})"
@@ -213,19 +213,22 @@ class _Page:
         yield element("section", element("h2", "Findings"), content, steps, id="findings")
 
     def _finding(self, finding: Finding) -> Element:
-        evidence = [self._context.spelled_frame(place) for place in finding.evidence[:_MOST_EVIDENCE] if place.frame]
-        more = len(finding.evidence) - _MOST_EVIDENCE
-        told = self._context.shortened
+        evidence = [self._context.spelled_frame(place) for place in finding.evidence[:_MAX_EVIDENCE] if place.frame]
+        more = len(finding.evidence) - _MAX_EVIDENCE
+        named = self._context.shortened
         before = self._clusters[finding.cluster].title if self._clusters else ""
         since = f"At {self._context.time(finding.evidence[0])}" if finding.evidence else None
         seen = (": ", *evidence, f"and {more:,} more" if more > 0 else None) if evidence else ()
         return element(
             "li",
             element(
-                "p", element("span", finding.severity, class_="severity"), before + told(finding.text, finding.servers)
+                "p", element("span", finding.severity, class_="severity"), before + named(finding.text, finding.servers)
             ),
-            element("p", told(finding.advice, finding.servers), class_="advice") if finding.advice else None,
-            *(element("p", f"Related: {told(one.text, one.servers)}", class_="advice") for one in finding.effects),
+            element("p", named(finding.advice, finding.servers), class_="advice") if finding.advice else None,
+            *(
+                element("p", f"Related: {named(effect.text, effect.servers)}", class_="advice")
+                for effect in finding.effects
+            ),
             element("p", since, *seen, class_="evidence") if since else None,
             class_=f"finding {finding.severity}",
         )
@@ -312,8 +315,10 @@ def _estimated_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
 
 
 def _leaderless_tile(facts: ClusterFacts) -> tuple[str, str]:
-    nobody = [interval.seconds for interval in facts.leaderless] or [0.0]
-    return duration(sum(nobody)) if any(nobody) else "0 s", f"without a leader, longest {duration(max(nobody))}"
+    durations = [interval.seconds for interval in facts.leaderless] or [0.0]
+    return duration(sum(durations)) if any(
+        durations
+    ) else "0 s", f"without a leader, longest {duration(max(durations))}"
 
 
 def _tile(count: int, noun: str, more: str = "") -> tuple[str, str]:

@@ -1,4 +1,4 @@
-"""Plots of replication: how far followers were behind, how long answers took, how much was sent."""
+"""Plots of replication: follower lag, latencies and throughput."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ _AXIS = 26
 _LAG = 64
 _LAG_GAP = 16
 _ROW = 24
-_MOST_PAIRS = 40
-"""Rows of one plot."""
+_MAX_PAIRS = 40
+"""Maximum rows per plot."""
 _TEXT = 900
-"""Where the words beside a row begin."""
+"""The x coordinate of the text beside each row."""
 _BROKEN = 0.03
-"""Of the time axis: points that are further apart are not joined by a line."""
+"""Points further apart than this fraction of the time axis are not connected."""
 
 
 def plots(facts: ClusterFacts, context: Context, scale: TimeScale) -> Iterator[Element]:
     sending = [fact for fact in facts.replication if fact.requests]
-    pairs = sending[:_MOST_PAIRS]
-    if len(sending) > _MOST_PAIRS:
-        text = f"Only the first {_MOST_PAIRS} of {len(sending)} leader-follower pairs are plotted."
+    pairs = sending[:_MAX_PAIRS]
+    if len(sending) > _MAX_PAIRS:
+        text = f"Only the first {_MAX_PAIRS} of {len(sending)} leader-follower pairs are plotted."
         yield element("p", text, class_="note")
     if any(fact.lag for fact in pairs):
         yield _lag(pairs, [server.name for server in facts.servers], context, scale)
@@ -122,7 +122,7 @@ def _lag_row(
 
 
 def _runs(lags: Sequence[Lag], scale: TimeScale) -> Iterator[list[Lag]]:
-    """Points that are close enough to be joined by a line."""
+    """Split samples into runs that are close enough to connect with a line."""
     run: list[Lag] = []
     for lag in lags:
         if run and scale(lag.place.time_ns) - scale(run[-1].place.time_ns) > _BROKEN * (scale.right - scale.left):
@@ -207,7 +207,7 @@ def _throughput(pairs: Sequence[ReplicationFact], leaders: Sequence[Leadership],
 
 
 def _row(fact: ReplicationFact, words: str, y: float, drawn: Sequence[Element], context: Context) -> Element:
-    """What is drawn of a leader and a follower, behind their names."""
+    """Return the row of one leader-follower pair: its label, tooltip and `drawn` elements."""
     pair = f"{context.server(fact.leader)} > {context.server(fact.follower)}"
     return context.link(
         fact.place,

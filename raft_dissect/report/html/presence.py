@@ -1,4 +1,4 @@
-"""When each server was seen to send messages, collected while a capture is read."""
+"""Collects the intervals in which each server sent messages, while the capture is read."""
 
 from __future__ import annotations
 
@@ -18,15 +18,15 @@ Interval = tuple[int, int]
 """First and last nanosecond."""
 
 _BRIDGE_NS = 200_000_000
-"""Shorter silences are not told from presence."""
+"""Shorter silences count as activity."""
 _CHUNK = 128
-"""Messages that are looked at together, if no more time than that passes between them."""
-_MOST = 20_000
-"""Intervals of all streams; when there are more, longer silences are bridged."""
+"""This many messages are handled as one interval if they span less than the bridge."""
+_MAX_INTERVALS = 20_000
+"""Maximum intervals over all streams. Beyond it, the bridge is doubled."""
 
 
 class PresenceCollector:
-    """Takes batches, and knows when something was sent on which stream."""
+    """Records when each stream was active."""
 
     def __init__(self) -> None:
         self._bridge = _BRIDGE_NS
@@ -43,7 +43,7 @@ class PresenceCollector:
 
     def _feed(self, streams: list[Stream | None], times: list[int]) -> None:
         first, last = min(times), max(times)
-        if last - first < self._bridge:  # where there is much traffic nobody needs to look at every message
+        if last - first < self._bridge:  # dense traffic: no need to visit every message
             for stream in set(streams):
                 if stream is not None:
                     self._seen(stream, first, last)
@@ -62,17 +62,17 @@ class PresenceCollector:
             self._closed.setdefault(stream, []).append((interval[0], interval[1]))
             self._open[stream] = [first, last]
             self._count += 1
-            if self._count > _MOST:
+            if self._count > _MAX_INTERVALS:
                 self._coarsen()
 
     def _coarsen(self) -> None:
-        while self._count > _MOST // 2:
+        while self._count > _MAX_INTERVALS // 2:
             self._bridge *= 2
             self._closed = {stream: united(intervals, self._bridge) for stream, intervals in self._closed.items()}
             self._count = sum(map(len, self._closed.values()))
 
     def presence(self, identities: Identities, of: Callable[[Stream], bool]) -> dict[ServerName, list[Interval]]:
-        """By server, in the order of time, as far as streams show it for which `of` is true."""
+        """Return each server's sorted intervals, from the streams that match `of`."""
         found: dict[ServerName, list[Interval]] = {}
         for stream, (first, last) in self._open.items():
             if not of(stream):
@@ -84,7 +84,7 @@ class PresenceCollector:
 
 
 def united(intervals: Iterable[Interval], bridge: int = 0) -> list[Interval]:
-    """Intervals in the order of time, those put together that are no further apart than `bridge`."""
+    """Sort intervals, and merge those that are at most `bridge` apart."""
     result: list[Interval] = []
     for first, last in sorted(intervals):
         if result and first - result[-1][1] <= bridge:

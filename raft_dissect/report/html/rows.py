@@ -1,10 +1,10 @@
-"""Parts of the columns of a batch as lists, which Python goes through at the speed of C."""
+"""Slices of batch columns as lists, which are fast to iterate."""
 
 from __future__ import annotations
 
 
 def values(column: list[int], begin: int, end: int) -> list[int]:
-    """The values of a column from a row on, before another."""
+    """Return `column[begin:end]` as a list."""
     if isinstance(column, list):
         return column[begin:end]
-    return memoryview(column)[begin:end].tolist()  # where columns are compiled they are arrays
+    return memoryview(column)[begin:end].tolist()  # in the compiled build, columns are arrays

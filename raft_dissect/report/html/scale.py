@@ -1,4 +1,4 @@
-"""From times and quantities to places in a drawing, and the ticks of their axes."""
+"""Maps times and quantities to coordinates, and places the ticks of their axes."""
 
 from __future__ import annotations
 
@@ -22,12 +22,12 @@ _STEPS = (
     *(factor * _H for factor in (1, 2, 3, 6, 12)),
     *(factor * _DAY for factor in (1, 2, 7, 14, 30, 60, 120, 365)),
 )
-"""Nanoseconds between ticks that people find easy to read."""
+"""Round tick intervals, in nanoseconds."""
 
 
-_MOST = 13
-"""Ticks on an axis, if their labels are short."""
-_MOST_LONG = 10
+_MAX_TICKS = 13
+"""Maximum ticks on an axis with short labels."""
+_MAX_LONG_TICKS = 10
 
 
 class Tick(NamedTuple):
@@ -36,7 +36,7 @@ class Tick(NamedTuple):
 
 
 class TimeScale:
-    """Where a time stands between the left and the right end of a drawing."""
+    """Maps times to x coordinates between `left` and `right`."""
 
     def __init__(self, first_ns: int, last_ns: int, left: float, right: float) -> None:
         self.first_ns = first_ns
@@ -46,14 +46,16 @@ class TimeScale:
         self._per_ns = (right - left) / (self.last_ns - first_ns)
 
     def __call__(self, time_ns: int) -> float:
-        """The place of a time; times outside stand at the ends."""
+        """Return the x coordinate of a time, clamped to the axis."""
         within = min(max(time_ns, self.first_ns), self.last_ns)
         return self.left + (within - self.first_ns) * self._per_ns
 
     def ticks(self, clock: Clock) -> Iterator[Tick]:
-        """Ticks at even times with the time of day, as many as have room."""
+        """Yield as many ticks at round times as fit."""
         span = self.last_ns - self.first_ns
-        step = next((s for s in _STEPS if span / s <= (_MOST_LONG if s < _S or span > _DAY else _MOST)), _STEPS[-1])
+        step = next(
+            (s for s in _STEPS if span / s <= (_MAX_LONG_TICKS if s < _S or span > _DAY else _MAX_TICKS)), _STEPS[-1]
+        )
         time_ns = -(-self.first_ns // step) * step
         while time_ns <= self.last_ns:
             yield Tick(self(time_ns), self._label(clock, time_ns, step))
@@ -70,7 +72,7 @@ class TimeScale:
 
 
 class LogScale:
-    """Where a positive quantity stands on a logarithmic axis from a power of ten to another."""
+    """Maps positive quantities to a logarithmic axis that starts and ends at powers of ten."""
 
     def __init__(self, low: float, high: float, left: float, right: float) -> None:
         self._low = math.floor(math.log10(low))
@@ -79,18 +81,18 @@ class LogScale:
         self._per_decade = (right - left) / (self._high - self._low)
 
     def __call__(self, value: float) -> float:
-        """The place of a quantity; what is less than the axis stands at its left end."""
+        """Return the x coordinate of a quantity, clamped to the axis."""
         power = math.log10(value) if value > 0 else self._low
         return self._left + (min(max(power, self._low), self._high) - self._low) * self._per_decade
 
     def powers(self) -> Iterator[tuple[float, float]]:
-        """Places and quantities of the powers of ten."""
+        """Yield the x coordinate and value of each power of ten."""
         for power in range(self._low, self._high + 1):
             yield self(10.0**power), 10.0**power
 
 
 def rounded_up(value: float) -> float:
-    """The next number that is easy to read at the end of an axis: 1, 2 or 5 times a power of ten."""
+    """Round up to 1, 2 or 5 times a power of ten."""
     if value <= 1:
         return 1
     power = 10.0 ** math.floor(math.log10(value))

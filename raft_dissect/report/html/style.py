@@ -1,4 +1,4 @@
-"""How the page looks, and the little script that it can do without."""
+"""The page's style sheet, and an optional script that copies display filters on click."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""The facts as tables; each row names the frame that proves it."""
+"""The HTML tables of facts. Each row names the frame that shows it."""
 
 from __future__ import annotations
 
@@ -20,12 +20,12 @@ if TYPE_CHECKING:
     from raft_dissect.report.sections import Section
     from raft_dissect.results.model import CaptureFacts
 
-_MOST_ROWS = 300
-"""Rows of one table; the JSON report has them all."""
-_MOST_NOTES = 100
-"""Sentences below one table; the JSON report has them all."""
+_MAX_ROWS = 300
+"""Maximum rows per table; the JSON report has all."""
+_MAX_NOTES = 100
+"""Maximum notes per table."""
 _LONG = 12
-"""Rows from which on a table scrolls in a window of its own."""
+"""Longer tables get their own scroll area."""
 _TIMES = ("time", "first seen", "last seen")
 """Titles of columns that hold times of day."""
 
@@ -40,19 +40,19 @@ _Row = tuple["Child", ...]
 
 
 def _kind(title: str) -> str | None:
-    """The class of a column's cells: numbers stand at the right, and neither they nor times are broken into lines."""
+    """Return the CSS class of a column: numbers are right-aligned, and numbers and times never wrap."""
     return "number" if title.startswith("#") else "time" if title in _TIMES else None
 
 
 def table(titles: Sequence[str], rows: Sequence[_Row], caption: str) -> Element:
-    """A table; `#` before a title marks numbers, and the first cell of each row is its header."""
+    """Return a table. `#` before a title marks numbers, and each row's first cell is its header."""
     kinds = [_kind(title) for title in titles]
     heads = (
         element("th", title.lstrip("#~"), scope="col", class_=kind) for title, kind in zip(titles, kinds, strict=True)
     )
     head = element("tr", *heads)
     body = element("tbody")
-    for row in rows[:_MOST_ROWS]:
+    for row in rows[:_MAX_ROWS]:
         cells = element("tr")
         for number, (kind, content) in enumerate(zip(kinds, row, strict=True)):
             tag, scope = ("td", None) if number else ("th", "row")
@@ -61,7 +61,7 @@ def table(titles: Sequence[str], rows: Sequence[_Row], caption: str) -> Element:
     made = element("table", element("caption", caption, class_="hidden"), element("thead", head), body)
     if len(rows) <= _LONG:
         return element("div", made, class_="scroll")
-    # A long table is a window that the keyboard can scroll, too.
+    # tabindex makes the scroll area accessible by keyboard.
     return element("div", made, class_="scroll long", tabindex=0, role="region", aria_label=caption)
 
 
@@ -71,10 +71,10 @@ class Tables:
         self._context = context
 
     def sections(self) -> Iterator[TablePart]:
-        """All tables that have rows, topic by topic."""
+        """Yield the non-empty tables, ordered by topic."""
         shown = ESTIMATED if self._facts.estimated else SECTIONS
         sections = sorted(shown.items(), key=lambda item: TOPICS.index(item[1].topic))
-        filled = [(key, section, *self._rows(section)) for key, section in sections]  # rows take frames before notes do
+        filled = [(key, section, *self._rows(section)) for key, section in sections]  # rows get the anchors
         for key, section, rows, more in filled:
             title = section.title
             content = [table([head for _, head, _ in section.columns if head], rows, title)] if rows else []
@@ -88,21 +88,21 @@ class Tables:
                 yield TablePart(key, title, content)
 
     def _rows(self, section: Section) -> tuple[list[_Row], int]:
-        """The rows that there is room for, and how many more there are."""
+        """Return the rows that are shown, and the number of omitted ones."""
         cells = [cell for _, title, cell in section.columns if title]
         facts = section.rows(self._facts)
-        shown = facts[:_MOST_ROWS]
+        shown = facts[:_MAX_ROWS]
         rows = [tuple(cell(fact, self._context, self._facts) for cell in cells) for fact in shown]
         return rows, len(facts) - len(rows)
 
     def _notes(self, key: str) -> Iterator[list[Child]]:
-        """What else stands below a table, also when it has no rows."""
+        """Return the notes below a table, which are shown even if it has no rows."""
         notes = {"servers": self._releases, "leaders": self._unseen, "leaderless": self._unknown}.get(key)
         return iter(()) if notes is None else notes()
 
     def _unseen(self) -> Iterator[list[Child]]:
         context = self._context
-        for fact in self._facts.unseen_leaders[:_MOST_NOTES]:
+        for fact in self._facts.unseen_leaders[:_MAX_NOTES]:
             text = (
                 f"Server {context.server(fact.leader)} was leader in term {fact.term}, but its messages are not in "
                 f"the capture. Followers responded to it from {context.time(fact.first)} to "
@@ -112,7 +112,7 @@ class Tables:
 
     def _unknown(self) -> Iterator[list[Child]]:
         context = self._context
-        for fact in self._facts.leader_unknown[:_MOST_NOTES]:
+        for fact in self._facts.leader_unknown[:_MAX_NOTES]:
             yield [
                 f"The leader is unknown from {context.time(fact.first)} for "
                 f"{context.between(fact.first, fact.last)}: {LEADER_UNKNOWN[fact.cause]}."
@@ -127,7 +127,7 @@ class Tables:
 
 
 def missing(facts: CaptureFacts, context: Context) -> Iterator[Element]:
-    """What keeps the report from being complete."""
+    """Yield the reasons why the report may be incomplete."""
     sentences = []
     if facts.partial:
         sentences.append(f"{counted(facts.partial, 'message')} only partly captured")
@@ -151,5 +151,5 @@ def missing(facts: CaptureFacts, context: Context) -> Iterator[Element]:
     ]
     if rows:
         yield table(("time", "kind", "connection", "#size", "detail", "#frame"), rows, "Missing data")
-    if len(rows) > _MOST_ROWS:
-        yield element("p", f"and {len(rows) - _MOST_ROWS:,} more", class_="note")
+    if len(rows) > _MAX_ROWS:
+        yield element("p", f"and {len(rows) - _MAX_ROWS:,} more", class_="note")

@@ -1,4 +1,4 @@
-"""The timeline: a swim lane for each server, and what concerns all of them above and below."""
+"""The timeline: one swim lane per server, with cluster-wide rows above and below."""
 
 from __future__ import annotations
 
@@ -27,31 +27,31 @@ if TYPE_CHECKING:
 
 LEFT = 136
 RIGHT = 1184
-"""Pixels at which every time axis begins and ends."""
+"""`LEFT` and `RIGHT` are the ends of every time axis, in pixels."""
 _AXIS = 26
 _ROW = 20
 _LANE = 60
 _BAND = 22
 _SNAPSHOT = 12
 _FAULT = 16
-_MOST_FAULTS = 4
-"""Rows of findings, and of the link faults of one server. Further ones share the last row."""
+_MAX_FAULTS = 4
+"""Maximum rows of findings, and of one server's link faults. Further ones share the last row."""
 _GAP = 14
 _APART = 14
-"""Pixels from one mark to the next that does not overlap it."""
-_MOST_LINKS = 16
-"""Arrows between lanes; more of them would hide what they are about."""
-_MOST_CROWDS = 26
-"""Marks in one row of many."""
+"""Minimum distance between marks, in pixels."""
+_MAX_LINKS = 16
+"""With more arrows between lanes than this, none is drawn, because they would hide the lanes."""
+_MAX_CROWDS = 26
+"""Maximum marks per row; more are grouped."""
 _MANY = 20
-"""Rounds of a candidate that are more than one election takes."""
+"""This many adjacent rounds of a candidate are an election storm, not one election."""
 _TERM_APART = 4
-_MOST_TERMS = 60
-"""Pixels between two lines that say that a term began, and how many of them do not hide the roles."""
-_LEAST_LABEL = 8
-"""Characters of a label that is worth showing."""
+_MAX_TERMS = 60
+"""With more term boundaries than this, none is drawn. `_TERM_APART` is their minimum distance in pixels."""
+_MIN_LABEL = 8
+"""Shortest label that is shown, in characters."""
 _CHARACTER = 6.3
-"""Pixels of a character of a label; the widest ones of the font are wider, so a label has some room to spare."""
+"""Approximate width of a label's character, in pixels."""
 
 _MARKS: dict[str, tuple[str, str]] = {
     "won": ("election won", "M0-6L6 5H-6Z"),
@@ -66,7 +66,7 @@ _MARKS: dict[str, tuple[str, str]] = {
     "configuration": ("configuration seen", "M0-6L6 0L0 6L-6 0Z"),
     "gap": ("gap in the capture", "M-6 0H-2M2 0H6M-3.5-5L-.5 5M.5-5L3.5 5"),
 }
-"""What each kind means, and its shape: around its middle, 12 pixels wide, and filled or a line as its style says."""
+"""The legend text and SVG path of each kind of mark. Paths are centred on the origin, and 12 pixels wide."""
 _STRETCHES: dict[str, str] = {
     "leader": "leader",
     "candidate": "candidate",
@@ -87,7 +87,7 @@ _ESTIMATED_STRETCHES = _STRETCHES | {
 
 
 def definitions() -> Element:
-    """The shapes and patterns that the drawings use, to stand in the page once."""
+    """Return the shared SVG shapes and patterns, which must appear once per page."""
     symbols = [element("path", id=f"mark-{kind}", d=path) for kind, (_, path) in _MARKS.items()]
     return element(
         "svg",
@@ -129,7 +129,7 @@ def _hatch(name: str, size_: int, angle: int) -> Element:
 
 
 def time_axis(scale: TimeScale, context: Context, y: float, height: float) -> Element:
-    """A time axis at y, with grid lines down to `height` below it."""
+    """Return a time axis at `y`, with grid lines that extend `height` pixels down."""
     axis = element("g", class_="axis")
     for at, label in scale.ticks(context.clock):
         half = len(label) * _CHARACTER / 2
@@ -156,20 +156,20 @@ class Timeline:
         self._x = scale
         self._lanes = lanes(facts, presence, context, scale.last_ns)
         self._used: set[str] = {"seen", "unseen"}
-        self._together = 0
+        self._grouped = 0
         self._paler = False
         self._bands: dict[ServerName, float] = {}
-        """Where the band of each server begins."""
+        """The y coordinate of each server's band."""
 
     def figure(self, captions: Sequence[str]) -> Element:
-        """The drawing with its legend; below it stand the sentences of `captions`."""
+        """Return the drawing with its legend and `captions`."""
         parts = list(self._parts())
         description = (
             f"One lane for each of {counted(len(self._lanes), 'server')}, from {self._context.time(self._x.first_ns)} "
             f"to {self._context.time(self._x.last_ns)}. The tables below list the same events."
         )
-        if self._together:
-            text = f"{self._together:,} overlapping events are grouped"
+        if self._grouped:
+            text = f"{self._grouped:,} overlapping events are grouped"
             paler = " A pale bar is a state that held for only part of that time." if self._paler else ""
             captions = [*captions, f"{text}, with their count.{paler}"]
         title, context = "Cluster timeline", self._context
@@ -189,7 +189,7 @@ class Timeline:
             yield bottom
         self._y += 4
 
-    # What concerns all servers
+    # Cluster-wide rows
 
     def _cluster(self) -> Iterator[Element]:
         if self._facts.leaderless:
@@ -217,10 +217,10 @@ class Timeline:
         return element("g", label, class_=class_)
 
     def _leaderless(self) -> Element:
-        """Tinted from the top to the bottom of all lanes, with a duration where there is room for it."""
+        """Shade the leaderless periods across all lanes, with their duration if it fits."""
         group = element("g", class_="leaderless")
         stretches = [
-            Stretch(interval.first.time_ns, interval.last.time_ns, interval, interval.first, _nobody)
+            Stretch(interval.first.time_ns, interval.last.time_ns, interval, interval.first, _leaderless_text)
             for interval in self._facts.leaderless
         ]
         height = self._y - _AXIS
@@ -229,7 +229,7 @@ class Timeline:
             width = bar.right - bar.left
             text = "; ".join(stretch.text for stretch in bar.stretches[:3])
             if len(bar.stretches) > 1:
-                self._together += len(bar.stretches)
+                self._grouped += len(bar.stretches)
                 text = f"{len(bar.stretches):,} leaderless periods: {text}"
             title = element("title", self._context.described(text, bar.stretches[0].place))
             rect = element("rect", x=bar.left, y=_AXIS, width=width, height=height, fill_opacity=self._share(bar))
@@ -254,7 +254,7 @@ class Timeline:
         self._y += _ROW
         return group
 
-    # A server
+    # Lanes
 
     def _lane(self, server: ServerName, lane: Lane) -> Element:
         faults = _LANE + (_SNAPSHOT if lane.snapshots else 0)
@@ -299,18 +299,18 @@ class Timeline:
         yield from self._labelled(lane.missing, "absent", band + _BAND + 2, _FAULT - 2)
 
     def _stacked(self, stretches: Sequence[Stretch], kind: str, y: float) -> Iterator[Element]:
-        """Stretches that may overlap, in a row each."""
-        for row in range(min(len(stretches), _MOST_FAULTS)):
-            own = stretches[row:] if row == _MOST_FAULTS - 1 else [stretches[row]]
+        """Draw possibly overlapping stretches, one per row."""
+        for row in range(min(len(stretches), _MAX_FAULTS)):
+            own = stretches[row:] if row == _MAX_FAULTS - 1 else [stretches[row]]
             yield from self._labelled(own, kind, y + row * _FAULT, _FAULT - 2)
 
     def _labelled(self, stretches: Sequence[Stretch], kind: str, y: float, height: float) -> Iterator[Element]:
-        """Bars with as much of their text as fits."""
+        """Draw bars with as much of their text as fits."""
         ordered = sorted(stretches, key=lambda stretch: stretch.first_ns)
         yield from self._bars(ordered, kind, y, height, 3)
         for bar in bars(ordered, self._x, 0.5, 3):
             room, text = int((bar.right - bar.left - 8) / _CHARACTER), bar.stretches[0].text
-            if len(bar.stretches) == 1 and room >= _LEAST_LABEL:
+            if len(bar.stretches) == 1 and room >= _MIN_LABEL:
                 label = text if len(text) <= room else text[: room - 1] + "\N{HORIZONTAL ELLIPSIS}"
                 yield element("text", label, x=bar.left + 4, y=y + height - 3, class_="on-fault")
 
@@ -322,11 +322,11 @@ class Timeline:
             first = bar.stretches[0]
             text = first.text
             if len(bar.stretches) > 1:
-                self._together += len(bar.stretches) if kind == "snapshot" else 0
+                self._grouped += len(bar.stretches) if kind == "snapshot" else 0
                 text = f"{len(bar.stretches):,} times, first: {text}"
             title = element("title", self._context.described(text, first.place))
             left, width = bar.left, bar.right - bar.left
-            # Who tries again a few times is a candidate all the while; in a storm others lead in between.
+            # A server remains candidate between a few retries. In a storm, others lead in between.
             lasts = kind == "seen" or (kind == "candidate" and len(bar.stretches) < _MANY)
             share = None if lasts else self._share(bar)
             rx = min(2, width / 2)
@@ -342,7 +342,7 @@ class Timeline:
         return share
 
     def _terms(self, lane: Lane, band: float) -> Iterator[Element]:
-        """Labels of the leader's bars, then of all terms where there is room between them."""
+        """Label the leader's bars, then mark term boundaries and label them where there is room."""
         taken: list[tuple[float, float]] = []
 
         def free(left: float, right: float) -> bool:
@@ -359,7 +359,7 @@ class Timeline:
         edges = [self._x(mark.place.time_ns) for mark in lane.terms]
         leading = [(self._x(stretch.first_ns) - 4, self._x(stretch.last_ns)) for stretch in lane.leader]
         columns = {round(edge / _TERM_APART): edge for edge in edges}
-        for at in columns.values() if len(columns) <= _MOST_TERMS else ():
+        for at in columns.values() if len(columns) <= _MAX_TERMS else ():
             yield element("line", x1=at, x2=at, y1=band, y2=band + _BAND, class_="term")
         for number, (mark, left) in enumerate(zip(lane.terms, edges, strict=True)):
             following = edges[number + 1] if number + 1 < len(edges) else self._x.right
@@ -375,7 +375,7 @@ class Timeline:
 
     def _marks(self, marks: Sequence[Mark], y: float) -> Iterator[Element]:
         apart = _APART
-        while len(found := crowds(marks, self._x, apart)) > _MOST_CROWDS and any(len(c.marks) > 1 for c in found):
+        while len(found := crowds(marks, self._x, apart)) > _MAX_CROWDS and any(len(c.marks) > 1 for c in found):
             apart *= 2
         for crowd in found:
             main = [mark for mark in crowd.marks if mark.kind != "pre-vote"] or crowd.marks
@@ -385,7 +385,7 @@ class Timeline:
                 yield self._crowd(crowd.x, crowd.marks, y)
 
     def _single(self, x: float, mark: Mark, marks: Sequence[Mark], y: float) -> Element:
-        """A mark alone, or an election with the pre-votes right before it."""
+        """Draw a single mark, or an election together with its pre-votes."""
         self._used.add(mark.kind)
         text = "; ".join(self._timed(each) for each in marks)
         title = element("title", self._context.described(text, mark.place))
@@ -394,7 +394,7 @@ class Timeline:
         return self._context.link(mark.place, title, target, use)
 
     def _crowd(self, x: float, marks: Sequence[Mark], y: float) -> Element:
-        self._together += len(marks)
+        self._grouped += len(marks)
         label = short_count(len(marks))
         width = len(label) * _CHARACTER + 8
         kinds = Counter(_MARKS[mark.kind][0] for mark in marks)
@@ -419,7 +419,7 @@ class Timeline:
         shown: dict[tuple[int, ServerName, ServerName], Link] = {}
         for link in found:
             shown.setdefault((round(self._x(link.place.time_ns) / 6), link.source, link.target), link)
-        for link in shown.values() if len(shown) <= _MOST_LINKS else ():
+        for link in shown.values() if len(shown) <= _MAX_LINKS else ():
             x = self._x(link.place.time_ns)
             begin, end = self._bands[link.source], self._bands[link.target]
             below = _LANE - 18 + (_SNAPSHOT if link.kind == "snapshot" else 0)
@@ -438,7 +438,7 @@ class Timeline:
         meanings = _ESTIMATED_STRETCHES if self._facts.estimated else _STRETCHES
         items = [_swatch(kind, text) for kind, text in meanings.items() if kind in self._used]
         items += [_glyph(kind, text) for kind, (text, _) in _MARKS.items() if kind in self._used]
-        if self._together:
+        if self._grouped:
             sample = element(
                 "svg",
                 element("rect", x=1, y=1, width=22, height=16, rx=8, class_="crowd"),
@@ -453,10 +453,10 @@ _SAMPLE: dict[str, str | float] = {"viewBox": "0 0 24 18", "width": 24, "height"
 
 
 def _stack_height(stretches: Sequence[Stretch]) -> int:
-    return min(len(stretches), _MOST_FAULTS) * _FAULT
+    return min(len(stretches), _MAX_FAULTS) * _FAULT
 
 
-def _nobody(interval: Leaderless) -> str:
+def _leaderless_text(interval: Leaderless) -> str:
     return f"no leader for {duration(interval.seconds)}"
 
 

@@ -1,4 +1,4 @@
-"""What the page needs beside the report: collected from the same batches, in the same pass over the capture."""
+"""Collects the data that the page needs in addition to the report, in the same pass over the capture."""
 
 from __future__ import annotations
 
@@ -6,11 +6,11 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect import wire
 from raft_dissect.cluster import Identities
-from raft_dissect.report.html.belonging import Belonging
-from raft_dissect.report.html.excerpt import Excerpt, IntervalCollector, TellingCollector
+from raft_dissect.report.highlights import highlight_times
+from raft_dissect.report.html.excerpt import Excerpt, HighlightCollector, IntervalCollector
 from raft_dissect.report.html.presence import Interval, PresenceCollector
 from raft_dissect.report.html.rows import values
-from raft_dissect.report.telling import telling_moments
+from raft_dissect.report.html.stream_clusters import StreamClusters
 from raft_dissect.values import Diagnostic, Message, StreamOpened
 
 if TYPE_CHECKING:
@@ -23,37 +23,37 @@ if TYPE_CHECKING:
     from raft_dissect.values.selection import Moment
 
 _NAMING = (wire.table.REQUEST_VOTE, wire.table.INSTALL_SNAPSHOT)
-"""Messages that say who a server is."""
+"""Message types that reveal server ids."""
 
 
 _TYPE = 0xFF
-"""Of the column of shapes: the type of the message."""
+"""Mask of the message type in a batch's `shapes`."""
 
 
 class Watched(NamedTuple):
-    """What was seen of one cluster beside the report."""
+    """The page's additional data for one cluster."""
 
     ladder: Excerpt
     presence: Mapping[ServerName, list[Interval]]
-    """When each server sent messages; a server that is not in it sent none."""
+    """The intervals in which each server sent messages. A server that sent none is absent."""
     diagnostics: Sequence[Diagnostic] = ()
-    """What the capture lacks of it, and what is of no stream."""
+    """The diagnostics of the cluster's streams, and those that belong to no stream."""
 
 
 class Watcher:
-    """Takes the batches that a report is made of."""
+    """Consumes the same batches as the report, and collects a `Watched` for each cluster."""
 
     def __init__(self, begin: Moment | None = None, end: Moment | None = None) -> None:
-        """Watch; the ladder shows what lies between `begin` and `end`, without both the most telling seconds."""
+        """The ladder covers `begin` to `end`. If both are None, it covers the most notable moment."""
         asked = begin is not None or end is not None
-        self._excerpt = IntervalCollector(begin, end) if asked else TellingCollector()
+        self._excerpt = IntervalCollector(begin, end) if asked else HighlightCollector()
         self._presence = PresenceCollector()
         self._identities = Identities()
         self._first: dict[Stream, Place] = {}
-        """Of each stream, the place of its first message."""
+        """The first message of each stream."""
 
     def feed(self, batch: MessageBatch, begin_ns: int) -> None:
-        """Take a batch of a capture that begins at `begin_ns`, in nanoseconds since the epoch."""
+        """Consume a batch. `begin_ns` is the start of the capture, in nanoseconds since the epoch."""
         self._learn(batch)
         self._presence.feed(batch)
         self._excerpt.feed(batch, begin_ns)
@@ -77,7 +77,7 @@ class Watcher:
                     self._identities.message(batch.message(row))
 
     def watched(self, report: Report) -> list[Watched]:
-        """What was seen of each cluster of a report, which says which moments are the most telling ones."""
+        """Return the collected data for each cluster of the finished report."""
         for facts in report.clusters:
             for server in facts.servers:
                 if isinstance(server.name, int):
@@ -85,15 +85,15 @@ class Watcher:
                     self._identities.configuration(
                         wire.ConfigurationServer(id_, address, 0) for address in server.addresses
                     )
-        belonging = Belonging(report.clusters, self._first)
-        return [self._watched_of(report, number, belonging) for number in range(len(report.clusters))]
+        clusters = StreamClusters(report.clusters, self._first)
+        return [self._watched_of(report, number, clusters) for number in range(len(report.clusters))]
 
-    def _watched_of(self, report: Report, number: int, belonging: Belonging) -> Watched:
+    def _watched_of(self, report: Report, number: int, clusters: StreamClusters) -> Watched:
         def of(stream: Stream) -> bool:
-            return belonging.cluster(stream) == number
+            return clusters.cluster(stream) == number
 
         return Watched(
-            self._excerpt.ladder(self._identities, of, [*telling_moments(report, number)], report.capture.last_ns or 0),
+            self._excerpt.ladder(self._identities, of, [*highlight_times(report, number)], report.capture.last_ns or 0),
             self._presence.presence(self._identities, of),
             [gap for gap in report.capture.diagnostics if gap.stream is None or of(gap.stream)],
         )

@@ -23,9 +23,9 @@ TYPES: dict[ColumnType, Any] = {
     "time": pa.timestamp("ns", "UTC"),
 }
 _ROWS = 8192
-"""Rows that are Python objects at the same time."""
+"""Rows per batch, which limits the Python objects alive at once."""
 _INTEGERS = {"int": (-(2**63), 2**63 - 1), "time": (-(2**63), 2**63 - 1), "uint": (0, 2**64 - 1)}
-"""The least and the greatest value; sums of hostile lengths exceed them."""
+"""Value ranges. Sums of lengths in a malicious capture can exceed them."""
 _CODES = {"int": "q", "time": "q", "uint": "Q", "float": "d"}
 
 
@@ -34,20 +34,20 @@ def arrow_schema(schema: Schema) -> Any:
 
 
 def arrow_array(values: Sequence[Any], type_: ColumnType) -> Any:
-    """A column of values. An integer that does not fit is null, and a file name that is not UTF-8 is escaped.
+    """Build an Arrow array. An integer out of range becomes null, and text that is not valid UTF-8 is escaped.
 
-    It is made from buffers, because `pyarrow.array` imports pandas if it can, which takes longer than most exports.
+    It is built from buffers, because `pyarrow.array` imports pandas if available, which takes longer than most exports.
     """
     if fitting := _INTEGERS.get(type_):
-        values = [one if one is not None and fitting[0] <= one <= fitting[1] else None for one in values]
+        values = [value if value is not None and fitting[0] <= value <= fitting[1] else None for value in values]
     if type_ == "text":
-        texts = [(one or "").encode(errors="backslashreplace") for one in values]
+        texts = [(value or "").encode(errors="backslashreplace") for value in values]
         data = [pa.py_buffer(array("i", accumulate(map(len, texts), initial=0))), pa.py_buffer(b"".join(texts))]
     elif type_ == "bool":
         data = [_bitmap(map(bool, values))]
     else:
-        data = [pa.py_buffer(array(_CODES[type_], [one or 0 for one in values]))]
-    return pa.Array.from_buffers(TYPES[type_], len(values), [_bitmap(one is not None for one in values), *data])
+        data = [pa.py_buffer(array(_CODES[type_], [value or 0 for value in values]))]
+    return pa.Array.from_buffers(TYPES[type_], len(values), [_bitmap(value is not None for value in values), *data])
 
 
 def _bitmap(bits: Iterable[bool]) -> Any:
@@ -65,7 +65,7 @@ def arrow_batches(table: Table) -> Iterator[Any]:
 
 def write_parquet(file: BinaryIO, schema: Schema, batches: Iterable[Any], metadata: dict[str, str]) -> None:
     """Write each batch as a row group."""
-    import pyarrow.parquet as pq  # readers of records do without it
+    import pyarrow.parquet as pq  # lazy import: `Records` does not need it
 
     # Times, frames, offsets and indexes grow in small steps; text repeats.
     deltas = {name: "DELTA_BINARY_PACKED" for name, type_ in schema.items() if type_ in _INTEGERS}

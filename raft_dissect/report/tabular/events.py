@@ -1,4 +1,4 @@
-"""The table of events: the keys of `events --json` that many kinds share, the sentence, and the other keys as JSON."""
+"""The table of events: the common keys of `events --json`, the sentence, and the remaining keys as JSON."""
 
 from __future__ import annotations
 

@@ -24,20 +24,20 @@ _PARTS = {
     "lag": ("replication", "lag"),
     "path_events": ("paths", "first_events"),
 }
-"""Tables whose rows are parts of facts: which facts, and the attribute with their parts."""
+"""Tables whose rows are nested in facts: the list of facts, and the attribute that holds the rows."""
 _PART_TYPES: dict[str, ColumnType] = {
     "time": "time",
     "frame": "int",
     "number": "int",
     **dict.fromkeys(("p50", "p95", "p99", "max"), "float"),
 }
-"""Of a packet, a stream or a spread; their other parts are text."""
+"""Types of the parts of a packet, stream or distribution. Other parts are text."""
 _POSITIONS = ("term", "index", "old", "new", "rejected", "matched")
-"""The last words of the names of terms and log indexes."""
+"""Final words of the names of attributes that hold terms or log indexes."""
 
 
 class Count(NamedTuple):
-    """How many messages of one name a server sent to another."""
+    """The number of messages of one type that a server sent to another."""
 
     message: str
     messages: int
@@ -50,13 +50,13 @@ def fact_table(report: Report, clock: Clock, name: str) -> Table:
 
 
 def fact_schema(name: str) -> Schema:
-    """The columns of a table of `TABLES`, after `cluster` in all but the diagnostics."""
+    """Return the columns of a table of `TABLES`. All tables except the diagnostics start with `cluster`."""
     columns = {column: _type(_owners(name), of) for column, of in TABLES[name].items()}
     return columns if name == "diagnostics" else {"cluster": "int", **columns}
 
 
 def _owners(name: str) -> tuple[type, ...]:
-    """The classes of what `_items` gives."""
+    """Return the classes of the objects in each result of `_items`."""
     if name in ("findings", "diagnostics", "vantage"):
         return {"findings": (Finding,), "diagnostics": (Diagnostic,), "vantage": (ClusterFacts,)}[name]
     whole, parts = _PARTS.get(name, (name, None))
@@ -67,7 +67,7 @@ def _owners(name: str) -> tuple[type, ...]:
 
 def _type(owners: Iterable[type], of: str) -> ColumnType:
     name, _, part = of.partition(".")
-    owner = next(one for one in owners if hasattr(one, name))
+    owner = next(owner for owner in owners if hasattr(owner, name))
     hint = annotation(owner, name)
     if names_servers(owner, name) or getattr(hint, "__origin__", None) is tuple:
         return "text"
@@ -78,7 +78,7 @@ def _type(owners: Iterable[type], of: str) -> ColumnType:
 
 
 def fact_records(report: Report, clock: Clock, name: str, time: Callable[[int], object]) -> Iterator[dict[str, Any]]:
-    """The rows of a table of `TABLES` by column; lists are tuples of text, and `time` makes the value of a time."""
+    """Yield the rows of a table of `TABLES` as dictionaries. Lists become tuples of text; `time` converts times."""
     values = _Values(clock, report.capture.files, time)
     columns = TABLES[name].items()
     for cluster, item in _numbered_items(report, name):
@@ -90,16 +90,16 @@ def fact_records(report: Report, clock: Clock, name: str, time: Callable[[int], 
 
 def _numbered_items(report: Report, name: str) -> Iterator[tuple[int | None, Sequence[object]]]:
     if name == "findings":
-        yield from ((one.cluster + 1 if report.all_clusters else None, (one,)) for one in report.findings)
+        yield from ((finding.cluster + 1 if report.all_clusters else None, (finding,)) for finding in report.findings)
     elif name == "diagnostics":
-        yield from ((None, (one,)) for one in report.capture.diagnostics)
+        yield from ((None, (diagnostic,)) for diagnostic in report.capture.diagnostics)
     else:
         for number, facts in enumerate(report.all_clusters if name in ESTIMATED else report.clusters, start=1):
             yield from ((number, (*item, facts)) for item in _items(facts, name))
 
 
 def _items(facts: ClusterFacts, name: str) -> Iterable[Sequence[object]]:
-    """What the rows of a table of a cluster are made of: facts, or parts of facts with the whole."""
+    """Return the source objects of each row: a fact, or a nested item with its fact."""
     if name == "traffic":
         return ((Count(*count), fact) for fact in facts.traffic for count in fact.messages.items())
     if name == "vantage":
@@ -117,11 +117,11 @@ class _Values:
         self._time = time
 
     def of(self, of: str, item: Sequence[object]) -> object:
-        """The value of a column; of several objects the first one that has the attribute gives it."""
+        """Return a column's value, from the first object in `item` that has the attribute."""
         name, _, part = of.partition(".")
-        value = next(getattr(one, name) for one in item if hasattr(one, name))
-        if type(value) is tuple:  # a list, and not a value whose parts have names
-            return tuple(str(self._part(one, part, self._clock.iso)) for one in value)
+        value = next(getattr(source, name) for source in item if hasattr(source, name))
+        if type(value) is tuple:  # a list, not a named tuple
+            return tuple(str(self._part(element, part, self._clock.iso)) for element in value)
         value = self._part(value, part, self._time)
         if isinstance(value, float):
             return round(value, 9)  # seconds, which are known to the nanosecond

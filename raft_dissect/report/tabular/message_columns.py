@@ -1,7 +1,8 @@
-"""The table of messages as Arrow batches, made from the columns of `MessageBatch` without an object for each message.
+"""The table of messages as Arrow batches, built from the columns of `MessageBatch` without per-message objects.
 
-It has the same rows as `message_table`. What is constant for a stream or for a shape of header is stored once and
-repeated by Arrow; the fields of plain headers are cut out of their words. Any other message gets an entry of its own.
+It has the same rows as `message_table`. Values that are constant per stream or header shape are stored once and
+repeated by Arrow. The fields of plain headers are extracted from the header words; other messages are converted one by
+one.
 """
 
 from __future__ import annotations
@@ -29,9 +30,9 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 _ROWS = 32_768
-"""Messages after which a chunk is complete."""
+"""Maximum messages per chunk."""
 _CONTENTS = 8192
-"""Entries of `_Chunk.contents` after which it is: each takes a Python tuple."""
+"""Maximum length of `_Chunk.contents`, whose items are Python tuples."""
 _SIGNED = ("times", "frames", "offsets", "payloads")
 _WORDS = tuple(f"word{number}" for number in range(WORDS))
 
@@ -40,7 +41,7 @@ Positions = tuple[tuple[str, int, int], ...]
 
 
 def message_batches(batches: Iterable[MessageBatch], records: MessageRecords, files: Sequence[str]) -> Iterator[Any]:
-    """Yield `pyarrow.RecordBatch` objects with the schema `MESSAGES`; `records` has learnt nothing yet."""
+    """Yield `pyarrow.RecordBatch` objects with the schema `MESSAGES`. `records` must be unused."""
     collector = _Collector(records, files)
     for batch in batches:
         collector.feed(batch)
@@ -56,13 +57,13 @@ class _Chunk:
         self.file_of = array("i")
         self.streams: list[Stream | None] = []
         self.ends: dict[Row, int] = {}
-        """Values of `ENDS`, numbered in their order."""
+        """The distinct values of `ENDS`, with their indexes."""
         self.ends_of = array("i")
-        """An index of `ends` for each of the first messages: those whose servers have been looked up."""
+        """The index into `ends` of each message whose servers have been identified so far."""
         self.contents: list[Row] = []
         """Values of `CONTENT`."""
         self.positions: list[Positions] = []
-        """For each of `contents`: the fields that are to be read from the words instead; none unless it is plain."""
+        """For each item of `contents`, the fields to extract from the header words; empty unless it is plain."""
         self.content_of = array("i")
         self.by_shape: dict[int, int] = {}
         """The index of `contents` for the plain messages of each shape."""
@@ -84,14 +85,14 @@ class _Collector:
         self._events = 0
         """Events in the batches before the current one."""
         self._others: deque[int] = deque()
-        """The positions among all events of the recent ones that are no messages."""
+        """Positions, among all events, of the recent events that are not messages."""
         self._identified = 0
         """Events, messages or not, for which servers have been looked up."""
 
     def feed(self, batch: MessageBatch) -> None:
         informative = self._add(batch) if batch.rows else []
-        # An event that is no message comes before the message whose row it names.
-        ordered = [(row, 0, event) for row, event in batch.others] + [(row, 1, one) for row, one in informative]
+        # Other events precede the message in whose row they are listed.
+        ordered = [(row, 0, event) for row, event in batch.others] + [(row, 1, message) for row, message in informative]
         others = 0
         for row, is_message, event in sorted(ordered, key=lambda item: item[:2]):
             self._learn(event, self._events + row + others, is_message=bool(is_message))
@@ -159,7 +160,7 @@ class _Collector:
         self._records.learn(event)
 
     def _identify(self, events: int) -> None:
-        """Look up the servers of the messages among so many first events, by what is known now."""
+        """Identify the servers of the messages among the first `events` events, from current knowledge."""
         rows = max(events - self._identified, 0)
         self._identified += rows
         while self._others and self._others[0] < events:
@@ -214,7 +215,7 @@ def _as_batch(chunk: _Chunk, files: Sequence[str]) -> Any:
         **_repeated(CONTENT, chunk.contents, content_of),
     }
     for positions in set(filter(None, chunk.positions)):
-        applies = arrow_array([one == positions for one in chunk.positions], "bool").take(content_of)
+        applies = arrow_array([other == positions for other in chunk.positions], "bool").take(content_of)
         fields = {name: _field(raw, offset, size) for name, offset, size in positions}
         for name, values in {**fields, "payload_length": raw["payloads"].view(pa.uint64())}.items():
             columns[name] = pc.if_else(applies, values, columns[name])
@@ -231,7 +232,7 @@ def _repeated(schema: Schema, rows: Iterable[Row], indexes: Any) -> dict[str, An
 
 
 def _field(raw: dict[str, Any], offset: int, size: int) -> Any:
-    """A little-endian integer within one word of the headers."""
+    """Extract a little-endian integer from a column of header words."""
     word = raw[_WORDS[offset // 8]]
     if size == 8:
         return word

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def _wire_columns() -> Iterator[tuple[str, ColumnType]]:
-    """The names in `Message.fields` of any message and layout."""
+    """Yield the name and type of each header field, over all messages and layouts."""
     for field in (field for message in table.MESSAGES for form in message.forms for field in form.fields):
         if field.kind in ("bits", "boolean"):
             yield from ((name, "bool") for name in field.bits or (field.name,))
@@ -53,8 +53,8 @@ MESSAGES: Schema = {**PLACE, **ENDS, "offset": "int", **CONTENT}
 
 
 def message_table(events: Iterable[Event], records: MessageRecords, files: Sequence[str]) -> Table:
-    """The messages among some events, from which `records` must learn before they are taken."""
-    return Table(MESSAGES, (message_row(one, records, files) for one in events if isinstance(one, Message)))
+    """Return the table of the messages in `events`. `records` must learn from each event before it is consumed."""
+    return Table(MESSAGES, (message_row(event, records, files) for event in events if isinstance(event, Message)))
 
 
 def message_row(message: Message, records: MessageRecords, files: Sequence[str], schema: Schema = MESSAGES) -> Row:

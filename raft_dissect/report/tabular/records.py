@@ -63,8 +63,8 @@ class Records(Iterator[dict[str, Any]]):
         return reader.__arrow_c_stream__(requested_schema)
 
     def _remaining_batches(self) -> Iterator[Any]:
-        """A generator, because DuckDB asks for one stream to learn the schema, and for another to read."""
-        from raft_dissect.report.tabular.arrow import arrow_batches  # as above
+        """A generator, so that nothing is consumed early: DuckDB opens one stream for the schema, another to read."""
+        from raft_dissect.report.tabular.arrow import arrow_batches  # lazy import: startup time
 
         batches, self._batches = self._batches, None
         if batches is None:

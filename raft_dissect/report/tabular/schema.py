@@ -27,18 +27,18 @@ class Table(NamedTuple):
 
 
 def column_type(hint: object) -> ColumnType:
-    """The type of a column for values with this annotation; all but numbers and booleans are text."""
-    options = [hint] if get_origin(hint) in (None, tuple) else [one for one in get_args(hint) if one is not type(None)]
+    """Return the column type for an annotation. Everything except numbers and booleans is text."""
+    options = [hint] if get_origin(hint) in (None, tuple) else [arg for arg in get_args(hint) if arg is not type(None)]
     return _SCALARS.get(options[0], "text") if len(options) == 1 else "text"
 
 
 def row_of(schema: Schema, record: Mapping[str, Any]) -> Row:
-    """The values of a record in the order of a schema. In a text column a list becomes its items, with spaces."""
+    """Return a record's values in schema order. A list in a text column is joined with spaces."""
     return tuple([_text(record.get(name)) if type_ == "text" else record.get(name) for name, type_ in schema.items()])
 
 
 def placed(record: dict[str, Any], file: str | None) -> dict[str, Any]:
-    """Adapt the packet of a JSON record to `PLACE`: its time becomes a number, and its file is always named."""
+    """Adapt a JSON record to `PLACE`: `time` becomes an integer, and `file` is always present."""
     record.update(time=record["time_ns"], file=file)
     return record
 

@@ -21,12 +21,14 @@ STATEMENTS: Schema = {**PLACE, **{name: key.type for name, key in STATEMENT.item
 def statement_table(
     statements: Iterable[Statement], files: Sequence[str], clock: Clock, *, values: bool = False
 ) -> Table:
-    """With `values` it also has the columns with content, in which lists are JSON."""
+    """Return the table. `values` adds the columns with private content, in which lists are encoded as JSON."""
     schema = STATEMENTS | ({name: key.type for name, key in VALUES.items()} if values else {})
     records = ClientRecords(files, clock, values=values)
 
     def row(statement: Statement) -> Row:
         record = placed(records.statement(statement), files[statement.begun.file] if files else None)
-        return row_of(schema, {name: json.dumps(one) if isinstance(one, list) else one for name, one in record.items()})
+        return row_of(
+            schema, {name: json.dumps(value) if isinstance(value, list) else value for name, value in record.items()}
+        )
 
     return Table(schema, map(row, statements))

@@ -1,4 +1,4 @@
-"""The report as text for a terminal, at its best from 80 columns on."""
+"""The report as text, laid out for at least 80 columns."""
 
 from __future__ import annotations
 
@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_DIAGNOSTICS = 10
-"""Lines of what is missing from the capture; the JSON report has more of them."""
+"""Diagnostics that are listed; the JSON report has more."""
 _MAX_FILES = 40
 _MAX_FINDINGS = 12
 _MAX_EFFECTS = 3
 _FIRST_SCREEN = 13
-"""Lines of findings on the first screen of a terminal, which has 24 in all."""
+"""Lines available for findings, so that the short report fits a 24-line terminal."""
 _MAX_EVIDENCE = 6
-"""Frames of one finding."""
+"""Frames listed per finding."""
 
 
 def report_text(
@@ -46,10 +46,10 @@ def report_text(
     whole: Report | None = None,
     ports: Collection[int] = (),
 ) -> Iterator[str]:
-    """The lines of the report; `width` is where they end, None for no end, `given` are names of servers.
+    """Yield the lines of the report, wrapped at `width`. `given` holds the user's names for servers.
 
-    Without `full` there is what answers most questions: how the cluster is, and the findings. Where this is a part of a
-    `whole` report, that says how the cluster is. `ports` are those that are known to carry Raft.
+    Without `full`, the tables are omitted. If `report` is filtered, the status line comes from `whole`. `ports` are
+    known to carry Raft.
     """
     whole = whole or report
     page = Page(clock, style, names_in(whole.all_clusters, given), width, len(report.capture.files) > 1)
@@ -95,7 +95,7 @@ def _tables(report: Report, page: Page) -> Iterator[str]:
 
 
 def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
-    if len(lines) < 2:  # only the head of a table
+    if len(lines) < 2:  # only the table's header
         return
     yield ""
     yield page.style.paint(title, "bold")
@@ -103,7 +103,7 @@ def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
 
 
 def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int | None) -> Iterator[str]:
-    """The findings, the first ones of them if there is only `room` for so many lines."""
+    """Yield the findings, or as many as fit into `room` lines."""
     if not findings:
         yield "No problems found in the capture."
         return
@@ -171,7 +171,7 @@ def _capture(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
 
 
 def _missing(facts: CaptureFacts, clock: Clock) -> Iterator[str]:
-    """What keeps the report from being complete."""
+    """Yield the reasons why the report may be incomplete."""
     if facts.unread_beside_raft:
         count = counted(facts.unread_beside_raft, "TLS connection")
         yield f"{count} to the same ports could not be decrypted, so the report is incomplete"

@@ -1,4 +1,4 @@
-"""The messages of an interval as a ladder: one column per server and an arrow per message, as text or as Mermaid."""
+"""Messages as a sequence diagram (a ladder) in text or Mermaid: one column per server, one arrow per message."""
 
 from __future__ import annotations
 
@@ -22,49 +22,49 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic, Endpoint, Place, Stream
 
 _LONGEST_NAME = 9
-"""Characters of a name that stands above its column; longer ones get a letter and a line that explains it."""
+"""Longest name in a column header. Longer ones are replaced by a letter with a legend."""
 _WIDEST, _NARROWEST = 12, 4
-"""Characters from one column to the next."""
+"""Distance between columns, in characters."""
 _LABEL = 44
-"""Characters that are kept for what a message says, where a terminal is wide enough for both."""
+"""Width reserved for the message text, if the terminal allows it."""
 _LETTERS = "ABCDEFGHIJKLMNOPQRSTUVWXYZ"
 
 
 class LadderStep(NamedTuple):
-    """One line of a ladder: a message, or something about the capture."""
+    """One line of a ladder: a message or a diagnostic."""
 
     place: Place
     stream: Stream | None
-    """None when it is no message."""
+    """None for a diagnostic."""
     name: str
     details: str
     colour: str
     folded: int = 0
-    """Heartbeats and their answers that were left out before it."""
+    """Number of heartbeats and responses collapsed before this step."""
 
 
 class Ladder:
-    """Takes the messages that were asked for, and keeps the first ones to draw them.
+    """Collects the first messages of a ladder.
 
-    Heartbeats that say nothing new are folded: AppendEntries without entries whose term, place in the log and commit
-    index are those of the one before it to the same follower, and successes that are the same as the one before.
+    An AppendEntries without entries, or a successful response, is collapsed if its fields equal those of the previous
+    one on its stream.
     """
 
     def __init__(self, identities: Identities, names: ServerNames, limit: int, every: bool) -> None:
-        """At most `limit` messages are kept, 0 keeps them all; with `every` no heartbeat is folded."""
+        """Keep at most `limit` messages, or all if it is 0. With `every`, no heartbeat is collapsed."""
         self._identities = identities
         self._names = names
         self._limit = limit
         self._every = every
-        self._said: dict[Stream, tuple[object, ...]] = {}
+        self._previous: dict[Stream, tuple[object, ...]] = {}
         self.steps: list[LadderStep] = []
         self.more = 0
-        """Messages that were asked for, but are beyond the limit."""
+        """Number of messages beyond the limit."""
         self.folded = 0
-        """Heartbeats and answers that were folded after the last step."""
+        """Number of heartbeats and responses collapsed after the last step."""
 
     def name(self, server: ServerName) -> str:
-        """What a server is called."""
+        """Return the display name of a server."""
         self._names.learn_identities(self._identities)
         return self._names.short(server)
 
@@ -73,7 +73,7 @@ class Ladder:
             self.more += 1
             return
         if isinstance(event, Message):
-            if not self._every and self._says_nothing_new(event):
+            if not self._every and self._is_repetition(event):
                 self.folded += 1
                 return
             self.steps.append(self._message(event))
@@ -83,22 +83,22 @@ class Ladder:
             self.steps.append(LadderStep(event.place, None, text, "", "red", self.folded))
         self.folded = 0
 
-    def _says_nothing_new(self, message: Message) -> bool:
+    def _is_repetition(self, message: Message) -> bool:
         if message.type not in (table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT):
             return False
         fields = message.fields
-        said = (message.type, *fields.values())
-        known = self._said.get(message.stream)
-        self._said[message.stream] = said
-        return said == known and not (message.partial or fields.get("n_entries") or fields.get("rejected"))
+        content = (message.type, *fields.values())
+        known = self._previous.get(message.stream)
+        self._previous[message.stream] = content
+        return content == known and not (message.partial or fields.get("n_entries") or fields.get("rejected"))
 
     def _message(self, message: Message) -> LadderStep:
         return LadderStep(
-            message.place, message.stream, message.name, _told(message, self.name), colour(message), self.folded
+            message.place, message.stream, message.name, _label(message, self.name), colour(message), self.folded
         )
 
     def ends(self, stream: Stream) -> tuple[ServerName, ServerName]:
-        """Sender and receiver of a stream, by all that is known of them at the end."""
+        """Return the sender and receiver of a stream, as currently identified."""
         source, destination = stream.source, stream.destination
         sender, receiver = self._identities.sender(stream).id, self._identities.receiver(stream).id
         self._names.learn_identities(self._identities)
@@ -109,22 +109,22 @@ class Ladder:
 
 
 def _name(id_: int | None, end: Endpoint, other: Endpoint) -> ServerName:
-    """A server's id, or where it is; on one machine the host alone says nothing."""
+    """Return the id if known, or else the host, with the port if both ends share the host."""
     if id_ is not None:
         return id_
     return str(end) if end.host == other.host else end.host
 
 
-def _told(message: Message, name_of: Callable[[int], str]) -> str:
+def _label(message: Message, name_of: Callable[[int], str]) -> str:
     term = message.fields.get("term")
-    said = details(message, name_of)
+    content = details(message, name_of)
     if term is None:
-        return said
-    return f"term {term}, {said}" if said else f"term {term}"
+        return content
+    return f"term {term}, {content}" if content else f"term {term}"
 
 
 class _Columns:
-    """Which server stands in which column, by what name."""
+    """Assigns servers to columns, and names the columns."""
 
     def __init__(self, ladder: Ladder) -> None:
         streams = {step.stream for step in ladder.steps if step.stream is not None}
@@ -133,7 +133,7 @@ class _Columns:
         self.servers = sorted(servers, key=lambda server: (isinstance(server, str), server))
         numbers = {server: number for number, server in enumerate(self.servers)}
         self.ends = {stream: (numbers[sender], numbers[receiver]) for stream, (sender, receiver) in ends.items()}
-        """Of each stream, the columns of its sender and receiver."""
+        """The sender's and the receiver's column for each stream."""
         self.heads = []
         self.legend = []
         for number, server in enumerate(self.servers):
@@ -148,7 +148,7 @@ class _Columns:
 def ladder_text(
     ladder: Ladder, clock: Clock, style: Style, width: int | None = None, several: bool = False
 ) -> Iterator[str]:
-    """The ladder as lines of text; `width` is where they end, None for no end."""
+    """Yield the ladder as text, truncated at `width` unless that is None."""
     columns = _Columns(ladder)
     drawing = Drawing(columns.heads, None if width is None else width - 22 - _LABEL)
     for line in columns.legend:
@@ -181,16 +181,16 @@ def _heartbeats(count: int) -> str:
 
 
 class Drawing:
-    """The part of a line that is drawn: a column for each server, and arrows between them."""
+    """Draws the graphical part of each line: the servers' lifelines and the arrows between them."""
 
     def __init__(self, heads: Sequence[str], room: int | None) -> None:
-        """`heads` are the names above the columns; the drawing takes more than `room` where they need it."""
+        """`heads` are the column headers. The drawing exceeds `room` if they need it."""
         self._heads = heads
         gaps = max(len(heads) - 1, 1)
         least = max(*map(len, heads), _NARROWEST - 1, 0) + 1 if heads else _NARROWEST
         self._step = max(least, min(_WIDEST, _WIDEST if room is None else room // gaps))
         self.size = self._step * (len(heads) - 1) + 1
-        """Characters, without what the last name takes beyond its column."""
+        """Width in characters, excluding the overhang of the last header."""
 
     def head(self) -> str:
         line = ""
@@ -202,7 +202,7 @@ class Drawing:
         return ("|".ljust(self._step) * len(self._heads)).rstrip()
 
     def arrow(self, sender: int, receiver: int) -> str:
-        """The columns with an arrow from one to another, by their numbers from 0."""
+        """Return the lifelines with an arrow between two columns, given by index."""
         begin, end = sender * self._step, receiver * self._step
         line = list(self.poles())
         low, high = min(begin, end), max(begin, end)

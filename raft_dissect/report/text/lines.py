@@ -24,15 +24,15 @@ _COLOURS = {
     table.INSTALL_SNAPSHOT: "cyan",
     table.TIMEOUT_NOW: "yellow",
 }
-_ROOMY = 100
-"""Columns from which on there is room for microseconds and wide gaps."""
+_WIDE = 100
+"""Minimum width for microseconds and two-space gaps."""
 _NAME_WIDTH = max(len(name) for name in table.MESSAGE_NAMES.values() if name != "InstallSnapshotResult")
 
 
 class MessageLines:
-    """Makes the lines of `messages`; `width` is where they end, None for no end.
+    """Formats the lines of `messages`, truncated at `width` unless that is None.
 
-    With `several` files the number of a frame has that of its file before it.
+    With `several` files, frames are shown as `file:frame`.
     """
 
     def __init__(
@@ -51,19 +51,19 @@ class MessageLines:
         self._several = several
         self._names = names
         self._server_width = 1
-        roomy = width is None or width >= _ROOMY
+        roomy = width is None or width >= _WIDE
         self._gap = "  " if roomy else " "
         self._digits = 6 if roomy else 3
 
     def head(self) -> str:
-        """The line above all others, to be asked for when the first of them is known."""
+        """Return the header. Call it once the first message is known, because the names determine the column width."""
         self._names.learn_identities(self._identities)
         names = map(self._names.short, self._identities.addresses)
         self._server_width = max(map(len, names), default=1)
         name = "message".ljust(_NAME_WIDTH)
-        who = "link".ljust(2 * self._server_width + 3)
+        link = "link".ljust(2 * self._server_width + 3)
         time = "time".ljust(self._digits + 9)
-        line = self._gap.join((f"{'frame':>7}", time, who, name, " term", "details"))
+        line = self._gap.join((f"{'frame':>7}", time, link, name, " term", "details"))
         return self._style.paint(cut(line, self._width), "dim")
 
     def line(self, event: Message | Diagnostic) -> str:
@@ -76,8 +76,8 @@ class MessageLines:
         receiver = self._name(self._identities.receiver(stream).id, stream.destination)
         self._server_width = max(self._server_width, len(sender), len(receiver))
         fields = message.fields
-        who = f"{sender:>{self._server_width}} > {receiver:<{self._server_width}}"
-        start = self._start(message.place) + who + self._gap
+        link = f"{sender:>{self._server_width}} > {receiver:<{self._server_width}}"
+        start = self._start(message.place) + link + self._gap
         rest = self._gap + self._gap.join((f"{fields.get('term', '?'):>5}", details(message, self._names.short)))
         name = cut(message.name.ljust(_NAME_WIDTH), self._left(start))
         return start + self._style.paint(name, colour(message)) + cut(rest, self._left(start + name)).rstrip()
@@ -99,7 +99,7 @@ class MessageLines:
         return self._gap.join((f"{frame:>7}", time, ""))
 
     def _left(self, written: str) -> int | None:
-        """How much fits behind what is written already."""
+        """Return the width that remains after `written`."""
         return None if self._width is None else max(self._width - len(written), 0)
 
     def _name(self, id_: int | None, end: Endpoint) -> str:
@@ -107,7 +107,7 @@ class MessageLines:
 
 
 def colour(message: Message) -> str:
-    """The colour of a message's name: what goes wrong stands out, heartbeats step back."""
+    """Return the colour of a message's name: red for rejections, dim for heartbeats."""
     fields = message.fields
     if fields.get("rejected") or fields.get("vote_granted") is False:
         return "red"
@@ -117,7 +117,7 @@ def colour(message: Message) -> str:
 def details(message: Message, name_of: Callable[[int], str] | None = None) -> str:
     """Summarize the fields of a message; with `name_of`, also list the servers in a snapshot's configuration."""
     fields = message.fields
-    words = _WORDERS[message.type](message) if message.type in _WORDERS and "term" in fields else []
+    words = _SUMMARIES[message.type](message) if message.type in _SUMMARIES and "term" in fields else []
     if words and name_of is not None and message.configuration is not None:
         words.append(
             "servers " + " ".join(f"{name_of(server.id)}:{server.role_name}" for server in message.configuration)
@@ -128,7 +128,7 @@ def details(message: Message, name_of: Callable[[int], str] | None = None) -> st
 
 
 def _position(word: str, fields: dict[str, int], index: str, term: str) -> list[str]:
-    """Index and term of an entry; nothing when neither was captured."""
+    """Format the index and term of an entry; empty if the index was not captured."""
     if index not in fields:
         return []
     return [f"{word} {fields[index]}/{fields.get(term, '?')}"]
@@ -176,7 +176,7 @@ def _install_snapshot(message: Message) -> list[str]:
     return words
 
 
-_WORDERS: dict[int, Callable[[Message], list[str]]] = {
+_SUMMARIES: dict[int, Callable[[Message], list[str]]] = {
     table.REQUEST_VOTE: _request_vote,
     table.REQUEST_VOTE_RESULT: _request_vote_result,
     table.APPEND_ENTRIES: _append_entries,

@@ -1,4 +1,4 @@
-"""Who led at one time, as a sentence and as a JSON record."""
+"""The output of `report --at`: the leader at one time, as a sentence or a JSON record."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def leader_sentence(report: Report, time_ns: int, clock: Clock, given: Mapping[str, str] | None = None) -> str:
-    """Who led at a time, in nanoseconds since the Unix epoch, and how that is known."""
+    """Return the leader at `time_ns`, in nanoseconds since the Unix epoch, with the frames that show it."""
     page = Page(clock, Style(), names_in(report.all_clusters, given), None, len(report.capture.files) > 1)
     when = f"Leader at {clock.time(time_ns, 3)}"
     capture = report.capture
@@ -29,14 +29,14 @@ def leader_sentence(report: Report, time_ns: int, clock: Clock, given: Mapping[s
     if capture.first_ns is None or capture.last_ns is None or not capture.first_ns <= time_ns <= capture.last_ns:
         begin, end = (clock.day(ns) for ns in (capture.first_ns or 0, capture.last_ns or 0))
         return f"{when} on {clock.day(time_ns)[:10]}: unknown, the capture covers only {begin} to {end}."
-    told = [_told(facts, time_ns, page) for facts in report.all_clusters]
-    if len(told) > 1:
-        told = [f"(cluster {number}) {sentence}" for number, sentence in enumerate(told, start=1)]
+    sentences = [_describe(facts, time_ns, page) for facts in report.all_clusters]
+    if len(sentences) > 1:
+        sentences = [f"(cluster {number}) {sentence}" for number, sentence in enumerate(sentences, start=1)]
     estimate = ESTIMATED if any(facts.leaders for facts in report.estimated) else ""
-    return f"{when}: {'; '.join(told)}{estimate}."
+    return f"{when}: {'; '.join(sentences)}{estimate}."
 
 
-def _told(facts: ClusterFacts, time_ns: int, page: Page) -> str:
+def _describe(facts: ClusterFacts, time_ns: int, page: Page) -> str:
     leading = facts.acting_leader(time_ns)
     if leading is not None:
         return (
@@ -64,10 +64,7 @@ def _in_term(leadership: Leadership) -> str:
 
 
 def leader_record(report: Report, time_ns: int, clock: Clock) -> dict[str, Any]:
-    """The same as one record; the leader is null when packets show none.
-
-    Of several clusters there is a record for each, in their order, under `clusters`.
-    """
+    """Return the leader at `time_ns` as a record; null if none is seen. Several clusters are under `clusters`."""
     record: dict[str, Any] = {"time": clock.iso(time_ns), "time_ns": clock.nanoseconds(time_ns)}
     if report.estimated:
         record["estimate"] = True

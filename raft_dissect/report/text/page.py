@@ -1,4 +1,4 @@
-"""What every section of a text report needs: names of servers and times, colours, width, tables."""
+"""The formatting context of a text report: names, times, colours, width and tables."""
 
 from __future__ import annotations
 
@@ -16,13 +16,13 @@ if TYPE_CHECKING:
 
 
 class Page(Writer):
-    """Where the sections about one cluster are written."""
+    """Formats the parts of a text report."""
 
     def __init__(self, clock: Clock, style: Style, names: ServerNames, width: int | None, several: bool) -> None:
         super().__init__(clock, names, several)
         self.style = style
         self.width = width
-        """Where lines end; None for no end."""
+        """Line width; None for unlimited."""
 
     def table(
         self, head: Sequence[str], rows: Sequence[Sequence[str]], right: Sequence[int] = (), flexible: int = 0
@@ -30,5 +30,5 @@ class Page(Writer):
         return table(head, rows, self.style, frozenset(right), width=self.width, flexible=flexible)
 
     def note(self, text: str, indent: str = "    ") -> list[str]:
-        """A sentence below a row."""
+        """Return an indented, wrapped sentence for below a row."""
         return wrapped(text, self.width, indent, indent)

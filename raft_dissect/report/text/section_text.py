@@ -1,4 +1,4 @@
-"""The sections about a cluster as text: their tables, and what stands below these and between their rows."""
+"""Renders the sections of `sections.py` as text tables with their notes."""
 
 from __future__ import annotations
 
@@ -21,23 +21,23 @@ if TYPE_CHECKING:
     Rows = list[tuple[str, ...]]
 
 _NOTABLE = 0.1
-"""Seconds without a leader that are worth a line; shorter times come with every change of leader."""
+"""Shortest leaderless period that is listed, in seconds. Every leader change causes a shorter one."""
 _SPARKS = 20
-"""Characters of a sparkline where there is room for it."""
-_MOST_WRITTEN = 10
-"""Tables and indexes that are shown; a program may have hundreds."""
-_MOST_ROWS = 3
-"""Of them those whose most written row is told."""
+"""Maximum width of a sparkline."""
+_MAX_WRITTEN = 10
+"""Tables and indexes that are listed; an application may have hundreds."""
+_MAX_ROWS = 3
+"""Tables whose most written row is shown."""
 _MAX_LINES = 40
-"""Lines of the rows of one table, and of what stands below it; the JSON report has all rows."""
+"""Maximum lines per table, and per list of notes. The JSON report has all rows."""
 _FEW_PATHS = 6
-"""Paths that are all shown; of more than these, those with trouble."""
+"""With more paths than this, only those with errors are listed."""
 
 
 def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[str]:
-    """The lines of a section, the first of which is the head of its table; none when it is not in text.
+    """Return a section's lines, starting with the table header; empty if the section is HTML-only.
 
-    `facts` are those of a cluster, or those that are estimated of one.
+    `facts` is a `ClusterFacts`, or a `SealedFacts` for the sections about encrypted traffic.
     """
     titles = [title for title, _, _ in section.columns if title]
     cells = [cell for title, _, cell in section.columns if title]
@@ -52,10 +52,10 @@ def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[st
     right = [number for number, title in enumerate(titles) if title.startswith("#")]
     flexible = next((number for number, title in enumerate(titles) if title.startswith("~")), 0)
     lines = page.table([title.lstrip("#~") for title in titles], rows, right, flexible)
-    told = len(rows)
+    printed = len(rows)
     if key == "elections":
-        lines, told = _with_votes(lines, every, page)
-    lines += _more(len(every) - told)
+        lines, printed = _with_votes(lines, every, page)
+    lines += _more(len(every) - printed)
     if rows and note:
         lines += page.note(note, "  ")
     return _ADDITIONS[key](lines, facts, page) if key in _ADDITIONS else lines
@@ -65,19 +65,19 @@ def _more(hidden: int) -> list[str]:
     return [f"  and {hidden:,} more; --json and --csv list all"] if hidden else []
 
 
-# What is not worth a row
+# Row filters
 
 
 def _long_leaderless(facts: ClusterFacts) -> ClusterFacts:
-    return facts._replace(leaderless=tuple(one for one in facts.leaderless if one.seconds >= _NOTABLE))
+    return facts._replace(leaderless=tuple(period for period in facts.leaderless if period.seconds >= _NOTABLE))
 
 
-def _untold_rejections(facts: ClusterFacts) -> ClusterFacts:
-    """Without votes that stand below their election."""
-    told = {(refusal.voter, election.candidate) for election in facts.elections for refusal in election.refused}
+def _other_rejections(facts: ClusterFacts) -> ClusterFacts:
+    """Drop the refused votes that are already listed under their election."""
+    listed = {(refusal.voter, election.candidate) for election in facts.elections for refusal in election.refused}
     votes = ("request_vote", "pre_vote")
-    untold = (one for one in facts.rejections if one.kind not in votes or (one.by, one.of) not in told)
-    return facts._replace(rejections=tuple(untold))
+    others = (fact for fact in facts.rejections if fact.kind not in votes or (fact.by, fact.of) not in listed)
+    return facts._replace(rejections=tuple(others))
 
 
 def _troubled_paths(facts: ClusterFacts) -> ClusterFacts:
@@ -87,27 +87,27 @@ def _troubled_paths(facts: ClusterFacts) -> ClusterFacts:
 
 
 def _has_trouble(path: PathFact) -> bool:
-    """Whether anything but opening, sending and closing happened on a path."""
+    """Whether a path had failed attempts, resets, retransmissions or zero windows."""
     return any((path.refused, path.unanswered, path.resets, path.retransmissions, path.zero_windows))
 
 
 def _most_written(facts: ClusterFacts) -> ClusterFacts:
-    return facts._replace(writes=facts.writes[:_MOST_WRITTEN])
+    return facts._replace(writes=facts.writes[:_MAX_WRITTEN])
 
 
 _NOTABLE_FACTS: dict[str, Callable[[ClusterFacts], ClusterFacts]] = {
     "leaderless": _long_leaderless,
-    "rejections": _untold_rejections,
+    "rejections": _other_rejections,
     "paths": _troubled_paths,
     "writes": _most_written,
 }
-"""By section: gives the facts without those that are not worth a row."""
+"""By section: drops the facts that are not worth a row."""
 
 # Sparklines
 
 
 def _add_sparklines(titles: list[str], rows: Rows, facts: ClusterFacts, page: Page) -> bool:
-    """Put the lag over time before the last column, if there is room; whether there is."""
+    """Insert the lag over time before the last column if it fits, and return whether it did."""
     characters, title = _room(titles, rows, page)
     if not characters:
         return False
@@ -121,7 +121,7 @@ def _add_sparklines(titles: list[str], rows: Rows, facts: ClusterFacts, page: Pa
 
 
 def _room(titles: Sequence[str], rows: Rows, page: Page) -> tuple[int, str]:
-    """How many characters sparklines have beside the other columns, and the title for which that is enough."""
+    """Return the width available for sparklines, and a title that fits it."""
     wide, narrow = room([title.lstrip("#~") for title in titles], rows, page.width)
     for characters, title in ((wide, "lag over time"), (narrow, "lag over time"), (narrow, "over time")):
         if characters >= len(title):
@@ -130,7 +130,7 @@ def _room(titles: Sequence[str], rows: Rows, page: Page) -> tuple[int, str]:
 
 
 def _over_time(lags: Sequence[Lag], begin: int, end: int, count: int) -> list[float | None]:
-    """The largest lag in each of so many equal parts of the time; None where nothing is known."""
+    """Return the maximum lag in each of `count` equal intervals; None for one without samples."""
     parts: list[float | None] = [None] * count
     for lag in lags:
         part = (lag.place.time_ns - begin) * count // max(end - begin, 1)
@@ -139,7 +139,7 @@ def _over_time(lags: Sequence[Lag], begin: int, end: int, count: int) -> list[fl
     return parts
 
 
-# What stands below a table or between its rows
+# Notes below tables and rows
 
 
 def _about_servers(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
@@ -179,15 +179,15 @@ def _unknown_leaders(lines: list[str], facts: ClusterFacts, page: Page) -> list[
 
 
 def _with_notes(lines: list[str], head: str, notes: Sequence[str], page: Page) -> list[str]:
-    """A table and what it lacks; of a table without rows nothing but that."""
+    """Append notes under `head` to a table, dropping the table if it has no rows."""
     if not notes:
         return lines
-    told = [line for note in notes for line in page.note(note)]
-    return [*(lines if len(lines) > 1 else ()), *page.note(head, "  "), *told]
+    added = [line for note in notes for line in page.note(note)]
+    return [*(lines if len(lines) > 1 else ()), *page.note(head, "  "), *added]
 
 
 def _with_votes(lines: list[str], elections: Sequence[Election], page: Page) -> tuple[list[str], int]:
-    """A table of elections with what its rows do not say, and how many of them there is room for."""
+    """Add the votes below each election's row. Return the lines, and the number of elections that fit."""
     head, *rows = lines
     found = [head]
     for number, (line, election) in enumerate(zip(rows, elections, strict=False)):
@@ -199,7 +199,7 @@ def _with_votes(lines: list[str], elections: Sequence[Election], page: Page) -> 
 
 
 def _votes(election: Election, page: Page) -> list[str]:
-    """What a row does not say of an election; nothing when everybody granted the vote."""
+    """Return the notes on an election: who refused or did not respond, and how long the leader had been silent."""
     asked = election.requests
     parts = []
     if election.refused or len(election.granted) < len(asked):
@@ -233,17 +233,17 @@ def _heartbeats(lines: list[str], facts: SealedFacts, page: Page) -> list[str]:
     return [*lines, *page.note(interval, "  ")]
 
 
-def _looked_at(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
-    """How much the table is about, and with `--values` which rows are written most."""
+def _about_writes(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
+    """Add the size of the sample to the table of writes, and with `--values` the most written rows."""
     if not facts.writes:
         return lines
-    told = [f"based on the first {counted(facts.writes[0].of_entries, 'log entry')} that modify a database"]
-    if len(facts.writes) > _MOST_WRITTEN:
-        told.insert(0, f"and {counted(len(facts.writes) - _MOST_WRITTEN, 'other')} with less data")
-    for written in [written for written in facts.writes if written.row is not None][:_MOST_ROWS]:
+    added = [f"based on the first {counted(facts.writes[0].of_entries, 'log entry')} that modify a database"]
+    if len(facts.writes) > _MAX_WRITTEN:
+        added.insert(0, f"and {counted(len(facts.writes) - _MAX_WRITTEN, 'other')} with less data")
+    for written in [written for written in facts.writes if written.row is not None][:_MAX_ROWS]:
         share = f"{100 * written.row_entries / written.entries:.0f}%"
-        told.append(f"{share} of the writes to {written.table or f'page {written.page}'} change {written.row}")
-    return [*lines, *(line for note in told for line in page.note(note, "  "))]
+        added.append(f"{share} of the writes to {written.table or f'page {written.page}'} change {written.row}")
+    return [*lines, *(line for note in added for line in page.note(note, "  "))]
 
 
 _ADDITIONS: dict[str, Callable[[list[str], Any, Page], list[str]]] = {
@@ -251,7 +251,7 @@ _ADDITIONS: dict[str, Callable[[list[str], Any, Page], list[str]]] = {
     "leaders": _unseen_leaders,
     "leaderless": _unknown_leaders,
     "paths": _hidden_paths,
-    "writes": _looked_at,
+    "writes": _about_writes,
     "sealed_leaders": _heartbeats,
 }
-"""By section: adds to the lines of its table."""
+"""By section: adds notes to its table."""

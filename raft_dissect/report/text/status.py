@@ -1,4 +1,4 @@
-"""How a cluster is, in one sentence: who leads, who is up, and how many more may fail."""
+"""The status line of a report: the leader, the servers that are up, and the fault tolerance."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 
 
 ESTIMATED = " (estimated from encrypted traffic)"
-"""What is said where nothing of Raft itself could be read."""
+"""Suffix for results that are not based on readable Raft messages."""
 
 
 def status(facts: ClusterFacts, condition: Condition, writer: Writer) -> str:
-    """The sentence for the end of what was captured. It has the `condition` that `health` prints, in other words."""
+    """Return the status at the end of the capture, from the same `condition` that `health` prints."""
     members = condition.members
     assert members is not None  # only a capture without any cluster has none
     quorum = members_up(members, leads=condition.leader is not None) + (ESTIMATED if condition.estimated else "")
@@ -52,10 +52,10 @@ def _is_current(leadership: Leadership, condition: Condition) -> bool:
 
 
 def members_up(members: Quorum, *, leads: bool) -> str:
-    """How many are up, and what that is worth where somebody leads, and where nobody does."""
+    """Return the number of servers that are up, with the fault tolerance if one `leads`, or else the quorum size."""
     kind = "voters" if members.is_known else "servers"
-    # Who is cut off may well be up; where somebody leads, the others are those that count.
-    is_parted = not leads and any(one.kind == "cut_off" for one in members.missing)
+    # A server that is cut off may be running, so without a leader "up" would be misleading.
+    is_parted = not leads and any(absence.kind == "cut_off" for absence in members.missing)
     up = f"{members.up}/{len(members.voters)} {kind} {'reachable' if is_parted else 'up'}"
     if members.behind:
         up += f", {len(members.behind)} lagging"

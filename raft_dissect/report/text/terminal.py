@@ -1,4 +1,4 @@
-"""Text for terminals: aligned tables, sparklines, and colours only where they are wanted."""
+"""Terminal text: wrapping, aligned tables, sparklines and optional colours."""
 
 from __future__ import annotations
 
@@ -12,20 +12,20 @@ if TYPE_CHECKING:
 
 _CODES = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33", "cyan": "36"}
 SEVERITY_COLOURS = {"problem": "red", "warning": "yellow", "note": "cyan", "good": "green"}
-"""By how serious something is: the colour of what is said about it, if it has one."""
+"""The colour of each severity that has one."""
 _BLOCKS = "▁▂▃▄▅▆▇█"
 _ASCII_BARS = "_.-:=+*#"
-_USUAL = 80
-"""Columns where there is no terminal to say how many there are."""
+_DEFAULT_WIDTH = 80
+"""Line width if the output is not a terminal."""
 _NARROWEST = 4
-"""Characters that a column keeps when its table is wider than the terminal."""
+"""Minimum width of a truncated column."""
 _POINTER = " > "
-_LEAST_PAIR = 11
-"""Characters that are left of two servers, one of which speaks to the other."""
+_MIN_PAIR = 11
+"""Minimum width of a column of `sender > receiver` pairs."""
 
 
 class Style:
-    """What the reader of a text can see: colours or none, block characters or ASCII only."""
+    """The capabilities of an output: colours, and Unicode block characters."""
 
     def __init__(self, colours: bool = False, blocks: bool = False) -> None:
         self._colours = colours
@@ -35,9 +35,9 @@ class Style:
         return f"\x1b[{_CODES[colour]}m{text}\x1b[0m" if self._colours and text else text
 
     def sparkline(self, values: Sequence[float | None]) -> str:
-        """One character for each value, the higher the larger; None is a blank.
+        """Return one bar per value, or a blank for None.
 
-        The lowest bar is 0 alone, and the highest is the largest value, so a small value beside a large one is seen.
+        Only zero gets the lowest bar, so that a small value remains visible beside a large one.
         """
         top = max((value for value in values if value is not None), default=0)
         return "".join(" " if value is None else self._bar(value, top) for value in values)
@@ -49,7 +49,7 @@ class Style:
 
 
 def can_write_blocks(encoding: str | None) -> bool:
-    """Whether text in this encoding can hold the characters of sparklines."""
+    """Whether this encoding has the block characters of sparklines."""
     try:
         _BLOCKS.encode(encoding or "ascii")
     except (UnicodeEncodeError, LookupError):
@@ -58,12 +58,12 @@ def can_write_blocks(encoding: str | None) -> bool:
 
 
 def _columns(text: str) -> int:
-    """How many columns a visible text takes: two for each Chinese, Japanese or Korean letter."""
+    """Return the display width of a text. CJK characters take two columns."""
     return len(text) if text.isascii() else sum(1 + (letter > "\u3000") for letter in text)
 
 
 def cut(text: str, width: int | None) -> str:
-    """The text, or as much of it as fits; a `>` at its end says that there is more."""
+    """Escape control characters, and truncate the text to `width` with a trailing `>`."""
     text = visible(text)
     if width is None or _columns(text) <= width:
         return text
@@ -73,12 +73,12 @@ def cut(text: str, width: int | None) -> str:
 
 
 def wrapped(text: str, width: int | None, indent: str = "  ", hanging: str | None = None) -> list[str]:
-    """The lines of a sentence, the first one with an indent, the others with `hanging`; None is the usual width."""
+    """Escape and wrap a text, at 80 columns if `width` is None. `hanging` indents the continuation lines."""
     text = visible(text)
-    width = _USUAL if width is None else max(width, 20)
+    width = _DEFAULT_WIDTH if width is None else max(width, 20)
     if _columns(indent + text) <= width:
         return [indent + text]
-    width = max(width - _columns(text) + len(text), width // 2)  # textwrap counts letters
+    width = max(width - _columns(text) + len(text), width // 2)  # textwrap counts characters, not columns
     wrapper = textwrap.TextWrapper(
         width,
         initial_indent=indent,
@@ -89,7 +89,7 @@ def wrapped(text: str, width: int | None, indent: str = "  ", hanging: str | Non
 
 
 def _cut_cell(text: str, width: int) -> str:
-    """A cell that fits; of two servers (`one > other`) both are seen, by the ends of their names, which differ."""
+    """Truncate a cell. For `one > other`, keep the ends of both names, because that is where hosts differ."""
     one, pointer, other = text.partition(_POINTER)
     room = width - len(pointer)
     if _columns(text) <= width or not pointer or room < 4:
@@ -99,7 +99,7 @@ def _cut_cell(text: str, width: int) -> str:
 
 
 def shortened(name: str, longest: int) -> str:
-    """A name that fits: of a long one its end, by which hosts differ."""
+    """Truncate a name from the left, because hosts differ at the end."""
     return name if len(name) <= longest else "~" + name[len(name) - longest + 1 :]
 
 
@@ -113,21 +113,21 @@ def table(
     flexible: int = 0,
     has_pairs: bool = True,
 ) -> list[str]:
-    """Lines of a table with a head; the columns whose numbers are in `right` are aligned to the right.
+    """Return the lines of a table. The columns whose indexes are in `right` are right-aligned.
 
-    A table wider than `width` moves its columns together, then cuts the column `flexible`, then other texts. Numbers
-    are left out rather than cut, and a `>` behind the head says so. Where there is no width, nothing is cut. Of texts
-    like `one > other` both ends are kept, unless the table has no such pairs but texts with that sign, such as SQL.
+    To fit `width`, gaps are narrowed, then the column `flexible` is truncated, then other text columns. Numeric columns
+    are dropped rather than truncated, which a `>` after the header indicates. Pass `has_pairs=False` if cells can
+    contain ` > ` without being pairs of servers, as SQL does.
     """
     body = [list(map(visible, row)) for row in rows]
     widths = _widths(head, body)
     columns = list(range(len(widths)))
     gap = "  "
-    if sum(widths) + 2 * len(widths) > (_USUAL if width is None else width):
+    if sum(widths) + 2 * len(widths) > (_DEFAULT_WIDTH if width is None else width):
         gap = " "
     if gap == " " and width is not None:
         pairs = has_pairs and any(_POINTER in row[flexible] for row in body)
-        least = max(len(head[flexible]), _LEAST_PAIR if pairs else _NARROWEST)
+        least = max(len(head[flexible]), _MIN_PAIR if pairs else _NARROWEST)
         columns = _fitted(widths, right, flexible, least, width)
 
     fit = _cut_cell if has_pairs else cut
@@ -143,10 +143,10 @@ def table(
 
 
 def _fitted(widths: list[int], right: frozenset[int], flexible: int, least: int, width: int) -> list[int]:
-    """The columns for which there is room, with what was taken from their widths.
+    """Shrink `widths` in place to fit `width`, and return the indexes of the remaining columns.
 
-    First one column gives, then the widest text, but not the first column, which says what a row is about; then columns
-    of numbers are left out from the right, but not the last one, which has the frames; then whatever is widest gives.
+    The flexible column shrinks first, then the widest text column other than the first. Next, numeric columns other
+    than the last (the frame) are dropped from the right. Finally the widest column shrinks.
     """
     columns = list(range(len(widths)))
 
@@ -168,9 +168,9 @@ def _fitted(widths: list[int], right: frozenset[int], flexible: int, least: int,
 
 
 def room(head: Sequence[str], rows: Sequence[Sequence[str]], width: int | None) -> tuple[int, int]:
-    """How wide one more column of a table may be that nothing else of it is cut, beside wide gaps and narrow ones."""
+    """Return the width left for one more column, with two-space gaps and with one-space gaps."""
     widths = _widths(head, rows)
-    left = (_USUAL if width is None else width) - sum(widths)
+    left = (_DEFAULT_WIDTH if width is None else width) - sum(widths)
     return left - 2 * len(widths) - 2, left - len(widths) - 2
 
 

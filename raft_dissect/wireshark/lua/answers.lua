@@ -1,16 +1,16 @@
--- Which result answers which request. Results carry no request number and come on another connection, so they are
--- matched by term and index and by the order in which servers answer: a request that gives a follower nothing to write
--- is answered at once, one with new entries when they are written, so results of the former overtake those of the latter.
+-- Matches responses to requests. Responses carry no request id and use another connection, so they are matched by term,
+-- index and order. A follower responds at once if it has nothing to write, and otherwise after the write, so responses
+-- to heartbeats can overtake those to new entries.
 
--- What other parts call. All else is in a block, because a script has no more than 200 local names.
+-- The functions that other parts call. The rest is in a block, because Lua allows only 200 locals.
 local forget_answers, endpoint, meet, receiver_id, note
 
 do
-  local LARGEST_QUEUE = 1024 -- requests that wait; the oldest are given up first
+  local LARGEST_QUEUE = 1024 -- pending requests; the oldest are dropped first
 
-  local lines = {} -- the latest direction by who sends and who receives
+  local lines = {} -- the latest direction, by sender and receiver
   local hosts = {} -- the same by hosts alone; false where several servers share them
-  local ids = {} -- ids of servers by where they listen
+  local ids = {} -- server ids by listening address
 
   function forget_answers()
     lines, hosts, ids = {}, {}, {}
@@ -20,7 +20,7 @@ do
     return find(host, ":", 1, true) and "[" .. host .. "]:" .. port or host .. ":" .. port
   end
 
-  -- The names of a direction's sender: what it advertises, and where it connects from with the port that it advertises.
+  -- The sender's possible addresses: the advertised one, and its source host with the advertised port.
   local function names(direction)
     local handshake = direction.handshake
     if not (handshake and handshake.address) then return {} end
@@ -49,7 +49,7 @@ do
     end
   end
 
-  -- The direction that goes back: from the server that a direction goes to, to the one that it comes from.
+  -- The direction from this one's receiver to its sender.
   local function opposite(direction)
     for _, name in ipairs(names(direction)) do
       local found = lines[direction.target .. ">" .. name]
@@ -65,7 +65,7 @@ do
     return ids[direction.target]
   end
 
-  -- The requests of one direction that wait for results; those before `first` have left.
+  -- The pending requests of a direction. Those before `first` were removed.
   local function queue_of(direction, name)
     direction[name] = direction[name] or { first = 1, last = 0 }
     return direction[name]
@@ -96,7 +96,7 @@ do
     return request
   end
 
-  -- The first that waits for a success in a term; those of earlier terms get none any more.
+  -- The first pending request of a term. Those of earlier terms can no longer succeed.
   local function first_of_term(queue, term)
     local request = queue[queue.first]
     while request and request.term < term do
@@ -113,7 +113,7 @@ do
     return false
   end
 
-  -- Whether a success is for entries, and not for one of the other requests that wait.
+  -- Whether a successful response acknowledges new entries, rather than another pending request.
   local function is_for_write(writes, write, quick, index)
     if write.stop == index or quick.stop == index then
       return write.stop == index and (quick.stop ~= index or write.number < quick.number)
@@ -121,7 +121,7 @@ do
     return write.number < quick.number or waits_for(writes, index)
   end
 
-  -- The first request whose last entry is the one that was written last, or else simply the first.
+  -- The first request whose last entry has the acknowledged index, or else the oldest.
   local function written(writes, quick, index)
     if waits_for(writes, index) then
       while writes[writes.first].stop ~= index do pop(writes) end
@@ -145,7 +145,7 @@ do
     return first_quick and pop(quick)
   end
 
-  -- What a rejection of an index answers: the first request that names it, or the one after it.
+  -- The request that a rejection refers to: the first that names its index, or the next one.
   local function refused(direction, term, index)
     for _, before in ipairs({ index, index - 1 }) do
       local found, found_in, found_at
@@ -164,7 +164,7 @@ do
     return nil
   end
 
-  -- The snapshot that a result answers, if it says that it is installed or refused.
+  -- The snapshot that a response acknowledges or rejects, if any.
   local function snapshot_answered(direction, rejected, index)
     local queue = queue_of(direction, "snapshots")
     for place = queue.first, queue.last do
@@ -227,7 +227,7 @@ do
     return back and vote_answered(back, result.term, is_pre_vote)
   end
 
-  -- Take note of a message in a frame; a result is linked with its request.
+  -- Records a message, and links a response to its request.
   function note(message, h, frame, time)
     message.frame, message.time = frame, time
     local smallest = SMALLEST[message.kind] or MESSAGES[message.kind].forms[1] and APPEND_HEAD

@@ -1,5 +1,5 @@
--- dqlite's client protocol, on the port of Raft: requests, and the responses to them. A function has no more than 200
--- local names, so this is one of its own, and what the other parts need of it is in DQLITE, with the protocol's table.
+-- dqlite's client protocol, which shares the Raft port. It is in its own function because Lua allows only 200 locals in
+-- each. The other parts use it through DQLITE, which also holds the protocol's table.
 
 function DQLITE.load()
   local HEAD = 8
@@ -13,7 +13,7 @@ function DQLITE.load()
   local dqlite = Proto("dqlite", "dqlite's client protocol")
   local fields = {}
   local talks = {} -- connections of clients, by tcp.stream
-  local heads = {} -- the last 8 bytes that a side has sent alone
+  local heads = {} -- the last 8-byte header that each side sent in its own segment
   local is_any = false
 
   do
@@ -29,8 +29,8 @@ function DQLITE.load()
     talks, heads, is_any = {}, {}, false
   end
 
-  -- Reading: each function gives the place behind what begins at `at`, or nil if that is not all there. Bodies are
-  -- padded to multiples of 8 bytes. What is to be shown goes into `found`.
+  -- Decoding. Each function returns the offset after the item at `at`, or nil if it is truncated, and adds the values
+  -- to show to `found`. Bodies are padded to multiples of 8 bytes.
 
   local function padded(at)
     return floor((at + 7) / 8) * 8
@@ -164,7 +164,7 @@ function DQLITE.load()
     return at
   end
 
-  -- What a body holds: the fields of the first form that takes it to its last byte; nil if none does.
+  -- Decodes a body with the first form that consumes it exactly; nil if none does.
   local function decoded(message, schema, s)
     for _, form in ipairs(message and message.forms or {}) do
       local found = {}
@@ -179,14 +179,14 @@ function DQLITE.load()
     return tostring(pinfo.src) .. " " .. pinfo.src_port
   end
 
-  -- Know that the sender of this packet is a client.
+  -- Marks the sender of this packet as a client.
   function DQLITE.begin(pinfo, stream)
     local talk = { client = sender(pinfo) }
     talks[stream or ""], is_any = talk, true
     return talk
   end
 
-  -- The connection of a client that a packet belongs to, unless it is its first.
+  -- The client connection of a packet, unless this is its first packet.
   function DQLITE.talk_of(pinfo, stream)
     if not is_any then return nil end
     local frame = frame_of(pinfo)
@@ -200,8 +200,8 @@ function DQLITE.load()
     return HEAD + words * 8, kind, schema
   end
 
-  -- Whether a connection that began before the capture is that of a client: a statement fills the segment, or the one
-  -- behind its head, which Go sends alone.
+  -- Whether a connection that predates the capture is a client's: a statement fills the segment. Go sends the header
+  -- separately, so the statement may be in the next segment.
   function DQLITE.is_evident(tvb, pinfo, stream)
     if is_any and talks[stream or ""] then return true end
     local length = tvb:len()
@@ -221,10 +221,10 @@ function DQLITE.load()
     local found = decoded(DQLITE.requests[kind], schema, tvb:raw(start, length - start))
     if not found or not find(found["dqlite.sql"], "^[%w%s(/;-]+") then return false end
     DQLITE.begin(pinfo, stream)
-    return start == HEAD -- else the next packet is the first that begins with a message
+    return start == HEAD -- otherwise the next packet is the first to start with a message
   end
 
-  -- Showing
+  -- Display
 
   -- Remember a message, and link a response with the last request.
   local function meet(talk, pinfo, key, is_request, is_last)
@@ -252,7 +252,7 @@ function DQLITE.load()
     end
   end
 
-  -- One message; gives the words for it.
+  -- Adds one message to the tree, and returns its summary.
   local function show(talk, tvb, pinfo, tree, at, size, is_request)
     local s = tvb:raw(at, HEAD)
     local kind, schema = byte(s, 5, 6)
@@ -285,7 +285,7 @@ function DQLITE.load()
     return words
   end
 
-  -- Show the messages from a place on; where more is wanted, gives the place from which on it is, and how much.
+  -- Adds the messages from `at` on. If more bytes are needed, returns their offset and number.
   function DQLITE.show(talk, tvb, pinfo, tree, at)
     local length, words = tvb:len(), {}
     local is_request = sender(pinfo) == talk.client
@@ -295,7 +295,7 @@ function DQLITE.load()
       if length - at < HEAD then
         wanted = HEAD - (length - at)
       elseif not size then
-        break -- something before it is missing
+        break -- an earlier segment is missing
       elseif at + size > length then
         wanted = at + size - length
       else

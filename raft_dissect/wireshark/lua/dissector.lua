@@ -1,4 +1,4 @@
--- What Wireshark calls: it gives the bytes of a segment, or of several that it has put together.
+-- The entry points. Wireshark passes the bytes of one segment, or of several reassembled ones.
 
 local field_seq, field_len, field_flags = Field.new("tcp.seq_raw"), Field.new("tcp.len"), Field.new("tcp.flags.syn")
 local field_relative, field_stream = Field.new("tcp.seq"), Field.new("tcp.stream")
@@ -7,7 +7,7 @@ local field_payload = Field.new("tcp.payload")
 local field_tls = Field.new("tls.record.content_type")
 
 local directions = {} -- by connection and sender
-local others = {} -- connections that did not begin as Raft does, by tcp.stream
+local others = {} -- connections that did not start like Raft, by tcp.stream
 local ports = { tcp = "", tls = "" }
 
 function craft.init()
@@ -22,7 +22,7 @@ local function last_value(field)
   return info and info.value
 end
 
--- What TCP says of the segment that this frame brings; without a position where there is no tree, or inside TLS.
+-- The TCP fields of this frame's segment. It has no position without a tree, or inside TLS.
 local function transport()
   local seq = not field_tls() and last_value(field_seq)
   local stream = last_value(field_stream)
@@ -50,20 +50,20 @@ local function direction_of(pinfo, segment)
   return direction
 end
 
--- The position of the first byte of a stream; nil if its SYN was not captured, or Wireshark does not say where it was.
+-- The position of a stream's first byte; nil if its SYN was not captured or Wireshark does not expose it.
 local function origin(segment)
   local complete = segment.completeness
   if not complete or complete % 4 == 0 or segment.relative == segment.seq then return nil end
   return (segment.seq - segment.relative + 1) % WORD
 end
 
--- Where bytes that were put together stand, if they are the first of their direction.
+-- The position of reassembled bytes that are the first of their direction.
 local function first_position(segment, size)
   if not segment.seq then return 0 end
   return origin(segment) or (segment.seq + segment.length - size) % WORD
 end
 
--- What stands behind the bytes that Wireshark has put together, in the last segment that it took for them.
+-- Reads the rest of the last segment, after the reassembled bytes.
 local function see_behind(look, segment, stop)
   local behind = distance(segment.seq + segment.length, stop)
   look.old = max(distance(segment.seq, look.position), 0)
@@ -71,7 +71,7 @@ local function see_behind(look, segment, stop)
   if payload then look.behind = payload.range:raw(payload.len - behind, min(behind, PREAMBLE_LENGTH)) end
 end
 
--- Whether a direction begins with these bytes; where TCP's numbers are not known they must say it themselves.
+-- Whether these bytes start a direction. Without sequence numbers, their content decides.
 local function is_first(segment, look)
   if segment.seq then return origin(segment) == look.position end
   local s = look.bytes(0, LARGEST_HTTP_HEAD)
@@ -100,7 +100,7 @@ local function new_look(tvb, pinfo, direction, segment)
   return look
 end
 
--- Look at bytes that were not seen before.
+-- Parses bytes on the first pass.
 local function look_at(tvb, pinfo)
   local segment = transport()
   local direction = direction_of(pinfo, segment)
@@ -117,7 +117,7 @@ local function look_at(tvb, pinfo)
   return look
 end
 
--- How often the same bytes were given while this frame is dissected: TLS can give several records of one length.
+-- Counts the calls with this offset and length in one frame, because TLS can pass several records of equal length.
 local function times_given(pinfo, offset, length)
   local key = "craft " .. offset .. " " .. length
   local times = tonumber(pinfo.private[key] or "0") + 1
@@ -125,7 +125,7 @@ local function times_given(pinfo, offset, length)
   return times
 end
 
--- What was found in these bytes when they were seen first. Later Wireshark may leave out those that wait for others.
+-- The result of the first pass for these bytes. Later passes may omit bytes that awaited reassembly.
 local function recall(tvb, pinfo)
   local offset, length = tvb:offset(), tvb:reported_len()
   local times = times_given(pinfo, offset, length)
@@ -147,7 +147,7 @@ local function show(tvb, pinfo, tree, look)
   write_columns(pinfo, "C-Raft", words)
 end
 
--- Show what is in bytes; gives the place from which on more is wanted, and how much. Nothing if it is none of ours.
+-- Dissects a buffer. Returns the offset and number of further bytes needed, or nothing if it is not C-Raft.
 local function dissect_raft(tvb, pinfo, tree)
   local look = recall(tvb, pinfo)
   if pinfo.visited and not look then return nil end
@@ -175,7 +175,7 @@ local function dissect(tvb, pinfo, tree)
   end
   if not at then return 0 end
   if wanted and at < tvb:len() then
-    pinfo.desegment_offset = floor(at) -- an integer, which Lua 5.4 tells from other numbers
+    pinfo.desegment_offset = floor(at) -- Lua 5.4 requires an integer here
     pinfo.desegment_len = floor(wanted)
   end
   return tvb:len()
@@ -185,8 +185,8 @@ function craft.dissector(tvb, pinfo, tree)
   return dissect(tvb, pinfo, tree)
 end
 
--- Whether bytes that nobody claims are C-Raft: the start of a stream that is a handshake, or a message that is
--- consistent in every byte and fills the segment or is followed by another, unless the start was none.
+-- The heuristic. It accepts a handshake at the start of a stream. Unless the start was something else, it also accepts
+-- a fully consistent message that fills the segment or is followed by another.
 local function is_evident(tvb, pinfo)
   local segment = transport()
   local length = tvb:len()
@@ -215,7 +215,7 @@ local function dissect_unclaimed(tvb, pinfo, tree)
   return dissect(tvb, pinfo, tree) > 0
 end
 
--- The same inside TLS, which asks anew for each record.
+-- The heuristic inside TLS, which Wireshark calls for each record.
 local function dissect_unclaimed_in_tls(tvb, pinfo, tree)
   if not craft.prefs.heuristic then return false end
   local direction = direction_of(pinfo, transport())

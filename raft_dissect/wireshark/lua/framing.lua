@@ -1,27 +1,27 @@
--- From the bytes that Wireshark hands over to handshakes and messages. Wireshark puts segments together when it is asked
--- to; where a hole, a short snaplen or the begin of the capture has broken the chain of messages, the next message that
--- is consistent in itself is looked for, and believed when what follows it fits too.
+-- Splits a TCP stream into handshakes and messages. Wireshark reassembles segments on request. If a gap, a short
+-- snaplen or the start of the capture breaks the framing, this searches for the next self-consistent message, and
+-- accepts it if the bytes after it fit too.
 
 local ONE_MORE = DESEGMENT_ONE_MORE_SEGMENT
-local LARGEST_SOUGHT_HEADER = 4 * 1024 * 1024 -- bytes; where framing was lost no longer one is believed
-local FIRST_LOOK = 1024 -- bytes of the header behind a message that are judged
-local LARGEST_OPENING = 8192 -- bytes at the start of a stream begun midway in which a handshake must end
-local ENDLESS = 1073741824 -- bytes; the end of such a payload is not waited for, nor counted
+local LARGEST_SOUGHT_HEADER = 4 * 1024 * 1024 -- bytes; longer headers are not accepted while resynchronizing
+local FIRST_LOOK = 1024 -- bytes of the following header that are checked
+local LARGEST_OPENING = 8192 -- a stream without a SYN must complete its handshake within these bytes
+local ENDLESS = 1073741824 -- bytes; a longer payload is neither awaited nor counted
 
-local STEPS = {} -- by what a direction is doing: from one place in the bytes to the next
+local STEPS = {} -- by the state of a direction: the function that consumes its next bytes
 
--- What is known of one direction of a connection.
+-- The state of one direction of a connection.
 local function new_direction()
   return {
     state = "midway",
     is_raft = false,
-    next = nil, -- position of the next byte that was not understood yet
-    stop = nil, -- position behind what is waited for, if that is known
-    skipped = 0, -- bytes passed over since framing was lost
-    quiet = true, -- whether framing was lost only because packets are cut
-    hint = nil, -- position behind the last segment that began like a message and was cut
+    next = nil, -- position of the first unparsed byte
+    stop = nil, -- end of the awaited bytes, if known
+    skipped = 0, -- bytes skipped since framing was lost
+    quiet = true, -- whether framing was lost only because of the snaplen
+    hint = nil, -- end of the last truncated segment that started like a message
     hint_term = nil,
-    large = nil, -- the message whose payload passes
+    large = nil, -- the oversized message whose payload is being skipped
   }
 end
 
@@ -30,8 +30,8 @@ local function add(look, unit)
   return unit
 end
 
--- Ask Wireshark for more bytes behind those from `at` on: up to `size` in all if that is known, else the next segment.
--- (Not for a few bytes at first and then for more: where both are in one segment, the next pass would not show them.)
+-- Asks Wireshark to reassemble from `at`: `size` bytes in total if known, or else one more segment. Do not request a
+-- few bytes first and more later: if both are in one segment, the second pass would not show them.
 local function wait(direction, look, at, size)
   look.wanted_at, look.wanted = at, size and size - (look.length - at) or ONE_MORE
   direction.next = look.position + at
@@ -54,7 +54,7 @@ local function malformed(direction, look, at, size, detail, handshake)
   add(look, { what = "malformed", at = at, size = size, detail = detail, handshake = handshake })
 end
 
--- Take the message at `at`, of whose header `h` is there; returns the place behind it, which may be behind all bytes.
+-- Records the message at `at` with the captured header `h`. Returns its end, which may be beyond the buffer.
 local function take(direction, look, at, kind, version, header_length, h, payload)
   local message = { kind = kind, version = version, header_length = header_length, payload = payload }
   local size = PREAMBLE_LENGTH + header_length + (payload or 0)
@@ -76,7 +76,7 @@ local function take(direction, look, at, kind, version, header_length, h, payloa
   return at + size
 end
 
--- The message at `at`, whose end will not come or is too far away.
+-- Records a message that is truncated, or too large to wait for.
 local function take_cut(direction, look, at)
   local kind, version, header_length = preamble_at(look.bytes(at, PREAMBLE_LENGTH), 0)
   local h = look.bytes(at + PREAMBLE_LENGTH, header_length)
@@ -94,7 +94,7 @@ local function take_cut(direction, look, at)
   return take(direction, look, at, kind, version, header_length, h, payload)
 end
 
--- Messages, one after the other
+-- Framed messages
 
 function STEPS.messages(direction, look, at)
   local there = look.length - at
@@ -135,7 +135,7 @@ function STEPS.endless(direction, look)
   return look.length
 end
 
--- What the first bytes say
+-- The start of a stream
 
 local function introduce(direction, look, at, handshake)
   direction.is_raft, direction.state = true, "messages"
@@ -150,7 +150,7 @@ local function ignore(direction, look)
   return look.length
 end
 
--- Whether a message that is consistent stands at this place of a string; nil to wait for its header.
+-- Whether a consistent message starts at this offset; nil if its header is incomplete.
 local function message_stands(s, at)
   if #s - at < PREAMBLE_LENGTH then
     if can_begin(s, at) then return nil end
@@ -164,14 +164,14 @@ local function message_stands(s, at)
   return is_consistent(kind, version, header_length, zero, h)
 end
 
--- Whether a stream that begins with these bytes is certainly no Raft.
+-- Whether a stream that starts with these bytes is certainly not Raft.
 local function is_other(s, kind)
   if kind ~= "unknown" then return kind == "client" or kind == "tls" end
   local detail, _, length = broken_handshake(s)
   return not detail or (detail ~= "more" and message_stands(s, length) == false)
 end
 
--- Take a handshake that no server takes, if a message follows it: else this is not Raft.
+-- Records a malformed handshake if a message follows it. Otherwise the stream is not Raft.
 local function open_broken(direction, look, at, s)
   local detail, kind, length = broken_handshake(sub(s, 1, LARGEST_OPENING))
   if detail and detail ~= "more" then
@@ -211,12 +211,12 @@ function STEPS.opening(direction, look, at)
     add(look, { what = "http", at = at, size = length })
     if kind == "http" then return at + length end
   elseif kind == "http" then
-    return look.length -- with its body; another request may ask for the upgrade
+    return look.length -- including its body; a later request may ask for the upgrade
   end
   return ignore(direction, look)
 end
 
--- The stream's start was not seen: nothing but a handshake or a message can say what it is.
+-- The start of the stream was not captured, so only a handshake or a message can identify it.
 function STEPS.midway(direction, look, at)
   local s = look.bytes(at, min(look.length - at, LARGEST_OPENING))
   local is_message = false
@@ -238,13 +238,13 @@ function STEPS.other(_, look)
   return look.length
 end
 
--- Finding framing again
+-- Resynchronization
 
--- Whether what stands at this place of a string agrees that a message ended there; nil to wait.
+-- Whether the bytes at `stop` confirm that a message ended there; nil if more are needed.
 local function message_follows(direction, look, s, start, stop, kind)
   local final = not look.can_wait
   if SMALLEST[kind] then
-    -- A message of a few words could be any array of numbers, unless it is all of a segment.
+    -- A short message could be any array of numbers, unless it fills its segment.
     if stop == #s and start == 0 and look.is_segment then return true end
     if #s - stop < PREAMBLE_LENGTH then
       if not can_begin(s, stop) then return false end
@@ -268,8 +268,8 @@ local function message_follows(direction, look, s, start, stop, kind)
   return nil
 end
 
--- Whether the header at the start of a cut segment, of which no more will come, is one: in a stream that has not shown
--- to be Raft there must have been another, in the segment just before or with the same term.
+-- Whether to accept the header at the start of a truncated segment. Unless the stream is known to be Raft, that
+-- requires an earlier header in the previous segment or with the same term.
 local function is_cut_header_believed(direction, look, start, h)
   if look.cut == 0 or start > 0 or not look.is_segment then return false end
   local term = #h >= 8 and sub(h, 1, 8) or nil
@@ -278,7 +278,7 @@ local function is_cut_header_believed(direction, look, start, h)
   return believed
 end
 
--- Whether a message begins at this place of a string; nil to wait, with its size if that is known.
+-- Whether a message starts at this offset; nil if more bytes are needed, with their number if known.
 local function judge(direction, look, s, start)
   local kind, version, header_length, zero = preamble_at(s, start)
   if header_length > LARGEST_SOUGHT_HEADER then return false end
@@ -297,7 +297,7 @@ local function judge(direction, look, s, start)
   return message_follows(direction, look, s, start, start + size, kind)
 end
 
--- The first place among the last bytes of a string where a preamble may begin.
+-- The first offset in the tail of a string at which a preamble may start.
 local function possible_begin(s, from)
   for at = max(from, #s - PREAMBLE_LENGTH + 1), #s - 1 do
     local message = MESSAGES[byte(s, at + 1)]
@@ -327,7 +327,7 @@ function STEPS.lost(direction, look, at, from)
   return look.length
 end
 
--- Pass over bytes at the start that belong to what was begun before, or that were there before.
+-- Skips leading bytes that continue an earlier message, or are retransmitted.
 local function skip(direction, look, ahead)
   local size = min(ahead, look.length)
   if not direction.is_raft then return size end
@@ -336,7 +336,7 @@ local function skip(direction, look, ahead)
   return size
 end
 
--- Where in the bytes the first that is new stands; what the capture lacks before them is told.
+-- The offset of the first new byte. Reports a gap before it.
 local function first_new(direction, look)
   local ahead = direction.next and distance(direction.next, look.position) or 0
   if ahead > 0 then return skip(direction, look, ahead) end
@@ -352,7 +352,7 @@ local function first_new(direction, look)
   return 0
 end
 
--- Take what is in the bytes from the first that is new on.
+-- Parses the buffer from its first new byte.
 local function read_all(direction, look)
   local at, from = first_new(direction, look), nil
   local total = look.length + look.cut
@@ -369,8 +369,8 @@ local function read_all(direction, look)
   direction.next = (look.position + at) % WORD
 end
 
--- Wireshark gives all of what it has put together once more when what is wanted begins before the last segment of it:
--- then nothing of it is taken yet.
+-- If the requested bytes start before the last reassembled segment, Wireshark passes the whole buffer again. This
+-- undoes what was parsed from it.
 local function take_back(direction, look, before)
   for name in pairs(direction) do
     if before[name] == nil then direction[name] = nil end
@@ -388,7 +388,7 @@ local function copy(values)
   return copied
 end
 
--- Go through bytes, and leave in `look` what is in them and what is wanted behind them.
+-- Parses a buffer, and stores in `look` what it contains and how many more bytes are needed.
 local function go_through(direction, look)
   local before = look.old and copy(direction)
   read_all(direction, look)

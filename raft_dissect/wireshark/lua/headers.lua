@@ -1,10 +1,10 @@
--- The messages: preambles, which form of the wire table a header has, how long a payload is, what can be believed.
+-- Decodes message headers: the preamble, the matching form of the wire table, the payload length and plausibility.
 
 local ZEROS = "\0\0\0\0\0"
 local APPEND_HEAD = MESSAGES[APPEND_ENTRIES].forms[1].head_size
 local SNAPSHOT_HEAD = MESSAGES[INSTALL_SNAPSHOT].forms[1].head_size
-local ENTRY_TYPE, ENTRY_SIZE, ENTRY_UNUSED -- where in an entry header
-local AT = {} -- where the fields before the part of variable size stand, by message type and name
+local ENTRY_TYPE, ENTRY_SIZE, ENTRY_UNUSED -- offsets in an entry header
+local AT = {} -- offsets of the fields before the variable-size part, by message type and name
 local FIXED = {} -- forms of fixed size by type, version and length of the header
 local SMALLEST = {} -- length of the shortest header by type, of messages of fixed size
 local VERSIONS = {} -- version bytes that releases write, by message type
@@ -43,7 +43,7 @@ local function preamble_at(s, at)
   return kind, version, u64(s, at + 8), first == 0 and is_zero(s, at + 3, 5)
 end
 
--- Whether a message can begin like this where one must: lenient, as real receivers are.
+-- Whether a preamble is valid at a known message boundary. This is as lenient as real receivers.
 local function is_acceptable(kind, header_length)
   if kind == APPEND_ENTRIES or kind == INSTALL_SNAPSHOT then
     return 0 < header_length and header_length <= MAX_HEADER_LENGTH
@@ -60,7 +60,7 @@ local function is_plausible(kind, version, header_length)
   return FIXED[kind][version] ~= nil and FIXED[kind][version][header_length] ~= nil
 end
 
--- Whether a preamble can begin with the last bytes of `s`, from a place on; there are fewer than 16.
+-- Whether the fewer than 16 bytes from `at` to the end of `s` can start a preamble.
 local function can_begin(s, at)
   if at >= #s then return true end
   if not MESSAGES[byte(s, at + 1)] then return false end
@@ -71,7 +71,7 @@ local function can_begin(s, at)
   return is_zero(s, at + 12, #s - at - 12)
 end
 
--- Bytes of the payload; nil and what is wrong when the whole header `h` contradicts itself.
+-- The payload length, or nil and an error if the complete header `h` is inconsistent.
 local function payload_length(kind, h)
   if kind == APPEND_ENTRIES then
     if #h < APPEND_HEAD then return nil, "a header of " .. #h .. " bytes is too short for AppendEntries" end
@@ -97,7 +97,7 @@ local function payload_length(kind, h)
   return 0
 end
 
--- For a length that no release writes: the longest form that is there, of this version if there is one.
+-- For an unexpected header length: the longest form that fits, preferably of this version.
 local function longest_form(forms, version, header_length)
   local found, same
   for _, form in ipairs(forms) do
@@ -110,7 +110,7 @@ local function longest_form(forms, version, header_length)
   return found
 end
 
--- The form whose tail has the size that is left behind the part of variable size, else the newest.
+-- The form whose tail matches the bytes after the variable-size part, or else the newest.
 local function variable_form(forms, h)
   if #forms > 1 and #h >= forms[1].head_size then
     local left = #h - forms[1].head_size - u64(h, forms[1].head_size - 8)
@@ -135,7 +135,7 @@ local function form_of(kind, version, header_length, h)
   return of_version and of_version[header_length] or longest_form(forms, version, header_length)
 end
 
--- Labels of the layouts that can have written a message; `h` is what is there of its header.
+-- The labels of the layouts that match a message. `h` is the captured part of its header.
 local function layouts_of(kind, version, header_length, h)
   local forms = MESSAGES[kind].forms
   if #forms == 0 then return "" end
@@ -151,7 +151,7 @@ local function layouts_of(kind, version, header_length, h)
   return table.concat(labels, " ")
 end
 
--- The servers of the configuration in a string: where each stands; nil and what is wrong if it does not decode.
+-- The offsets of the servers in an encoded configuration, or nil and an error.
 local function configuration_in(s)
   if #s < 9 then return nil, "a configuration of " .. #s .. " bytes is shorter than its first two fields" end
   if byte(s, 1) ~= CONFIGURATION_FORMAT then return nil, "configuration format " .. byte(s, 1) .. ", not 1" end
@@ -193,7 +193,7 @@ local function are_flags_known(form, h)
   return true
 end
 
--- Whether a message is what some release writes, in every byte with a meaning; `h` may be the beginning of its header.
+-- Whether every meaningful byte matches what some release writes. `h` may be a truncated header.
 local function is_consistent(kind, version, header_length, zero, h)
   if not (zero and is_plausible(kind, version, header_length)) then return false end
   local whole = #h >= header_length
@@ -216,7 +216,7 @@ local function is_consistent(kind, version, header_length, zero, h)
   return are_flags_known(FIXED[kind][version][header_length], h)
 end
 
--- Where from a place on bytes stand that have the shape of a preamble that some release writes.
+-- The offset of the next plausible preamble at or after `from`.
 local function find_preamble(s, from)
   local function has_shape(at)
     local kind, first, version = byte(s, at + 1, at + 3)
@@ -225,7 +225,7 @@ local function find_preamble(s, from)
   end
   local start = find(s, ZEROS, from + 2, true)
   while start do
-    -- Zeros begin here: with version 0 right behind the type, with version 2 behind the version.
+    -- The zeros start after the type if the version is 0, and after the version otherwise.
     if start >= 4 and has_shape(start - 4) then return start - 4 end
     if start >= 2 and has_shape(start - 2) then return start - 2 end
     local behind = find(s, "[^\0]", start)

@@ -1,7 +1,7 @@
--- What the first bytes of a stream say about it: the two handshakes, dqlite's client protocol, HTTP, TLS.
+-- Classifies a stream by its first bytes: the two handshakes, dqlite's client protocol, HTTP or TLS.
 
 local LARGEST_ADDRESS = 4096 -- bytes; the longest that resolves has 1057
-local LARGEST_HTTP_HEAD = 65536 -- bytes in which its end is looked for
+local LARGEST_HTTP_HEAD = 65536 -- bytes that are searched for its end
 local HTTP_METHODS = { "GET ", "POST ", "PUT ", "HEAD ", "OPTIONS ", "CONNECT ", "DELETE ", "PATCH " }
 local UPGRADED = "\nUpgrade: dqlite\r"
 
@@ -30,7 +30,7 @@ local function http_head(kind, s)
   return #s < LARGEST_HTTP_HEAD and "more" or "unknown"
 end
 
--- A handshake as far as its length is known; its address must be a text that fills the announced length.
+-- Parses a handshake of known length. Its address must be text that fills the announced length.
 local function with_address(s, kind, length, start, missing)
   local room = length - start
   if room < 8 or room > LARGEST_ADDRESS or room % 8 ~= 0 then return "unknown" end
@@ -48,7 +48,7 @@ local function with_address(s, kind, length, start, missing)
   return "handshake", { kind = kind, id = sub(s, id + 1, id + 8), address = address, length = length }, length
 end
 
--- The type of the first request, if it can be one of a client.
+-- The type of the first request, if it is valid for a client.
 local function first_request(s)
   local words, request, schema = u32(s, 8), byte(s, 13, 14)
   local is_client = DQLITE.names[request] and request ~= DQLITE_CONNECT
@@ -72,14 +72,14 @@ local function recognise_protocol(s, missing)
   return "unknown"
 end
 
--- Whether this can only be a client. The id that it calls itself stands where a server has the length of its address,
--- but what stands where a server has its id is beyond 32 bits, unless the request is LEADER.
+-- Whether this must be a client. A client's id is at the offset of a server's address length, but its value at the
+-- offset of a server's id exceeds 32 bits, unless the request is LEADER.
 local function is_certain_client(s)
   return #s >= RAFT_HEAD and is_protocol(s) and (first_request(s) or 0) > 0
 end
 
--- What a stream is by its first bytes: "handshake", "client", "http", "upgrade", "tls", "unknown", or "more" when more
--- bytes are needed; with the handshake, and the bytes before what follows. `missing` bytes are cut off behind them.
+-- Returns "handshake", "client", "http", "upgrade", "tls", "unknown", or "more" if more bytes are needed, followed by
+-- the handshake and the number of bytes consumed. `missing` counts the bytes that the snaplen cut off.
 local function recognise(s, missing)
   if #s < 8 then return recognise_short(s) end
   if is_protocol(s) then return recognise_protocol(s, missing) end
@@ -99,8 +99,8 @@ local function wrong_address(s)
   return "an address of " .. nul - 1 .. " characters in " .. #s .. " bytes, or one that is not text"
 end
 
--- What is wrong with a handshake that is not recognised, and its kind and length; nil if it is none at all, "more" when
--- more bytes are needed. Many numbers have its shape, so it is one only if a message stands behind it.
+-- Returns the error, kind and length of a malformed handshake, nil if it is not a handshake, or "more". Arbitrary data
+-- often has this shape, so it counts only if a message follows.
 local function broken_handshake(s)
   if not is_protocol(s) and not is_zero(s, 1, 7) then return nil end
   if #s < RAFT_HEAD then return "more" end

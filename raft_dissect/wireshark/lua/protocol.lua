@@ -1,6 +1,6 @@
--- What Wireshark is told of the protocol: its fields, expert infos and preferences.
+-- Registers the protocol with Wireshark: its fields, expert infos and preferences.
 
--- It may be installed, and be named on the command line as well. Scripts share this table, but not their globals.
+-- The script may be loaded twice, as a plugin and with -X. Scripts share this table, but not their globals.
 local loaded = package.loaded
 if loaded.craft then
   if loaded.craft ~= VERSION then error("release " .. loaded.craft .. " is already loaded; replace it with this one") end

@@ -1,4 +1,4 @@
--- Wireshark's menu Statistics: messages by type, and between whom.
+-- The entry in Wireshark's Statistics menu: messages by type, and by sender and receiver.
 
 local field_type = Field.new("craft.type")
 

@@ -1,12 +1,12 @@
--- The tree of a packet: every field of what was found in it.
+-- Builds the packet details tree.
 
-local MOST_ITEMS = 100000 -- of one packet; Wireshark gives a packet up at a million
-local SHOW = {} -- by what was found
-local WIDE = {} -- fields of 64 bits in Wireshark, which some layouts write with fewer
+local MOST_ITEMS = 100000 -- per packet; Wireshark aborts at a million
+local SHOW = {} -- by kind of unit
+local WIDE = {} -- 64-bit fields, which some layouts write with fewer bytes
 
 for _, each in ipairs(DECLARED.fields) do WIDE[each.name] = each.type == "uint64" end
 
--- The bytes of a packet, and how many items there are still to be.
+-- The buffer of a packet, and its remaining budget of tree items.
 local function new_page(tvb, tree)
   return { tvb = tvb, tree = tree, left = MOST_ITEMS, length = tvb:len() }
 end
@@ -15,7 +15,7 @@ local function range(page, at, size)
   return page.tvb:range(at, size)
 end
 
--- Add one field of the wire table, whose bytes `s` stand at `at`; false if they are not all there.
+-- Adds a field of the wire table at `at`. Returns false if it is truncated.
 local function add_field(page, item, field, at)
   if at + field.size > page.length or page.left <= 0 then return false end
   page.left = page.left - 1
@@ -46,7 +46,7 @@ local function add_field(page, item, field, at)
   return item:add_le(F[name], place)
 end
 
--- Add fields that follow one another, as far as they are there, up to `stop`; returns the place behind the last one.
+-- Adds consecutive captured fields up to `stop`, and returns the offset after the last.
 local function add_fields(page, item, fields, at, stop, mark)
   for _, field in ipairs(fields) do
     if at + field.size > stop then return at, true end
@@ -108,7 +108,7 @@ local function add_configuration(page, item, at, size)
   end
 end
 
--- One entry, its header at `at` and its data at `data`; `h` and `in_h` are its header in a string.
+-- Adds an entry with its header at `at` and its data at `data`. `in_h` is the header's offset in the string `h`.
 local function add_entry(page, item, at, data, h, in_h, index, is_last)
   local kind, size = byte(h, in_h + ENTRY_TYPE + 1), u32(h, in_h + ENTRY_SIZE)
   local shown = item:add(F["craft.entry"], range(page, at, ENTRY_LENGTH))
@@ -143,7 +143,7 @@ end
 
 -- Messages
 
--- The length of a payload, exactly: that of a snapshot may be any number of 64 bits.
+-- The exact payload length. A snapshot's may be any 64-bit value.
 local function payload_value(message, h)
   if message.kind ~= INSTALL_SNAPSHOT then
     return UInt64.new(message.payload % WORD, floor(message.payload / WORD))
@@ -191,7 +191,7 @@ local function add_remarks(item, message, h, form)
   if granted and #h >= granted + 8 and is_zero(h, granted, 8) then item:add_proto_expert_info(E.not_granted) end
 end
 
--- The part of variable size and what follows it, up to `stop`; returns the place behind it.
+-- Adds the variable-size part and the fields after it, up to `stop`. Returns the offset after them.
 local function add_variable(page, item, form, at, stop, h, payload)
   if form.variable == "entries" then
     local behind, is_cut = add_entries(page, item, at, stop, h, payload)

@@ -1,4 +1,4 @@
--- What a message says in a few words, for the packet list and its line in the tree.
+-- One-line summaries of messages, for the packet list and the tree.
 
 local WORDS = {}
 
@@ -22,7 +22,7 @@ local function flags_of(form, h)
   return words
 end
 
--- Numbers of entries, and their types if they are not all commands.
+-- The number of entries, and their types unless all are commands.
 local function entries_of(h)
   local n = u64(h, APPEND_HEAD - 8)
   if n == 0 then return " heartbeat" end
@@ -86,7 +86,7 @@ local function words_of(message, h, form)
   return message.partial and words .. " [partial]" or words
 end
 
--- Write the packet list's line. A packet can be given in several parts: then each goes on with the line.
+-- Sets the columns of the packet list. If a packet is dissected in several calls, each appends to them.
 local function write_columns(pinfo, protocol, words)
   pinfo.cols.protocol = protocol
   if #words == 0 then return end

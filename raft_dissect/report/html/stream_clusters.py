@@ -1,4 +1,4 @@
-"""Which of several clusters a stream belongs to."""
+"""Assigns streams to clusters."""
 
 from __future__ import annotations
 
@@ -11,11 +11,11 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place, Stream
 
 
-class Belonging:
-    """Knows clusters by where their servers listen: a stream belongs to the cluster of the server that it goes to.
+class StreamClusters:
+    """Assigns a stream to the cluster of the server that listens at its destination.
 
-    The facts name servers by ids and by what they advertise, which clusters may have in common. So a place where
-    somebody listens is known by the first message from one server to another, which is a fact with its frame.
+    Several clusters may use the same ids and advertised addresses. A listening endpoint is therefore identified through
+    the frame of the first message between two servers, which `ClusterFacts.traffic` records.
     """
 
     def __init__(self, clusters: Sequence[ClusterFacts], first: Mapping[Stream, Place]) -> None:
@@ -32,7 +32,7 @@ class Belonging:
                     self._addresses.setdefault(address, number)
 
     def cluster(self, stream: Stream) -> int | None:
-        """The index of its cluster; None when no server of any is known to listen there."""
+        """Return the index of a stream's cluster, or None if no known server listens at its destination."""
         if self._only:
             return 0
         end = stream.destination

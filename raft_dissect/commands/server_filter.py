@@ -1,4 +1,4 @@
-"""The servers that --server names, where whole facts are chosen and not messages."""
+"""The filter `--server` for facts, findings and events. `values/selection.py` has the one for messages."""
 
 from __future__ import annotations
 
@@ -17,58 +17,58 @@ if TYPE_CHECKING:
     from raft_dissect.report import Report
 
 _CONTEXT = ("leaders", "leaderless", "leader_unknown", "configurations")
-"""Facts that say how the cluster was, whoever is looked at."""
+"""Cluster-wide facts, which are kept whichever servers are selected."""
 
 
-class Meant:
-    """Knows a server by all that it is called."""
+class ServerFilter:
+    """Matches the servers of `--server` by id, host, address or name."""
 
     def __init__(self, options: argparse.Namespace) -> None:
-        called = {name: server for server, name in options.name}
-        self._wanted = [called.get(name, name) for name in options.server]
+        by_name = {name: server for server, name in options.name}
+        self._wanted = [by_name.get(name, name) for name in options.server]
         self._names: dict[ServerName, set[str]] = {}
 
     def __bool__(self) -> bool:
-        """Whether any were named."""
+        """Whether `--server` was given."""
         return bool(self._wanted)
 
     def learn(self, name: ServerName, addresses: Iterable[str]) -> None:
-        """Know where a server is."""
+        """Record the addresses of a server."""
         hosts = (part for address in addresses for part in (address, split(address)[0]))
         self._names.setdefault(name, {spelled(str(name))}).update(map(spelled, hosts))
 
     def __call__(self, name: ServerName) -> bool:
-        """Whether a server was named."""
+        """Whether a server is selected."""
         names = self._names.get(name) or {spelled(str(name)), spelled(split(str(name))[0])}
-        return any(is_called(one, names) for one in self._wanted)
+        return any(is_called(wanted, names) for wanted in self._wanted)
 
     def unknown(self) -> str | None:
-        """What to say if no server has any of the names."""
+        """Return a message if the filter matches none of the learned servers."""
         if not self._wanted or any(map(self, self._names)):
             return None
-        there = ", ".join(sorted(map(str, self._names), key=lambda name: (len(name), name)))
-        return f"no server matches {' or '.join(self._wanted)}; the capture has servers {there}"
+        known = ", ".join(sorted(map(str, self._names), key=lambda name: (len(name), name)))
+        return f"no server matches {' or '.join(self._wanted)}; the capture has servers {known}"
 
 
-def about(report: Report, meant: Meant) -> Report:
-    """What a report says of some servers, and of the cluster as a whole."""
+def filtered_report(report: Report, selected: ServerFilter) -> Report:
+    """Return the parts of a report that concern the selected servers or the whole cluster."""
     from raft_dissect.diagnosis.causes import flattened  # `events` uses this module, and loads no diagnosis
 
     for facts in report.all_clusters:
         for server in facts.servers:
             hosts = () if server.host is None else (f"{server.host}:",)
-            meant.learn(server.name, (*server.addresses, *hosts))
-    findings = flattened([one for one in report.root_causes if is_about(one, meant)])
+            selected.learn(server.name, (*server.addresses, *hosts))
+    findings = flattened([finding for finding in report.root_causes if is_about(finding, selected)])
     return report._replace(
         findings=findings,
-        clusters=tuple(_facts_about(facts, meant) for facts in report.clusters),
-        estimated=tuple(_facts_about(facts, meant) for facts in report.estimated),
+        clusters=tuple(_filtered_facts(facts, selected) for facts in report.clusters),
+        estimated=tuple(_filtered_facts(facts, selected) for facts in report.estimated),
     )
 
 
-def _facts_about(facts: ClusterFacts, meant: Meant) -> ClusterFacts:
+def _filtered_facts(facts: ClusterFacts, selected: ServerFilter) -> ClusterFacts:
     chosen: dict[str, Any] = {
-        name: tuple(one for one in value if is_about(one, meant))
+        name: tuple(fact for fact in value if is_about(fact, selected))
         for name, value in facts._asdict().items()
         if type(value) is tuple and name not in _CONTEXT
     }

@@ -1,4 +1,4 @@
-"""What the words of arguments mean: ports, servers, terms, types, zones."""
+"""Argument types for argparse: ports, servers, terms, message types and time zones."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _HIGHEST_TERM = 2**64 - 1
 
 
 def ports(text: str) -> list[int]:
-    """TCP ports: `9000`, `9000,9001` or `9001-9003`."""
+    """Parse TCP ports: `9000`, `9000,9001` or `9001-9003`."""
     found: list[int] = []
     for part in text.split(","):
         ends = [int(port) if port.strip().isdecimal() else 0 for port in part.split("-")]
@@ -24,7 +24,7 @@ def ports(text: str) -> list[int]:
 
 
 def names(text: str) -> list[str]:
-    """Servers, as ids, hosts, addresses or the names that they are given."""
+    """Parse comma-separated servers: ids, hosts, addresses or names."""
     found = [name.strip() for name in text.split(",")]
     if not all(found):
         raise argparse.ArgumentTypeError(f"empty item in the list of servers: {text}")
@@ -32,7 +32,7 @@ def names(text: str) -> list[str]:
 
 
 def named_servers(text: str) -> list[tuple[str, str]]:
-    """Servers and what they are to be called."""
+    """Parse comma-separated `SERVER=NAME` pairs."""
     found = []
     for part in text.split(","):
         server, _, name = part.partition("=")
@@ -43,7 +43,7 @@ def named_servers(text: str) -> list[tuple[str, str]]:
 
 
 def terms(text: str) -> list[range]:
-    """Terms: `3`, `3-5`, `3-` for all from 3 on, or several of these with commas."""
+    """Parse comma-separated terms: `3`, `3-5`, or `3-` for 3 and later."""
     found = []
     for part in text.split(","):
         first, dash, last = part.partition("-")
@@ -57,7 +57,7 @@ def terms(text: str) -> list[range]:
 
 
 def kinds(text: str) -> list[str]:
-    """Types of messages, and kinds of diagnostics."""
+    """Parse comma-separated message types and diagnostic kinds, ignoring case."""
     found = []
     for name in text.split(","):
         if name.strip().lower() not in KINDS:
@@ -67,7 +67,7 @@ def kinds(text: str) -> list[str]:
 
 
 def count(text: str) -> int:
-    """A number that is not negative."""
+    """Parse a non-negative integer."""
     try:
         count = int(text)
     except ValueError:
@@ -78,14 +78,14 @@ def count(text: str) -> int:
 
 
 def zone(text: str) -> tzinfo:
-    """A time zone by its name, or by how far it is from UTC."""
+    """Parse a time zone name or a UTC offset."""
     if text.upper() in ("UTC", "Z"):
         return timezone.utc
     if found := re.fullmatch(_OFFSET, text.upper()):
         offset = timedelta(hours=int(found[2]), minutes=int(found[3] or 0))
         if offset < timedelta(days=1):
             return timezone(-offset if found[1] == "-" else offset)
-    import zoneinfo  # here because most runs do without it
+    import zoneinfo  # lazy import: startup time
 
     try:
         return zoneinfo.ZoneInfo(text)

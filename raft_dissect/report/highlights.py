@@ -1,4 +1,4 @@
-"""The moments of a capture that are worth a look at each message."""
+"""Picks the moments of a capture that are most worth showing in a message ladder."""
 
 from __future__ import annotations
 
@@ -11,15 +11,15 @@ if TYPE_CHECKING:
     from raft_dissect.results.model import Report
 
 
-def telling_moments(report: Report, number: int) -> Iterator[int]:
-    """Those of a cluster of a report, in nanoseconds since the epoch, the most telling ones first."""
+def highlight_times(report: Report, number: int) -> Iterator[int]:
+    """Yield the notable times of cluster `number`, in nanoseconds since the epoch, most notable first."""
     yield from _changes(report.clusters[number])
-    yield from (one.evidence[0].time_ns for one in report.root_causes if one.evidence and one.cluster == number)
+    yield from (cause.evidence[0].time_ns for cause in report.root_causes if cause.evidence and cause.cluster == number)
 
 
 def _changes(facts: ClusterFacts) -> Iterator[int]:
-    own_accord = ("start", "transfer")
-    yield from (election.place.time_ns for election in facts.elections if election.cause not in own_accord)
+    planned = ("start", "transfer")
+    yield from (election.place.time_ns for election in facts.elections if election.cause not in planned)
     yield from (snapshot.started.time_ns for snapshot in facts.snapshots)
     yield from (transfer.place.time_ns for transfer in facts.transfers)
     yield from (election.place.time_ns for election in facts.elections)

@@ -1,4 +1,4 @@
-"""The messages and diagnostics of a run that were asked for, and printing them a few at a time."""
+"""Filters the messages and diagnostics of a run, and prints lines in blocks."""
 
 from __future__ import annotations
 
@@ -18,20 +18,20 @@ if TYPE_CHECKING:
 
 _MOST_NAMED = 20
 _MAX_BLOCK = 1 << 20
-"""Characters that wait to be printed."""
+"""Maximum number of buffered characters."""
 
 
-class Choice:
+class MessageFilter:
     def __init__(self, selection: Selection, run: Run, records: MessageRecords) -> None:
         self._selection = selection
         self._run = run
         self._records = records
         self._messages = 0
-        self._passed = _Passed()
+        self._rejected = _Rejected()
         self.chosen = 0
 
     def events(self) -> Iterator[Message | Diagnostic]:
-        """Go through the capture once."""
+        """Read the capture, and yield the messages and diagnostics that match."""
         selection, run, identities = self._selection, self._run, self._records.identities
         selective = any(selection)
         for event in self._records.ahead(run.events(), at_once=not run.reads_files):
@@ -41,22 +41,22 @@ class Choice:
                 continue
             if selective and not selection.wants(event, identities, run.begin_ns):
                 if not self.chosen:
-                    self._passed.take(event)
+                    self._rejected.take(event)
                 continue
             self.chosen += 1
             yield event
 
-    def say_nothing_found(self) -> None:
-        """Say why there is nothing to show, if there is not."""
+    def explain_empty_output(self) -> None:
+        """Explain on standard error why nothing matched, if that is so."""
         if self.chosen and self._messages:
             return
         run = self._run
-        there = self._passed.described(self._selection, self._records.identities, run) if self._messages else ""
-        run.say_nothing_found(self._messages, there)
+        available = self._rejected.described(self._selection, self._records.identities, run) if self._messages else ""
+        run.explain_empty_output(self._messages, available)
 
 
-class _Passed:
-    """What there was that nobody had asked for."""
+class _Rejected:
+    """Summarizes the events that the filters rejected, to suggest values that would match."""
 
     def __init__(self) -> None:
         self._streams: dict[Stream, None] = {}
@@ -72,36 +72,36 @@ class _Passed:
             self._terms.add(term)
 
     def described(self, selection: Selection, identities: Identities, run: Run) -> str:
-        """What there is where something else was asked for."""
-        there = []
+        """List the values that occur in the capture, for each filter that is in use."""
+        available = []
         if selection.servers or selection.peers:
-            ends = [(identities.sender(one), one.source) for one in self._streams]
-            ends += [(identities.receiver(one), one.destination) for one in self._streams]
-            names = {one.address or end.host if one.id is None else str(one.id) for one, end in ends}
-            there.append(f"servers {listed(names)}")
+            ends = [(identities.sender(stream), stream.source) for stream in self._streams]
+            ends += [(identities.receiver(stream), stream.destination) for stream in self._streams]
+            names = {server.address or end.host if server.id is None else str(server.id) for server, end in ends}
+            available.append(f"servers {listed(names)}")
         if selection.terms and self._terms:
-            there.append(f"terms {min(self._terms)} to {max(self._terms)}")
+            available.append(f"terms {min(self._terms)} to {max(self._terms)}")
         if selection.kinds:
-            there.append(", ".join(self._kinds))
+            available.append(", ".join(self._kinds))
         if selection.begin or selection.end:
-            there.append(times(run))
-        return "; ".join(there)
+            available.append(times(run))
+        return "; ".join(available)
 
 
 def listed(names: Collection[str]) -> str:
-    """Names in their order, the first ones of many."""
+    """Join names in natural order, and truncate a long list."""
     shown = sorted(names, key=lambda name: (len(name), name))[:_MOST_NAMED]
     more = f" and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
     return ", ".join(shown) + more
 
 
 def times(run: Run) -> str:
-    """When the packets of a run came."""
+    """Describe the time range of the capture."""
     return f"packets from {run.clock.iso(run.begin_ns)} to {run.clock.iso(run.end_ns)}"
 
 
 class Printer:
-    """Prints lines, so many at a time; the last ones when the `with` statement is left, in whatever way."""
+    """A context manager that prints `block` lines at a time, and the rest on exit, even after an exception."""
 
     def __init__(self, block: int) -> None:
         self._block = block
@@ -126,4 +126,4 @@ class Printer:
             lines.append("")
             sys.stdout.write("\n".join(lines))
             if self._block == 1:
-                sys.stdout.flush()  # somebody waits for it
+                sys.stdout.flush()  # the reader waits for each line
