@@ -24,7 +24,7 @@ RECORD_AROUND = _RECORD_HEADER
 BLOCK_AROUND = _BLOCK_HEADER + _BLOCK_TRAILER
 """Overhead of an Enhanced Packet Block in bytes, excluding the padding to a multiple of 4."""
 _MOST_PADDING = 3
-MOST_OPTIONS = 24
+MAX_OPTIONS = 24
 """Maximum size of a packet's options in bytes."""
 _SECOND = 1_000_000_000
 
@@ -80,7 +80,7 @@ def enhanced_packets(
     interfaces = columns.interfaces
     pieces: list[bytes] = []
     view = data
-    most = BLOCK_AROUND + _MOST_PADDING + MOST_OPTIONS
+    most = BLOCK_AROUND + _MOST_PADDING + MAX_OPTIONS
     out = bytearray(columns.size(row, end) + (end - row) * most if COMPILED else 0)
     room = out
     place = 0

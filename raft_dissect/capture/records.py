@@ -136,11 +136,11 @@ class RecordReader(ABC):
         self._begun = self._rows = 0
         position = 0 if self._damage else self._read_records(buffer, 0, items)
         while damage := self._damage:
-            behind = self._resume(damage, buffer, items)
-            if behind is None:
+            offset = self._resume(damage, buffer, items)
+            if offset is None:
                 position = damage.search.keep - self.offset
                 break
-            position = self._read_records(buffer, behind - self.offset, items)
+            position = self._read_records(buffer, offset - self.offset, items)
         self.offset += position
         self._pending = bytearray() if self.stopped else bytearray(buffer[position:])
         return items
@@ -155,18 +155,18 @@ class RecordReader(ABC):
             return damage.offset
         if found:
             passed = search.position - damage.offset
-            behind = f"{passed} bytes were skipped, and reading resumes at byte {search.position}"
+            outcome = f"{passed} bytes were skipped, and reading resumes at byte {search.position}"
         elif search.steps <= 0:
-            behind = "recovery was abandoned, because too much of the file is damaged"
+            outcome = "recovery was abandoned, because too much of the file is damaged"
             self.stopped = True
         elif self._at_end:
-            behind = "nothing after it could be read"
+            outcome = "nothing after it could be read"
             self.stopped = True
         else:
             self._needed = search.position - search.keep + search.needed
             return None
         self._damage = None
         self._steps = search.steps - STEPS_PER_SEARCH
-        detail = f"{damage.detail}; {behind}"
+        detail = f"{damage.detail}; {outcome}"
         items.append(CaptureProblem("file_damaged", self.file, damage.frame, damage.offset, detail))
         return search.position if found else None

@@ -19,7 +19,7 @@ from raft_dissect.capture.pcapng_blocks import EVENTS_INTERFACE, INTERFACE, SECT
 from raft_dissect.capture.process_records import encode_record
 from raft_dissect.capture.record_writing import (
     BLOCK_AROUND,
-    MOST_OPTIONS,
+    MAX_OPTIONS,
     RECORD_AROUND,
     enhanced_packets,
     pcap_records,
@@ -115,7 +115,7 @@ class Pcapng(Format):
         self._has_packets = False
 
     def around(self, interface: int) -> int:
-        return BLOCK_AROUND + MOST_OPTIONS * bool(self._capture.names[interface].process)
+        return BLOCK_AROUND + MAX_OPTIONS * bool(self._capture.names[interface].process)
 
     def begin(self) -> bytes:
         self._interfaces = self._processes = 0

@@ -49,7 +49,7 @@ def put_last(known: list[V], value: V, most: int) -> None:
         del known[0]
 
 
-def put_anew(known: dict[K, V], key: K, value: V) -> None:
+def put_newest(known: dict[K, V], key: K, value: V) -> None:
     """Store a value as the newest, even if its key already exists."""
     known.pop(key, None)
     put(known, key, value)

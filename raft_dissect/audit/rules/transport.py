@@ -12,7 +12,7 @@ from raft_dissect.audit.verdicts import NO_DEFECT
 from raft_dissect.audit.words import receiver_of, sender_of
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.addresses import is_loopback
-from raft_dissect.util.bounded import put_anew
+from raft_dissect.util.bounded import put_newest
 from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
@@ -260,8 +260,8 @@ class TransportRules(Group):
 
     def _introduced(self, server: int, address: str, line: Coverage, place: Place) -> None:
         before, owner = self._advertised.get(server), self._owners.get(address)
-        put_anew(self._advertised, server, (address, place))
-        put_anew(self._owners, address, (server, place))
+        put_newest(self._advertised, server, (address, place))
+        put_newest(self._owners, address, (server, place))
         self.judge.later(lambda: self._address(server, address, line, place, before, owner), place)
 
     def _address(
@@ -352,8 +352,8 @@ class TransportRules(Group):
     def _connects(self, line: Coverage, place: Place) -> None:
         stream = line.stream
         if line.sender is not None:
-            put_anew(self._tenants, stream.source.host, {*self._tenants.get(stream.source.host, ()), line.sender})
-        put_anew(self._listeners, stream.destination, line)
+            put_newest(self._tenants, stream.source.host, {*self._tenants.get(stream.source.host, ()), line.sender})
+        put_newest(self._listeners, stream.destination, line)
         attempt = self._open[stream.number] = Attempt(place)
         self._attempted((line.sender, stream.destination), attempt, line.sender, stream)
 

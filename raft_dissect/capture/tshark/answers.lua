@@ -1,7 +1,7 @@
--- What tshark is asked by raft_dissect, and how it answers; its argument says what is asked.
+-- The script that raft_dissect runs inside tshark. Its argument selects the mode.
 --
--- An answer is a line, KIND FRAME SIZE WORDS..., and SIZE bytes after it. The marker is an IPv4 packet with protocol 253,
--- which is for experiments (RFC 3692); its answer is M, and says that all packets before it have had theirs.
+-- An answer is a line, KIND FRAME SIZE WORDS..., followed by SIZE bytes. The marker is an IPv4 packet with the
+-- experimental protocol 253 (RFC 3692). Its answer, M, shows that all earlier packets have been answered.
 
 local question = ...
 local out = io.stdout
@@ -15,7 +15,7 @@ local function bytes(tvb)
     return size > 0 and tvb:raw(0, size) or ""
 end
 
--- What is inside TLS; each packet holds one whole record.
+-- Decrypt TLS. Each packet holds one whole record.
 -- D: decrypted application data. U: a record that should have been decrypted and was not.
 local function decrypted()
     local APPLICATION_DATA = 23
@@ -36,11 +36,11 @@ local function decrypted()
     end
 
     plain:register_heuristic("tls", give)
-    -- Where a handshake names the protocol inside, that protocol's own dissector would be asked first.
+    -- If the handshake names the inner protocol (ALPN), its own dissector would otherwise take precedence.
     local named = DissectorTable.get("tls.alpn")
     for _, name in ipairs({"http/1.1", "h2"}) do named:set(name, plain) end
 
-    -- TLS 1.3 calls every encrypted record application data outside; what it is is known once it is decrypted.
+    -- TLS 1.3 labels every encrypted record as application data. Its real type is known only after decryption.
     local function is_sealed()
         local kind = inner()
         if kind then return kind.value == APPLICATION_DATA end
@@ -69,7 +69,7 @@ local function segments()
     function packets.packet(pinfo, tvb, tcp)
         local head, data, id = last(header), last(payload), last(identification)
         if not head then return end
-        -- In the field there is also what follows the header, if no other dissector takes it.
+        -- The field also covers the payload, unless another dissector takes that.
         local content = head.range:raw(0, math.min(tcp.th_hlen, head.range:len()))
         if data then content = content .. data.range:raw() end
         local words = {tostring(tcp.ip_src), tostring(tcp.ip_dst), id and id.value or 0, tcp.th_seglen}
