@@ -114,7 +114,7 @@ def test_no_text_from_the_original_remains(file: Path, anonymized: Callable[[Pat
     left = b"\n".join(carried(anonymized(file)))
     standard = (b"HTTP/1", b"1.1", b"x" * 6, b"SQLite", b"format", b"sqlite_", b"coalesce")
     found = [word for word in words if word in left and not any(part in word for part in standard)]
-    assert [word for word in found if not word.isupper()] == []  # those are of SQL
+    assert [word for word in found if not word.isupper()] == []  # upper-case words are SQL
 
 
 def carried(file: Path) -> Iterator[bytes]:

@@ -55,7 +55,7 @@ def by_terminal(data: bytes) -> bytes:
         IN_PCAPNG,
         BEFORE + CAPTURE,
         BEFORE + CAPTURE + AFTER,
-        BEFORE + CAPTURE[:4096] + AFTER + CAPTURE[4096:],  # tcpdump writes its last buffer when it has said all
+        BEFORE + CAPTURE[:4096] + AFTER + CAPTURE[4096:],  # tcpdump flushes its last buffer after its statistics
     ],
     ids=["pcap", "pcapng", "tcpdump's first words", "and its last ones", "before its last packets"],
 )
@@ -121,7 +121,7 @@ def test_a_capture_with_lines_of_text_in_it_is_not_changed(tmp_path: Path) -> No
     assert read(path) == texts
 
 
-# --- What is no capture yet ---
+# --- Files that need converting ---
 
 MADE = {
     "snoop": "editcap -F snoop good.pcap 'it is.this'",

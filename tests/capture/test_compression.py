@@ -39,7 +39,7 @@ compressions = pytest.mark.parametrize("compress", COMPRESS.values(), ids=list(C
 
 @compressions
 def test_a_compressed_capture_reads_like_the_plain_one(tmp_path: Path, compress: Callable[[bytes], bytes]) -> None:
-    # Many like packets: more comes out of each compressed piece than one read returns.
+    # Highly compressible packets: each compressed piece yields more than one read returns.
     packets = [packet(number, FIRST + number * SECOND, size=1000) for number in range(1, 1201)]
     path = tmp_path / "capture"
     path.write_bytes(compress(pcap(*packets)))

@@ -107,9 +107,9 @@ def check_frames(items: Sequence[Item]) -> None:
 def test_damaged_records_are_skipped_and_all_others_read(form: Format, data: st.DataObject, sizes: list[int]) -> None:
     packets = some_packets(data.draw(st.integers(5, 30)), data.draw(st.integers(14, 80)))
     damaged = sorted(data.draw(st.sets(st.integers(0, len(packets) - 1), max_size=3)))
-    # Between two damaged places there are enough packets to tell that they are packets.
+    # Between two damaged places there are enough packets to form a chain.
     damaged = [each for before, each in zip([-9, *damaged], damaged, strict=False) if each - before > 4]
-    # As long as no packet was read any may be long, and it takes more of them to tell.
+    # Until a packet has been read, any may be long, so a longer chain is needed.
     damaged = damaged[:1] if damaged[:1] == [0] else damaged
     records = [form.record(each) for each in packets]
     starts = list(itertools.accumulate(map(len, records), initial=len(form.start)))
@@ -187,7 +187,7 @@ def test_packets_after_damage_are_yielded_before_the_file_ends(form: Format) -> 
     reader = form.reader()
     items = [item for piece in (form.start, b"\xff" * 99) for item in one_by_one(reader.feed(piece))]
     items += [item for each in packets for item in one_by_one(reader.feed(form.record(each)))]
-    # The longest packet that was read so far says when it is enough; there is none yet, so it is assumed long.
+    # The required chain length depends on the longest packet so far. There is none yet, so a long one is assumed.
     assert items == []
     items += [item for _ in range(8000) for item in one_by_one(reader.feed(form.record(packets[0])))]
     assert contents(items)[:20] == [each.data for each in packets]
@@ -197,7 +197,7 @@ def test_packets_after_damage_are_yielded_before_the_file_ends(form: Format) -> 
     assert contents(items) == [each.data for each in packets]
 
 
-# --- What happens to real files ---
+# --- Damage in real files ---
 
 REAL_CAPTURES = [ROOT / "pcaps" / name for name in ("s4-64k-canon-0.9.0.pcap", "s5-canon-0.18.1.pcapng")]
 
@@ -258,7 +258,7 @@ def test_recovery_does_not_depend_on_how_the_input_is_split(
     file = edited(form.start + b"".join(map(form.record, packets)), changes)
     at_once = fed(form.reader(), [file])
     assert fed(form.reader(), list(chunks(file, sizes))) == at_once
-    # Damage can make a block one that is counted like a packet and is none.
+    # Damage can turn a block into a type that gets a frame number but holds no packet.
     frames = [item.frame for item in at_once if isinstance(item, Packet)]
     assert frames == sorted(set(frames))
     places = [problem.offset for problem in problems(at_once)]
@@ -286,7 +286,7 @@ def test_a_damaged_file_is_merged_with_others_by_time(form: Format, tmp_path: Pa
     assert len(problems(items)) == 1
 
 
-# --- What is no damage ---
+# --- Anomalies that are not damage ---
 
 
 def test_clock_jumps_are_not_damage() -> None:
@@ -375,7 +375,7 @@ def test_a_capture_nested_in_a_damaged_packet_is_not_read(
     assert inner[0].data not in contents(items)
     found = contents(items)
     assert found[:4] == [each.data for each in outer[:4]]
-    # What is passed over besides the damaged packet is no more than such a packet has, and one record.
+    # Besides the damaged packet, at most its size and one more record are skipped.
     behind = [each.data for each in outer[5:]]
     assert found[4:] == behind[len(behind) - len(found[4:]) :]
     passed = behind[: len(behind) - len(found[4:])]

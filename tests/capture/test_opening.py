@@ -41,7 +41,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 
-# --- What is no capture ---
+# --- Files that are not captures ---
 NO_CAPTURES = {
     "text": (b"No.  Time  Source  Destination\n", "text"),
     "web page": (b"<!DOCTYPE html>\n<html><head>", "web page"),

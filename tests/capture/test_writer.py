@@ -79,7 +79,7 @@ def test_written_packets_equal_captured_packets(device: str, suffix: str, tmp_pa
     with open_interfaces([device]) as capture:
         writer = CaptureWriter(str(path), capture)
         exchange(300_000)
-        send("lo", [Connection().data(1, bytes(size)) for size in range(8)])  # with each padding there is
+        send("lo", [Connection().data(1, bytes(size)) for size in range(8)])  # covers every padding size
         send("lo", numbered(3, first=7_000_000))
         packets = write_until(capture, writer, 20)
     assert len(packets) > 20

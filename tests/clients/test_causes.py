@@ -33,7 +33,7 @@ def _heard(packets: list[Packet]) -> list[Statement]:
 @pytest.mark.parametrize(
     ("answered", "waits", "longest"),
     [
-        (21, (0.005, 0.015, 0.001), "followers"),  # the first follower makes a majority with the leader
+        (21, (0.005, 0.015, 0.001), "followers"),  # the first follower completes a quorum with the leader
         (130, (0.005, 0.015, 0.110), "leader"),  # both had it long before
         (61, (0.005, 0.055, 0.001), "followers"),  # the leader has waited for the second one
     ],
@@ -117,7 +117,7 @@ def test_statement_bytes_equal_entry_bytes() -> None:
         sizes |= {entry["index"]: entry["size"] for entry in message["entries"] if entry["type"] == "command"}
     records = run("sql", "--json", KINDS).records
     written = [record["bytes"] for record in records if record["bytes"]]
-    # Nobody asked for the first one, which opens the database, and the server ended before it had answered the last.
+    # No client requested the first, which opens the database, and the server exited before it answered the last.
     assert sum(written) <= sum(sizes.values())
     assert set(written) <= {*sizes.values(), 3 * 4144}
     (group, *_) = json.loads(run("sql", "--top", "--json", KINDS).out)

@@ -25,7 +25,7 @@ from tests.support.build.growth import steps
         ("SELECT 0x1F, a.b FROM a", "SELECT ?, a.b FROM a"),
         ("SELECT 'no end", "SELECT ?"),
         ("SELECT 1 /* no end, secret", "SELECT ?"),
-        # Double quotes are for names, but SQLite takes what is no name for a value.
+        # Double quotes are for names, but SQLite treats an unknown name as a string.
         ('SELECT "a"."b", "c" FROM "d" WHERE "e" = "secret"', 'SELECT "a"."b", ? FROM "d" WHERE ? = ?'),
         ('INSERT INTO "t" ("a", "b") VALUES ("secret", 1)', 'INSERT INTO "t" ("a", "b") VALUES (?, ...)'),
         ('UPDATE t SET "a" = "secret", "b" = 2', 'UPDATE t SET "a" = ?, "b" = ?'),

@@ -110,7 +110,7 @@ def test_an_unknown_layout_or_name_is_refused_with_the_valid_choices() -> None:
 
 
 def test_malformed_messages_keep_the_given_values() -> None:
-    # The attack that a server of cowsql/raft v0.21.0 reads past its buffer for: a short header with version 2.
+    # A short header with version 2, which makes a cowsql/raft v0.21.0 server read past its buffer.
     short = RequestVote(layout="c-0.9.0", version=2)
     assert bytes(short) == bytes.fromhex("03000200000000002000000000000000") + bytes(RequestVote())[16:48]
     assert bytes(RequestVote(header_length=7))[8] == 7

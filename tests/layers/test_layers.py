@@ -319,7 +319,7 @@ def test_layers_agree_with_the_wire_decoder(drawn: tuple[Vector, bytes]) -> None
     preamble = wire.decode_preamble(data)
     assume(preamble is not None and preamble.type == vector.fields["type"])
     assert preamble is not None
-    # For a length that no release writes it is a matter of taste which form to take.
+    # For a length that no release writes, the choice of form is arbitrary.
     assume(wire.is_plausible(preamble.type, preamble.version, preamble.header_length))
     header = data[16 : 16 + preamble.header_length]
     try:

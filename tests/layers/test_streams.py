@@ -372,7 +372,7 @@ def test_only_the_given_ports_are_read() -> None:
     "wrong", [{"ports": ["9001"]}, {"ports": 0}, {"layout": "c-0.8"}], ids=["a text", "no port", "no layout"]
 )
 def test_a_session_refuses_bad_arguments_immediately(wrong: dict[str, Any]) -> None:
-    # Scapy turns whatever is raised while it sniffs into a warning.
+    # Scapy turns any exception during sniffing into a warning.
     with pytest.raises(ValueError, match=r"9001|0 is not a valid TCP port|c-0\.8"):
         RaftSession(**wrong)
 

@@ -35,7 +35,7 @@ EDGES = st.sampled_from([2**bits + step for bits in (7, 8, 15, 16, 31, 32, 63) f
 """The boundaries of C integers of various widths."""
 
 
-# --- What is said of the form ---
+# --- Reporting the build ---
 
 
 def test_the_requested_build_is_running() -> None:

@@ -212,7 +212,7 @@ def test_elections_are_those_that_candidates_logged(run: Run) -> None:
     logged = {(r["peer"], r["server"], r["term"]) for r in run.logged("vote_results_sent") if r["granted"]}
     heard = {(r["server"], r["peer"], r["term"]) for r in run.logged("vote_results_received") if r["granted"]}
     assert granted <= logged
-    # A round that is over may have been forgotten; but whoever granted a real vote was asked for one.
+    # A finished round may have been forgotten, but every real vote that was granted had been requested.
     assert {key for key in heard if (key[2], key[0]) in run.leaders} <= granted
 
 
@@ -620,7 +620,7 @@ def test_report_has_every_event_in_order_and_at_its_logged_time(run: Run, name: 
         logged.setdefault(key, []).append(t)
     unlogged = [(key, times) for key, times in seen.items() if len(times) > len(logged.get(key, []))]
     assert not unlogged, f"in the report, but not in the log: {unlogged}"
-    # The first of several was logged first; of some that were logged no packet was written.
+    # The first of several was logged first. Some that were logged were never written to the wire.
     early = [
         (key, at, t)
         for key, times in seen.items()

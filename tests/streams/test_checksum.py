@@ -129,7 +129,7 @@ def test_the_first_copy_wins_whatever_its_bytes_are() -> None:
     assert payload([*start, *copies, first, last]) == bytes(expected)
 
 
-# --- A damaged segment before its good copy, as where the receiver is ---
+# --- A damaged segment before its good copy, as seen at the receiver ---
 
 MESSAGES = GoldenStream(golden_streams.HANDSHAKES[0], [APPEND] * 6)
 EDGES = [0, *(part.start for part in MESSAGES.parts), len(MESSAGES.data)]

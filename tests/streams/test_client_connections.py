@@ -122,7 +122,7 @@ def test_a_lost_packet_costs_only_its_own_exchange() -> None:
         for request, response in found.items():
             assert request in right
             assert not response or response[:2] == right[request][:2]
-        if lost < len(talk.frames) - 2:  # nothing of the same stream comes after the last ones
+        if lost < len(talk.frames) - 2:  # no packet of the same stream follows the last ones
             assert any(isinstance(event, ClientGap) for event in events)
 
 

@@ -221,7 +221,7 @@ def test_messages_inside_a_payload_whose_header_is_lost_come_with_a_gap() -> Non
     assert len(result.of_kind("resync")) == 2
 
 
-# --- What breaks the chain ---
+# --- Malformed bytes ---
 
 
 @pytest.mark.parametrize(

@@ -301,7 +301,7 @@ def test_a_stream_that_starts_at_any_byte_gives_all_later_messages(
     result = run(connection.segments(stream.data[start:], sizes, start))
     expected = [part[1:] for part in parts(stream) if part[0] >= start]
     if start and len(expected) == 1 and stream.parts[-1].vector.fields["type"] not in (1, 5):
-        expected = []  # a few words alone could be anything
+        expected = []  # a short message alone could be anything
     assert [(message.header, message.payload) for message in result.messages] == expected
 
 
@@ -408,7 +408,7 @@ def test_a_truncated_midstream_capture_is_identified_by_two_messages() -> None:
         found = captures.contents(captures.run(packets[start:]).messages, offset=False)
         expected = captures.contents((m for m in whole.messages if m.first.frame > start), offset=False)
         assert found <= expected
-        # Until then it is not believed: that costs the first message of each stream.
+        # Until then it is not accepted, which costs the first message of each stream.
         assert sum((expected - found).values()) <= len(streams)
 
 

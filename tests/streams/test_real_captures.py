@@ -111,7 +111,7 @@ def test_an_independent_decoder_counted_the_same_and_nothing_is_missing(file: st
     if wire["messages_per_direction"]:
         assert directions(file) == wire["messages_per_direction"]
     assert not any(message.partial for message in result.messages)
-    # The bytes of that one message never came: its server was killed while it sent.
+    # The rest of that one message never came: its server was killed while sending.
     cut = [entry for entry in wire["not_raft_or_cut_streams"] if "TRUNCPL" in entry]
     assert [diagnostic.kind for diagnostic in result.diagnostics] == ["unfinished"] * len(cut)
     statistics = result.statistics
@@ -171,7 +171,7 @@ def test_pcapng_and_pcap_give_the_same_messages() -> None:
     assert [message.place for message in pcapng.messages] == [message.place for message in pcap.messages]
 
 
-# --- Captures of which something is missing ---
+# --- Incomplete captures ---
 
 
 def test_connections_opened_during_the_capture_are_complete() -> None:
@@ -268,7 +268,7 @@ def test_stream_numbers_and_frames_match_tshark(file: str) -> None:
         end = start + captures.length(message)
         number = message.stream.number // 2
         assert lines[message.place.frame].stream == lines[message.first.frame].stream == number
-        # Each byte is there from the first frame on that holds it; the message when the last of its bytes is.
+        # Each byte is available from the first frame that holds it, and the message with its last byte.
         frames = arrivals[number, source]
         assert message.first.frame == next(frame for frame, first, last in frames if first <= start < last)
         assert message.place.frame == complete_at(frames, start, end)

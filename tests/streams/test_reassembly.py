@@ -92,7 +92,7 @@ def test_a_stream_longer_than_the_sequence_space_keeps_its_offsets() -> None:
     packets = capture([*connection.opening(), connection.data(0, handshake)])
     offset = len(handshake)
     for _ in range(140):
-        # A packet of 32 MiB is no real one, but its numbers are those of thousands of cut packets.
+        # A packet of 32 MiB is unrealistic, but it has the same effect as thousands of truncated packets.
         frame = connection.data(offset, bytes(header))
         frame = frame[:16] + bytes(2) + frame[18:]
         packets.append(Packet(frame, packets[-1].time_ns + 1, 1, len(frame) + size, len(packets) + 1))
@@ -244,7 +244,7 @@ def test_real_streams_in_any_segmentation_give_the_same_messages(sizes: list[int
     )
 
 
-# --- What TCP does besides ---
+# --- Other TCP behaviour ---
 
 
 def test_data_may_come_with_the_syn() -> None:

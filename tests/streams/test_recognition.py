@@ -170,7 +170,7 @@ def test_other_traffic_on_a_raft_port_is_reported(data: bytes, kind: str, words_
     assert (diagnostic.kind, diagnostic.detail) == ("not_raft", f"a connection on a Raft port carries {words_}")
     assert diagnostic.place.frame == 1
     assert result.statistics.streams == {kind: 1}
-    # Where Raft is looked for on all ports, all else is nothing to tell of.
+    # If Raft is searched for on all ports, other traffic is not reported.
     assert run(frames).diagnostics == []
 
 

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from tests.support.build.transformations import Flow, Range
     from tests.support.captures import Result
 
-# The captures are gone through once per transformation: all of them are kept, unlike in `captures`.
+# Each transformation reads all captures, so all are cached here, unlike in `captures`.
 
 
 @cache

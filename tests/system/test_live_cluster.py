@@ -96,7 +96,7 @@ def lively(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lively]:
             cluster.restart(moved, port=9100)
             cluster.add(moved)
             cluster.remove(removed)
-            cluster.stop(removed)  # it does not learn of that, and would ask for votes again and again
+            cluster.stop(removed)  # it does not learn of its removal, and would keep requesting votes
             cluster.wait_until_applied(among={leader, 4, moved})
             cluster.pause(4)
             live.wait_for("its silence", lambda lines: 4 in followers(lines, "follower_silent"))

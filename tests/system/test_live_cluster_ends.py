@@ -99,7 +99,7 @@ def test_a_vanished_interface_ends_it(gone: str) -> None:
             if gone == "interface":
                 subprocess.run([*network.command(0), "ip", "link", "delete", interface], check=True)
             else:
-                # The namespace is there as long as somebody is in it: its interface goes with its other end.
+                # The namespace exists as long as a process is in it. Its interface is removed with its peer.
                 subprocess.run(["ip", "netns", "delete", network.hub], check=True)
                 subprocess.run(["ip", "netns", "add", network.hub], check=True)
             live.wait()

@@ -29,7 +29,7 @@ def test_async_sniffer_gives_the_votes_that_servers_logged(tmp_path: Path) -> No
     page = (ROOT / "docs" / "scapy.md").read_text()
     (example,) = re.findall(r"<!-- example: live -->\n```python\n(.*?)```", page, re.DOTALL)
     assert "time.sleep(10)" in example
-    example = example.replace("time.sleep(10)", "input()")  # it ends when all has come, however long that takes
+    example = example.replace("time.sleep(10)", "input()")  # wait for all messages, however long that takes
     out = tmp_path / "out"
     with Cluster() as cluster, out.open("w") as output:
         command = [*cluster.network.command(0), sys.executable, "-c", example]
@@ -48,7 +48,7 @@ def test_async_sniffer_gives_the_votes_that_servers_logged(tmp_path: Path) -> No
     found = votes("\n".join(lines))
     assert len(lines) == found.total()
     assert logged["RequestVote"] >= 2
-    # What was on its way to a server that ended is on the wire and in nobody's log.
+    # Messages in flight to a server that exited are on the wire, but in no log.
     assert found <= logged + Counter(dict.fromkeys(logged, 4))
     assert last == "0 messages were not complete"
 

@@ -49,7 +49,7 @@ def test_a_host_name_of_one_script_is_readable(name: str) -> None:
         "\u0441\u043e\u0441\u043e",  # Cyrillic letters that are all like Latin ones
         "\uff11\uff10",  # digits of double width
         "a\u0301\u0301\u0301",  # accents that pile up
-        "10.0.0.\u05d01",  # a letter that turns the direction
+        "10.0.0.\u05d01",  # a right-to-left letter
     ],
 )
 def test_a_homograph_is_escaped(name: str) -> None:
@@ -93,7 +93,7 @@ def test_mermaid_reads_the_text_that_is_visible(text: str) -> None:
     assert re.sub(r"#(\d+);", lambda code: chr(int(code[1])), written) == visible(text)
 
 
-# The whole way, from a capture
+# End to end, from a capture
 
 
 @pytest.fixture
@@ -170,7 +170,7 @@ def test_ascii_only_output_gets_ascii(tmp_path: Path) -> None:
     hostile.write(tmp_path / "\u65e5\u672c\u00e9.pcap")
     done = run("report", str(tmp_path / "\u65e5\u672c\u00e9.pcap"), env={"PYTHONIOENCODING": "ascii"})
     assert (done.code, done.err) == (0, "")
-    assert r"\u65e5\u672c\xe9.pcap" in "".join(done.out.split())  # a long path goes on in the next line
+    assert r"\u65e5\u672c\xe9.pcap" in "".join(done.out.split())  # a long path wraps to the next line
 
 
 def test_a_trace_is_json_without_injected_markup(file: str) -> None:

@@ -71,7 +71,7 @@ def test_audit_results_are_unchanged(set_back: tuple[Path, int]) -> None:
     assert [(one["rule"], one["frame"]) for one in then[:-1]] == [(one["rule"], one["frame"]) for one in before[:-1]]
 
 
-# What a clock does
+# Clock changes
 
 
 def shown(clocks: list[int]) -> tuple[list[int], list[str], list[int]]:

@@ -155,7 +155,7 @@ def test_a_new_rule_that_declares_its_own_field_steady_is_detected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     add(rules_about("capacity", GOING_ON | {"capacity"}), monkeypatch)
-    monkeypatch.setattr(auditor, "GROUPS", auditor.GROUPS[-1:])  # others may not give it up
+    monkeypatch.setattr(auditor, "GROUPS", auditor.GROUPS[-1:])  # other groups may not declare it steady
     with pytest.raises(AssertionError):
         check(talk(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), tmp_path / "changing.pcap")
 

@@ -63,7 +63,7 @@ def test_messages_of_real_clients_decode_to_their_last_byte_and_encode_back(
             fields = decode_request(type_, schema, body)
             encoded = encode_request(type_, fields, schema=schema)[8:]
             count += 1
-            # go-dqlite leaves what was there before in the padding behind the types of parameters.
+            # go-dqlite leaves uninitialized memory in the padding after the parameter types.
             assert len(encoded) == len(body)
             assert decode_request(type_, schema, encoded) == fields
             assert encoded == body or "parameters" in fields

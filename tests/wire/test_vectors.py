@@ -301,7 +301,7 @@ def test_too_many_servers_are_reported_as_a_wrong_count() -> None:
     """The servers that fit may be intact, so the error must not point at one of them."""
     with pytest.raises(wire.MalformedError, match="5 servers do not fit") as caught:
         wire.decode_configuration(b"\x01" + (5).to_bytes(8, "little") + bytes(20))
-    assert caught.value.offset == 1  # behind the format
+    assert caught.value.offset == 1  # after the format byte
 
 
 @given(st.binary(max_size=300))

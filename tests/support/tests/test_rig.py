@@ -43,7 +43,7 @@ OURS = f"raft-{os.getpid()}-"
 """The name prefix of this process's network namespaces."""
 
 
-# What befalls clusters
+# Faults
 
 WAYS = ["bridge", "link", *(["drop"] if has_iptables() else [])]
 
