@@ -1,7 +1,7 @@
-"""Raft's safety and C-Raft's protocol, checked from the wire: rules, what they need to know, and their verdicts.
+"""Checks Raft's safety properties and C-Raft's protocol against a capture: rules, their model, and verdicts.
 
-`quiet.py` and `talks.py` are the fast path for steady-state messages. They update the audit's own state, and so are
-separate from `cluster/replication/steady.py`. `defects.py` is a table of data, and is kept apart from the rules.
+`fast_path.py` and `steady_streams.py` handle steady-state messages. They update the audit's own state, and so are
+separate from `cluster/replication/steady.py`. `defects.py` is a data table, kept apart from the rules.
 """
 
 from raft_dissect.audit.catalogue import RULES

@@ -1,4 +1,4 @@
-"""From events to verdicts: gives each message to the rules, then to what is known of the cluster."""
+"""Audits one cluster: passes each event to the rules, and then adds it to `Knowledge`."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ _NO_RULES: frozenset[str] = frozenset()
 
 
 def together(audits: Sequence[ClusterAudit], off: Collection[str] = ()) -> Verdicts:
-    """The verdicts about all clusters of a capture; `off` are the ids of rules that were not asked."""
+    """Combine the results of all clusters in a capture; `off` lists the ids of disabled rules."""
     findings: list[AuditFinding] = []
     tallies = {rule.id: Tally(rule, 0, 0, 0, 0, {}) for rule in RULES if rule.id not in off}
     for number, one in enumerate(audits):
@@ -56,10 +56,10 @@ def together(audits: Sequence[ClusterAudit], off: Collection[str] = ()) -> Verdi
 
 
 class ClusterAudit:
-    """Judges one cluster, event by event; it takes what an `Analysis` takes, and asks one who is who."""
+    """Audits one cluster, event by event. It has the interface of `Analysis`, and uses one to identify servers."""
 
     def __init__(self, off: Collection[str] = (), told: Callable[[AuditFinding], None] | None = None) -> None:
-        """`off` are the ids of rules that are not asked; `told` is called with each finding as it is made."""
+        """`off` lists the ids of disabled rules. `on_finding` is called with each new finding."""
         self.analysis = Analysis()
         self._servers = self.analysis.servers
         self._identified = 0
@@ -74,7 +74,7 @@ class ClusterAudit:
         self._begin()
         self._told = told
         self._hosts = HostAudit(self._servers, self.judge, lambda: self._groups, self._message)
-        self._between: dict[Stream, tuple[Coverage, Server, Server]] = {}  # open connections of servers with names
+        self._between: dict[Stream, tuple[Coverage, Server, Server]] = {}  # open, identified connections
         self._wrote: dict[tuple[str, Place, str], dict[int, frozenset[str]]] = {}
         self.messages = 0
 
@@ -96,7 +96,7 @@ class ClusterAudit:
             row = quiet_until if quiet_until > row else self._tell_rows(batch, row, end)
 
     def _tell_rows(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Tell the rules of a row, and of those behind it among which none is worth passing over; give the next."""
+        """Evaluate `row` and the following rows that are not worth the fast path, and return the next row."""
         until = row if self._hosts.active else lasting(batch, row, end)
         if until == row:
             self._message(batch.shared(row))
@@ -143,7 +143,7 @@ class ClusterAudit:
             group.transport(event)
 
     def _name(self) -> None:
-        """Somebody became known: perhaps it is who speaks or listens on a connection without a name."""
+        """Retry the unidentified connections if another server has been identified."""
         servers, lines = self._servers, self.knowledge.lines
         if self._identified == servers.identities.changes:
             return
@@ -157,7 +157,7 @@ class ClusterAudit:
         return self.knowledge.lines.line(stream, place, sender.id, receiver.id)
 
     def _found(self, finding: AuditFinding) -> None:
-        """Something was found: keep which layouts those whom it names have written by now, for they may be upgraded."""
+        """Record the wire formats of a new finding's servers, since they may be upgraded later."""
         now = {id_: self._labels(id_) for id_ in (finding.server, finding.peer) if id_ is not None}
         self._wrote[_key(finding)] = now
         if self._told is not None:
@@ -174,15 +174,15 @@ class ClusterAudit:
         ]
 
     def _wrote_by(self, finding: AuditFinding) -> Callable[[int], frozenset[str]]:
-        """Gives the layouts of which one was a server's own when something was found.
+        """Return a function that gives a server's possible wire formats at the time of the finding.
 
-        What it wrote later tells more about the same release; where both have nothing in common, it was upgraded.
+        Later messages narrow the set down. If they contradict it, the server was upgraded, and they are ignored.
         """
         then = self._wrote.get(_key(finding), {})
         return lambda id_: then.get(id_, frozenset()) & self._labels(id_) or then.get(id_) or self._labels(id_)
 
     def _message(self, message: Message, may_last: bool = True) -> None:
-        """Tell the rules of a message, and learn from it; without `may_last` no quiet ones will follow it."""
+        """Evaluate and record a message. `may_last` is False if no steady message will follow it."""
         self.judge.advance(message.place.time_ns)
         line, sender, receiver = self._between.get(message.stream) or self._ends(message)
         step = Step(message, line, sender, receiver)
@@ -199,7 +199,7 @@ class ClusterAudit:
         self.knowledge.learn(step)
 
     def _sample(self, step: Step, by_host: Step | None) -> None:
-        """The same, with a note of how the rules end: they would end so for the quiet messages behind it."""
+        """Evaluate and record a message, and sample its outcome for the steady messages after it."""
         kind = self._quiet.kind(step)
         matters = by_host is not None or self._quiet.may_go_on(step, kind)
         if matters:
@@ -215,7 +215,7 @@ class ClusterAudit:
             self._hosts.learn(by_host, step, sample)
 
     def _ends(self, message: Message) -> tuple[Coverage, Server, Server]:
-        """The connection of a message, and who talks to whom on it."""
+        """Return the connection, sender and receiver of a message."""
         stream, servers = message.stream, self._servers
         sender, receiver = servers.sender(stream), servers.receiver(stream)
         ends = self.knowledge.lines.line(stream, message.first, sender.id, receiver.id), sender, receiver
@@ -224,7 +224,7 @@ class ClusterAudit:
         return ends
 
     def _begin_anew(self, step: Step) -> None:
-        """Forget all but the connections: terms and indexes begin from the start again, and mean something else."""
+        """Reset everything except the connections, because a recreated cluster reuses terms and indexes."""
         for group in self._groups:
             group.made_anew(step)
         self.judge.forget()
@@ -257,7 +257,7 @@ class ClusterAudit:
             lines.lost(line, diagnostic.place)
 
     def clocks_differ(self, clock: ClockDifference) -> None:
-        """The times of some files were corrected, so that no message shows any more that their clock differs."""
+        """Report a clock offset that was corrected while reading, and that the rules therefore cannot see."""
         which = "ahead" if clock.ahead_ns > 0 else "behind"
         message = (
             f"The capture clocks differ by {duration(abs(clock.ahead_ns) / 1e9)}: file {clock.files[0] + 1} is "
@@ -281,5 +281,5 @@ class ClusterAudit:
 
 
 def _key(finding: AuditFinding) -> tuple[str, Place, str]:
-    """What is the same in all repeats of a finding."""
+    """Return a key that is equal for all repeats of a finding."""
     return finding.rule.id, finding.place, finding.message

@@ -1,4 +1,4 @@
-"""From messages to verdicts: judges the clusters of a capture."""
+"""The audit's entry point: splits a dissection into clusters, and audits each of them."""
 
 from __future__ import annotations
 
@@ -20,26 +20,26 @@ if TYPE_CHECKING:
 
 
 _MOST_TOLD = 10_000
-"""Findings that are remembered, so that none is told twice."""
+"""Findings retained to avoid reporting one twice."""
 
 
 class Whereabouts(NamedTuple):
-    """Between whom a stream is, as far as it is known."""
+    """The cluster, sender and receiver of a stream."""
 
     cluster: int
-    """Number of the cluster, in the order in which they were seen, from 0."""
+    """The cluster's index, in order of appearance."""
     sender: ServerName
     receiver: ServerName
 
 
 class AuditBuilder:
-    """Takes the batches of a dissection, and judges the clusters in them.
+    """Audits the clusters in the batches of a dissection.
 
-    The data of entries and of snapshots is compared when the dissection was made with `digest_data`.
+    Entry and snapshot data are compared only if the dissection was made with `digest_data`.
     """
 
     def __init__(self, off: Collection[str] = (), told: Callable[[AuditFinding], None] | None = None) -> None:
-        """`off` are the ids of rules that are not asked; `told` is called once with each finding, behind its batch."""
+        """`off` lists the ids of disabled rules. `told` is called once with each finding, after its batch."""
         self._off = frozenset(off)
         self._told = told
         self._found: list[tuple[ClusterAudit, AuditFinding]] = []
@@ -47,25 +47,25 @@ class AuditBuilder:
         self._clusters = Clusters(self._new)
 
     def feed(self, batch: MessageBatch) -> None:
-        """Take a batch of events."""
+        """Audit a batch of events."""
         self._clusters.feed_batch(batch)
         self._tell()
 
     def present(self) -> tuple[Analysis, ...]:
-        """What is known of each cluster so far; the rules ask these."""
+        """Return the running analysis of each cluster."""
         return tuple(audit_.analysis for audit_ in self._clusters.present())
 
     def parts(self) -> tuple[frozenset[int], ...]:
-        """For each of them numbers that it keeps, with those of clusters that turned out to be parts of it."""
+        """Return, for each cluster in `present`, its stable number and those of clusters merged into it."""
         return self._clusters.parts()
 
     def holding(self, stream: Stream) -> Analysis | None:
-        """What is known of the cluster that a stream belongs to."""
+        """Return the running analysis of the cluster that a stream belongs to."""
         audit_ = self._clusters.holding(stream)
         return None if audit_ is None else audit_.analysis
 
     def whereabouts(self, stream: Stream) -> Whereabouts | None:
-        """Between whom an open stream is; None when it belongs to no cluster."""
+        """Return the cluster, sender and receiver of an open stream; None if it belongs to no cluster."""
         found = self._clusters.find(stream)
         if found is None:
             return None
@@ -73,7 +73,7 @@ class AuditBuilder:
         return Whereabouts(number, *audit_.analysis.servers.names(stream))
 
     def verdicts(self, dissection: Dissection) -> Verdicts:
-        """What became of all batches that were fed, which came from this dissection."""
+        """Finish the audit and return its results. `dissection` is the source of the batches."""
         audits = self._clusters.clusters()
         clocks = dissection.capture.clocks if dissection.capture is not None else ()
         for clock in clocks if audits else ():
@@ -91,7 +91,7 @@ class AuditBuilder:
         return audit_
 
     def _tell(self) -> None:
-        """Tell what was found, with the clusters as they are numbered now; what joined ones did is judged anew."""
+        """Report new findings under their current cluster numbers. Merged clusters repeat findings, so deduplicate."""
         found, self._found = self._found, []
         for audit_, finding in found:
             number = self._clusters.number(audit_)

@@ -1,4 +1,4 @@
-"""All rules of the audit, group by group, in the order in which they are listed everywhere."""
+"""The list of all audit rules and rule groups, in display order."""
 
 from __future__ import annotations
 
@@ -59,4 +59,4 @@ _FAMILIES = list(dict.fromkeys(rule.family for rule in _DECLARED))
 RULES: tuple[Rule, ...] = tuple(
     sorted(dict.fromkeys(_DECLARED), key=lambda rule: (_FAMILIES.index(rule.family), rule.id))
 )
-"""Every `Rule` that a module of a group declares, by their ids within each family."""
+"""Every `Rule` declared in a group's module, sorted by id within each family."""

@@ -1,4 +1,4 @@
-"""Known defects of real releases that a capture shows, and which findings they explain."""
+"""Known defects of real releases, and the findings that they explain."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit.verdicts import AuditFinding
 
 Whose = Literal["server", "peer", "both"]
-"""Which servers of a finding must run an affected release: the one that it is about, its peer, or whoever it names."""
+"""Which of a finding's servers must run an affected release: its subject, the peer, or both."""
 
 
 class Defect(NamedTuple):
@@ -22,46 +22,46 @@ class Defect(NamedTuple):
     id: str
     title: str
     affected: tuple[Versions, ...]
-    """The releases that have it."""
+    """The affected releases."""
     explains: Mapping[str, Whose]
-    """The rules whose findings it explains, those that show it best first."""
+    """The rules whose findings it explains, most characteristic first."""
     fixed_by: str = ""
-    """The first release that is known to be without it, in words, where that is not the one behind `affected`."""
+    """The first release known to be fixed, as text, if that does not follow from `affected`."""
     unread: tuple[Versions, ...] = ()
-    """Releases of which it is not known whether they have it."""
+    """Releases that may or may not be affected."""
     lacking: tuple[Versions, ...] = ()
-    """Releases that lack what it is about, so that no server that shows it runs them."""
+    """Releases without the affected feature, which a server that shows the defect cannot be running."""
     recognised: bool = False
-    """Whether its rules themselves tell it from other causes, as `AuditFinding.cause` says."""
+    """Whether the rules distinguish it from other causes, and set `AuditFinding.cause`."""
 
     @property
     def layouts(self) -> frozenset[str]:
-        """The layouts of which all releases have it."""
+        """The wire formats whose releases are all affected."""
         return layouts_of(*self.affected)
 
     @property
     def perhaps(self) -> frozenset[str]:
-        """The layouts of which some releases have it."""
+        """The wire formats of which only some releases may be affected."""
         return layouts_of_some(*self.affected) | layouts_of(*self.unread)
 
     @property
     def without(self) -> frozenset[str]:
-        """The layouts whose releases lack what it is about."""
+        """The wire formats whose releases lack the affected feature."""
         return layouts_of(*self.lacking)
 
     @property
     def releases(self) -> str:
-        """Which releases have it, in words."""
+        """The affected releases, as text."""
         return listed([str(one) for one in self.affected])
 
     @property
     def fixed(self) -> str:
-        """The first releases without it, in words; empty if there are none."""
+        """The first fixed releases, as text; empty if there are none."""
         return self.fixed_by or listed([f"{one.lineage} {one.before}" for one in self.affected if one.before])
 
     @property
     def told(self) -> str:
-        """Where it is and where not, as the rest of a sentence."""
+        """The affected and fixed releases, as the end of a sentence."""
         fixed = f"fixed in {self.fixed}" if self.fixed else "not fixed yet"
         return f"in {self.releases}; {fixed}"
 
@@ -71,11 +71,11 @@ class Explanation(NamedTuple):
 
     defect: Defect
     certain: bool
-    """Whether all releases that the server may run have it, and not only some of them."""
+    """Whether every release that the server may be running is affected."""
 
 
 def _all_until_cowsql(version: str) -> tuple[Versions, ...]:
-    """All releases but those of cowsql/raft from a version on."""
+    """Return all releases except cowsql/raft from `version` on."""
     return Versions(CANONICAL), Versions(DQLITE), Versions(COWSQL, before=version)
 
 
@@ -265,7 +265,7 @@ DEFECTS: tuple[Defect, ...] = (
         recognised=True,
     ),
 )
-"""In the order of their numbers, which are never used again."""
+"""Sorted by id. Ids are never reused."""
 
 _BY_RULE: dict[str, list[Defect]] = {}
 for _defect in DEFECTS:
@@ -274,15 +274,15 @@ for _defect in DEFECTS:
 
 
 def known_defects(rule: str) -> tuple[Defect, ...]:
-    """The defects that can explain findings of a rule, by its id."""
+    """Return the defects that can explain findings of the rule with this id."""
     return tuple(_BY_RULE.get(rule, ()))
 
 
 def explanations(finding: AuditFinding, labels_of: Callable[[int], frozenset[str]]) -> tuple[Explanation, ...]:
-    """The known defects that explain a finding, those that explain it best first.
+    """Return the known defects that explain a finding, best explanation first.
 
-    `labels_of` gives the layouts of which one is that of a server, by its id; none if it wrote nothing that tells.
-    A defect is named only where each of those layouts is written by some release that has it.
+    `labels_of` maps a server id to its possible wire formats, or to an empty set if they are unknown. A defect is
+    returned only if each of those formats has an affected release.
     """
     found = []
     for defect in known_defects(finding.rule.id):

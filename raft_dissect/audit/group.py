@@ -1,4 +1,4 @@
-"""What a group of rules is: it is given each event before the cluster's knowledge learns from it."""
+"""The base class of rule groups. A group sees each event before `Knowledge` is updated with it."""
 
 from __future__ import annotations
 
@@ -21,13 +21,13 @@ if TYPE_CHECKING:
 
 
 class Group:
-    """A group of rules; each overrides what it wants to be told."""
+    """A group of related rules. Subclasses override the hooks that they need."""
 
     going_on: frozenset[str] | None = None
-    """A message need not be told when it differs from the one before it on its connection in these fields alone.
+    """The fields in which a message can differ from the previous one on its connection and still be bypassed.
 
-    None where every message must be told. What is declared becomes wrong when a rule begins to look at such a field:
-    tests/values/test_steady.py finds that out.
+    None if the group needs every message. `tests/values/test_steady.py` fails if a rule starts to depend on one of
+    these fields.
     """
 
     def __init__(self, knowledge: Knowledge, judge: Judge) -> None:
@@ -36,60 +36,60 @@ class Group:
         self.begin()
 
     def begin(self) -> None:
-        """Make room for what it will remember."""
+        """Initialize the group's state."""
 
     def message(self, step: Step) -> None:
-        """A message of any type, complete or partial. Those below are told of one type each, behind this one."""
+        """Handle a message of any type, even a truncated one. Called before the hook for its type."""
 
     def append_entries(self, step: Step) -> None:
-        """AppendEntries."""
+        """Handle AppendEntries."""
 
     def append_entries_result(self, step: Step) -> None:
-        """The answer to AppendEntries or to InstallSnapshot."""
+        """Handle the response to AppendEntries or InstallSnapshot."""
 
     def request_vote(self, step: Step) -> None:
-        """RequestVote, a pre-vote or a real one."""
+        """Handle RequestVote, including pre-votes."""
 
     def request_vote_result(self, step: Step) -> None:
-        """The answer to it."""
+        """Handle the response to RequestVote."""
 
     def install_snapshot(self, step: Step) -> None:
-        """InstallSnapshot."""
+        """Handle InstallSnapshot."""
 
     def timeout_now(self, step: Step) -> None:
-        """TimeoutNow."""
+        """Handle TimeoutNow."""
 
     def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # for the groups that override it
-        """How long after a message another one like it may come without being told; None if all must be told.
+        """Return the longest pause after `step` for which a steady message can be bypassed; None if none can.
 
-        It is like it when it continues where that one ended, in the same term: AppendEntries with at most one entry
-        behind the last one, or an acknowledgement.
+        A steady message continues the previous one in the same term: an AppendEntries with at most one new entry, or an
+        acknowledgement.
         """
         return NEVER_NS
 
     def passed(self, step: Step, times: int) -> None:
-        """So many messages like one that was told have not been told."""
+        """Account for `times` messages equivalent to `step` that the fast path bypassed."""
 
     def passed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
-        """Among these were some with bytes that should be zero, as integers, each so many times; and the last."""
+        """Account for nonzero unused bytes in bypassed messages. `leaked` counts each value; `last` is the latest."""
 
     def made_anew(self, step: Step) -> None:
-        """A message shows that the cluster was made anew: this group is asked no more, another one takes its place."""
+        """Handle the message that shows that the cluster was recreated. A new instance then replaces this group."""
 
     def opened(self, line: Coverage, place: Place) -> None:
-        """A connection has shown its handshake."""
+        """Handle a connection's handshake."""
 
     def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:
-        """A connection ended."""
+        """Handle the end of a connection."""
 
     def transport(self, event: TransportEvent) -> None:
-        """Something that TCP did."""
+        """Handle a TCP event, such as a reset or a retransmission."""
 
     def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
-        """Something is missing or wrong on a connection."""
+        """Handle missing or malformed data on a connection."""
 
     def end(self, facts: ClusterFacts) -> None:
-        """The capture is over, and this is what the report says of it."""
+        """Handle the end of the capture; `facts` are the results of the cluster analysis."""
 
 
 _HOOKS = {
@@ -100,17 +100,17 @@ _HOOKS = {
     table.INSTALL_SNAPSHOT: "install_snapshot",
     table.TIMEOUT_NOW: "timeout_now",
 }
-"""The method of a group that is told of messages of a type."""
+"""The name of the hook for each message type."""
 
 
 def listeners(groups: Sequence[Group]) -> dict[int, list[Callable[[Step], None]]]:
-    """What to call with a message, by its type: the methods that groups have for this type, or for all."""
+    """Return the hooks to call for each message type, omitting those that are not overridden."""
     others = _methods(groups, "message")
     return defaultdict(lambda: others, {type_: _methods(groups, "message", hook) for type_, hook in _HOOKS.items()})
 
 
 def listening(groups: Iterable[Group]) -> list[Group]:
-    """The groups that want to be told of some messages."""
+    """Return the groups that override at least one message hook."""
     return [group for group in groups if _methods([group], "message", *_HOOKS.values())]
 
 
@@ -123,11 +123,11 @@ def _overrides(group: Group, hook: str) -> bool:
 
 
 def overriding(groups: Iterable[Group], hook: str) -> list[Group]:
-    """The groups that want to be told by a method of theirs."""
+    """Return the groups that override `hook`."""
     return [group for group in groups if _overrides(group, hook)]
 
 
 def given_up(groups: Iterable[Group]) -> frozenset[str] | None:
-    """The fields that all of some groups give up; None if one must be told every message."""
+    """Return the fields that every group lets vary; None if a group needs every message."""
     fields = [group.going_on for group in groups]
     return None if None in fields else frozenset.intersection(*(one for one in fields if one is not None))

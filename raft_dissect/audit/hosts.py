@@ -1,7 +1,7 @@
-"""Judges connections of servers that nobody has named: they were open before the capture began.
+"""Audits connections that were open before the capture began, and so have no server ids.
 
-There a host counts as one server, and what is found is a suspicion. As soon as somebody is named, what was known of
-hosts is forgotten, for the same server may have an id from then on.
+Each host is assumed to be one server, so errors are only suspects. This state is reset whenever a server is identified,
+because the same server may appear under its id from then on.
 """
 
 from __future__ import annotations
@@ -47,13 +47,13 @@ _IDS = (
     "REPL-01 REPL-02 REPL-03 REPL-04 REPL-05 REPL-08 REPL-09"
 )
 BY_HOST = frozenset(_IDS.split())
-"""Ids of the rules that compare what servers say, whoever they are: nothing in them needs a configuration."""
+"""The rules that only compare messages, and so need neither real ids nor a configuration."""
 _FIRST = 2**61
-"""Numbers from here on stand for hosts; servers have others."""
+"""Placeholder ids for hosts start here."""
 
 
 class HostId(int):
-    """Stands for a server's id where only its host is known, which it is called by."""
+    """A placeholder id for a server that is known only by its host. It prints as the host."""
 
     host: str
 
@@ -70,17 +70,17 @@ class _Speaker(NamedTuple):
 
 
 class Hosts:
-    """Finds out which hosts stand for one server each."""
+    """Determines which hosts run exactly one server."""
 
     def __init__(self) -> None:
         self._ids: dict[str, HostId] = {}
-        self._ports: dict[str, int] = {}  # where a host listens
-        self._streams: dict[tuple[str, str], tuple[int, int | None]] = {}  # the last ones between two
+        self._ports: dict[str, int] = {}  # the listening port of each host
+        self._streams: dict[tuple[str, str], tuple[int, int | None]] = {}  # by host pair: the last two streams
         self.shared: dict[str, None] = {}
-        """Hosts of several servers."""
+        """Hosts that run several servers."""
 
     def ends(self, stream: Stream) -> tuple[HostId, HostId] | None:
-        """Who talks to whom; None where a host may not be one server."""
+        """Return the sender and receiver of a stream; None if either host may run several servers."""
         source, target = stream.source.host, stream.destination.host
         if source == target or is_loopback(source) or is_loopback(target) or len(self._ids) >= MOST:
             return None
@@ -90,14 +90,14 @@ class Hosts:
         return self._id(source), self._id(target)
 
     def are_servers(self, hosts: Sequence[HostId]) -> bool:
-        """Whether each of these stands for a server of its own.
+        """Whether each of these hosts is a distinct server.
 
-        An address that connections come from and never go to may be that of a router, or a second one of a server.
+        An address that only opens connections may be a NAT router, or a server's second address.
         """
         return all(id_.host in self._ports for id_ in hosts)
 
     def _look(self, stream: Stream) -> None:
-        """Two servers share a host that listens on two ports, or speaks to another one on two connections in turn."""
+        """Mark a host as shared if it listens on two ports, or alternates between two connections to one peer."""
         source, (target, port) = stream.source.host, stream.destination
         if self._ports.setdefault(target, port) != port:
             put(self.shared, target, None)
@@ -116,7 +116,7 @@ class Hosts:
 
 
 class _HostJudge(Judge):
-    """Hands on what is judged by host to the judge of the cluster, until it is not valid any more."""
+    """Forwards host-based outcomes to the cluster's judge, until the host state is reset."""
 
     def __init__(self, judge: NamedJudge, hosts: Hosts) -> None:
         super().__init__(())
@@ -141,12 +141,12 @@ class _HostJudge(Judge):
         self._judge.remind(lambda: check() if self.valid else None, place, wait_ns)
 
     def take(self, found: Found) -> None:
-        """It is told some time later, when hosts of several servers have shown that they are such."""
+        """Defer the finding, to leave time for discovering that a host is shared."""
         if found.rule.id in BY_HOST:
             self._judge.later(partial(self._tell, found), found.place)
 
     def _tell(self, found: Found) -> None:
-        """Tell what was found, unless the same was found of a server that has a name."""
+        """Report the finding, unless a host is shared or it was already reported for an identified server."""
         subject = found.subject
         hosts = [id_ for id_ in subject[:2] if isinstance(id_, HostId)]
         if any(id_.host in self._hosts.shared for id_ in hosts) or self._judge.has_found(found.rule, found.place):
@@ -159,15 +159,15 @@ class _HostJudge(Judge):
 
 
 class _Nameless(Group):
-    """Tells the groups that know servers by their ids what was passed over between hosts."""
+    """Forwards the counts of bypassed messages to the id-based rule groups."""
 
     def __init__(self, groups: Callable[[], Sequence[Group]]) -> None:
         self._groups = groups
         self.steps: dict[Stream, Step] = {}
-        """The last message of each connection, as these groups know it."""
+        """The last message on each connection, as the id-based groups saw it."""
 
     def patience_ns(self, step: Step) -> int | None:
-        """As long as it is not certain where messages begin, the next one is judged otherwise."""
+        """Bypass nothing until the message boundaries are trusted, because the outcome changes then."""
         return NEVER_NS if self.steps[step.message.stream].line.is_framed else None
 
     def passed(self, step: Step, times: int) -> None:
@@ -182,7 +182,7 @@ class _Nameless(Group):
 
 
 class HostAudit:
-    """Takes the messages of one cluster between servers of which at least one has no name."""
+    """Audits one cluster's messages whose sender or receiver is unidentified."""
 
     def __init__(
         self,
@@ -191,14 +191,17 @@ class HostAudit:
         groups: Callable[[], Sequence[Group]],
         told: Callable[[Message], None],
     ) -> None:
-        """`groups` gives those that know servers by their ids; `told` is called with messages that were held back."""
+        """`groups` returns the id-based rule groups.
+
+        `evaluate` is called with messages that the fast path held back.
+        """
         self._servers = servers
         self._judge = judge
         self._named = groups
         self._told = told
         self._hosts = Hosts()
         self.active = False
-        """Whether there are such messages."""
+        """Whether any such message has been seen."""
         self._known = -1, 0
         self._kind = NONE
         self._begin()
@@ -214,16 +217,16 @@ class HostAudit:
         self._quiet = QuietMessages(self._knowledge, self._judge, groups, self._told, going_on)
 
     def take_rows(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Take rows of a batch from `row` on, before `end`, while they are quiet; give the first that is not."""
+        """Consume steady rows from `row` up to `end`, and return the first row that is not steady."""
         self._see_names()
         return self._quiet.take_rows(batch, row, end)
 
     def end(self) -> None:
-        """Something else than a message happens."""
+        """Leave the fast path, because an event other than a message happened."""
         self._quiet.end()
 
     def step(self, message: Message) -> Step | None:
-        """A message between hosts that stand for a server each; None if it is none."""
+        """Return the message with hosts as its sender and receiver; None if the hosts cannot stand for servers."""
         if message.stream.handshake is not None:
             return None
         ends = self._hosts.ends(message.stream)
@@ -235,7 +238,7 @@ class HostAudit:
         return Step(message, line, sender, receiver)
 
     def _see_names(self) -> None:
-        """Begin anew when somebody has been named, or a host has turned out to be several servers."""
+        """Reset the state if a server has been identified, or a host has turned out to be shared."""
         known = self._servers.identities.changes, len(self._hosts.shared)
         if known != self._known:
             self._known = known
@@ -243,14 +246,14 @@ class HostAudit:
             self._begin()
 
     def judge(self, step: Step) -> None:
-        """Let the rules judge a message, before anything is learned from it."""
+        """Run the rules on a message, before it is recorded."""
         self._knowledge.reigns.recall(step)
         self._kind = self._quiet.kind(step)
         for listen in self._listeners[step.type]:
             listen(step)
 
     def learn(self, step: Step, named: Step, sample: Sample | None) -> None:
-        """Learn from a message, which is `named` where servers are known by ids; `sample` is how the rules ended."""
+        """Record a message. `named` is its id-based counterpart, and `sample` its outcome."""
         self.active = True
         self._share_timers(step, named)
         self._knowledge.learn(step)
@@ -258,7 +261,7 @@ class HostAudit:
         self._quiet.hears(step, self._kind, sample)
 
     def _share_timers(self, step: Step, named: Step) -> None:
-        """Where the sender has a name, its intervals are known by that: also those up to messages that are not told."""
+        """Share the intervals of an identified sender, so that they also include bypassed messages."""
         if named.sender is None or step.sender is None or named.type != table.APPEND_ENTRIES:
             return
         intervals = self._named()[0].knowledge.timers.of(named.sender)

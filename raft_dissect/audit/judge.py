@@ -1,4 +1,4 @@
-"""Takes what rules find, folds repeats, counts, and asks again later where the capture may still tell more."""
+"""Collects the outcomes of rules: counts passes and skips, folds repeated findings, and runs deferred checks."""
 
 from __future__ import annotations
 
@@ -19,22 +19,24 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 GRACE_NS = 3_000_000_000
-"""How long rules wait for packets that may come late: a hole in a stream may hold back messages for a second, and
-capture points may have different clocks."""
+"""How long deferred checks wait for late packets.
+
+A hole in a stream can delay messages by a second, and capture points can have different clocks.
+"""
 _MAX_FINDINGS = 10_000
-"""Findings that are kept apart; later ones are only counted."""
+"""Distinct findings retained; later ones are only counted."""
 _MAX_WAITING = 10_000
-"""Questions that wait for an answer; when there are more the oldest are answered with what is known."""
+"""Pending deferred checks. Beyond this number, the next one due runs early."""
 _MOST_HELD = 10_000
-"""Rules that have held and are added up together."""
+"""Passes that are buffered before they are added to the totals."""
 _id_of = itemgetter(0)
-"""Of a rule."""
+"""Returns a rule's id."""
 _Question = tuple[int, int, "Callable[[], None]"]
-"""When it is due, its number, and what asks it."""
+"""A deferred check: its due time in nanoseconds, a sequence number, and the function to call."""
 
 
 class Subject(NamedTuple):
-    """Whom and what a finding is about; what is None does not matter."""
+    """The servers, term and index that a finding is about; None where one does not apply."""
 
     server: int | None = None
     peer: int | None = None
@@ -43,7 +45,7 @@ class Subject(NamedTuple):
 
 
 class Found(NamedTuple):
-    """What a rule has found, as `Judge.find` is told of it."""
+    """The arguments of `Judge.find`."""
 
     rule: Rule
     place: Place
@@ -57,7 +59,7 @@ class Found(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """How the rules ended for one message: they held or were not evaluated, and nothing waits."""
+    """The outcome of a message that only passed or skipped rules, with no finding and no deferred check."""
 
     held: tuple[Rule, ...]
     skipped: tuple[tuple[Rule, Reason], ...]
@@ -65,11 +67,11 @@ class Sample(NamedTuple):
 
 class Judge:
     def __init__(self, rules: Iterable[Rule], told: Callable[[AuditFinding], None] | None = None) -> None:
-        """`rules` are those that are asked; `told` is called with each finding that is no repeat."""
+        """`rules` are the enabled rules. `on_finding` is called with each finding that is not a repeat."""
         self._rules = {rule.id: rule for rule in rules}
         self._told = told
         self._times_held: Counter[str] = Counter()
-        self._held: list[Rule] = []  # since they were added up
+        self._held: list[Rule] = []  # not yet added to the totals
         self._verdicts: Counter[tuple[str, Verdict]] = Counter()
         self._skipped: defaultdict[tuple[str, Reason], int] = defaultdict(int)
         self._findings: dict[tuple[object, ...], AuditFinding] = {}
@@ -78,15 +80,15 @@ class Judge:
         self._asked = 0
         self._recorded: tuple[int, list[tuple[Rule, Reason]]] | None = None
         self.now_ns = 0
-        """The latest time of the capture so far."""
+        """The latest capture time so far."""
         self.by_host: frozenset[str] = frozenset()
-        """Ids of the rules for which it does not matter now that a server has no name: they judge it by its host."""
+        """Rules that are currently evaluated by host, so that an unidentified server is no reason to skip them."""
         self.hold: Callable[[Rule], None] = self._held.append
-        """A rule holds. That is by far the most frequent end, so it takes no more than putting it into a list."""
+        """Count a pass. This is by far the most common outcome, so it is only a list append."""
         self.hold_all: Callable[[Iterable[Rule]], None] = self._held.extend
 
     def hold_times(self, rule: Rule, times: int) -> None:
-        """A rule holds for so many subjects."""
+        """Count `times` passes."""
         if times == 1:
             self._held.append(rule)
         elif self._recorded is None:
@@ -95,7 +97,7 @@ class Judge:
             self._held.extend(repeat(rule, times))
 
     def holds(self, rule: Rule, condition: bool) -> bool:
-        """Whether a rule holds; if it does, that is counted."""
+        """Return `condition`, and count a pass if it is true."""
         if condition:
             self.hold(rule)
         return condition
@@ -112,22 +114,22 @@ class Judge:
             self.skip(rule, reason)
 
     def skips(self, rule: Rule, reason: Reason | None) -> bool:
-        """Whether there is a reason not to evaluate a rule; if there is, that is counted."""
+        """Return whether there is a reason to skip the rule, and count the skip if so."""
         if reason is not None:
             self.skip(rule, reason)
         return reason is not None
 
     def record(self) -> None:
-        """Take note of how the rules end from now on."""
+        """Start sampling outcomes."""
         self._recorded = len(self._held), []
 
     def recorded(self) -> Sample | None:
-        """How they ended since then; None when something was found, or waits."""
+        """Stop sampling and return the outcomes; None if there was a finding or a deferred check."""
         recorded, self._recorded = self._recorded, None
         return None if recorded is None else Sample(tuple(self._held[recorded[0] :]), tuple(recorded[1]))
 
     def repeat(self, sample: Sample, times: int) -> None:
-        """So many messages ended as one of which it was recorded."""
+        """Count the sampled outcomes for `times` more messages."""
         for rule in sample.held:
             self._times_held[rule.id] += times
         for rule, reason in sample.skipped:
@@ -139,7 +141,7 @@ class Judge:
 
     @property
     def due_ns(self) -> int:
-        """When the next question is to be asked again."""
+        """When the next deferred check is due, in nanoseconds since the epoch."""
         return self._waiting[0][0] if self._waiting else NEVER_NS
 
     def find(
@@ -155,11 +157,11 @@ class Judge:
         about: object = None,
         cause: str = "",
     ) -> None:
-        """The rule did not hold at a place.
+        """Report that a rule failed at `place`.
 
-        `sure` says whether all that was used is certain. In the evidence None stands for what is not known. Findings of
-        one rule and verdict with the same server, peer and `about` are repeats. `cause` is the id of a known defect
-        that is the only one that can have led to it.
+        `sure` is False if the proof relies on an inference. None in `evidence` is ignored. Findings with the same rule,
+        verdict, server, peer and `about` are folded as repeats. `cause` is the id of the only known defect that can
+        explain the finding.
         """
         self.take(Found(rule, place, message, subject, sure, severity, evidence, about, cause))
 
@@ -183,12 +185,12 @@ class Judge:
                 self._told(finding)
 
     def later(self, check: Callable[[], None], place: Place, wait_ns: int = GRACE_NS) -> None:
-        """Call `check` once the capture has gone on for so long behind a place, or at its end."""
+        """Call `check` when capture time is `wait_ns` past `place`, or at the end of the capture."""
         self._recorded = None
         self._put(self._waiting, check, place.time_ns + wait_ns)
 
     def remind(self, check: Callable[[], None], place: Place, wait_ns: int) -> None:
-        """As `later`, for what may also be asked later still, while messages only continue those before them."""
+        """Like `later`, but does not interrupt the fast path, so the check can run late."""
         self._put(self._reminders, check, place.time_ns + wait_ns)
 
     def _put(self, questions: list[_Question], check: Callable[[], None], due_ns: int) -> None:
@@ -198,7 +200,7 @@ class Judge:
             heappop(questions)[2]()
 
     def forget(self) -> None:
-        """What waits is about a past that does not count any more."""
+        """Drop all deferred checks, because the cluster was recreated."""
         self._waiting.clear()
         self._reminders.clear()
 
@@ -242,6 +244,6 @@ class Judge:
 
 
 def _ask(questions: list[_Question], time_ns: int) -> None:
-    """Ask everything again that is due."""
+    """Run the deferred checks that are due."""
     while questions and questions[0][0] <= time_ns:
         heappop(questions)[2]()

@@ -1,4 +1,4 @@
-"""The judge of servers that are known by their ids: it finds nothing that rests on an id which two hosts have."""
+"""The judge for servers with known ids. It suppresses findings that rely on an id shared by two hosts."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _BY_ID = ("MON", "EL", "LM", "REPL", "CM", "SN", "MEM", "LT")
-"""Families of rules that compare what a server says on several connections."""
+"""The rule families that compare a server's messages across connections."""
 _ON_ONE = ("MON-01", "MON-02", "MON-06", "LM-02", "LM-06")
-"""Those among them that look at one connection."""
+"""The rules in those families that use only one connection."""
 
 
 class NamedJudge(Judge):
     def __init__(
         self, rules: Iterable[Rule], told: Callable[[AuditFinding], None], has_doubles: Callable[[], bool]
     ) -> None:
-        """`has_doubles` says whether two hosts speak under one id."""
+        """`has_doubles` returns whether two hosts use the same id."""
         super().__init__(rules, told)
         self._has_doubles = has_doubles
 
     def has_found(self, rule: Rule, place: Place) -> bool:
-        """Whether a rule has found something at a place, the first or the last time."""
+        """Whether `place` is the first or last occurrence of one of the rule's findings."""
         return any(known.rule is rule and place in (known.place, known.last) for known in self._findings.values())
 
     def retract(self, since: Place) -> None:
-        """It turns out that two hosts have spoken under one id since some place."""
+        """Withdraw the id-based findings from `since` on, when two hosts began to use the same id."""
         for key, finding in list(self._findings.items()):
             if _rests_on_ids(finding.rule) and finding.place >= since:
                 del self._findings[key]

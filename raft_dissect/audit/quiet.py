@@ -1,11 +1,12 @@
-"""The many messages that tell rules nothing new are not told to them: it is known how they would end.
+"""The audit's fast path: steady-state messages bypass the rules, because their outcome is already known.
 
-A message is quiet when it continues the one before it on its connection (`values/steady.py`): AppendEntries with at
-most one entry, a command, behind the last one; or an acknowledgement of what was sent. Nothing in it, nor in what it
-adds to what is known, can make a rule end otherwise than for the last such message that was told: that one is repeated
-in the tallies. Of each connection the last quiet message is told after all before anything else happens, and at the end
-of each batch, so that every group goes on from the present. After which pauses a message is told is up to the groups. A
-leader's messages are also told while nobody, or no majority, answers it.
+A message is steady if it continues the previous one on its connection (`values/steady.py`): an AppendEntries with at
+most one new command entry, or an acknowledgement of entries that were sent. It must have the same outcome as the last
+evaluated message of its kind, so that outcome is counted again.
+
+The last steady message on each connection is evaluated before any other event, and at the end of each batch, which
+keeps the rule groups up to date. Groups decide which pauses end the fast path. A leader's messages are also evaluated
+while its follower, or a majority, does not respond.
 """
 
 from __future__ import annotations
@@ -38,7 +39,7 @@ _STEADY = _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT
 
 
 class QuietMessages:
-    """Takes the quiet messages of one cluster, and tells the groups of the last ones."""
+    """Consumes one cluster's steady messages, and passes only the last of each run to the rules."""
 
     def __init__(
         self,
@@ -48,9 +49,9 @@ class QuietMessages:
         told: Callable[[Message], None],
         going_on: frozenset[str] | None,
     ) -> None:
-        """`told` is called with messages that are to be told after all, to `groups` and others.
+        """`evaluate` is called with each message that must still go through the rules.
 
-        `going_on` are the fields that all of these give up; None if one of them must be told every message.
+        `steady_fields` are the fields that every group lets vary; None if a group needs every message.
         """
         self._knowledge = knowledge
         self._judge = judge
@@ -61,21 +62,21 @@ class QuietMessages:
         self._going_on = going_on
         self._talks: dict[Stream | None, Talk] = {}
         self._ready: dict[Stream | None, tuple[Step, int, Sample, Talk | None]] = {}
-        """The last messages of connections, with their kinds, how the rules ended for them, and what went on before.
+        """Each connection's last message, with its kind, its outcome and the stream's previous state.
 
-        In a storm of elections nothing follows most of them: only what does is worth the work that a `Talk` takes.
+        A `SteadyStream` is built only once a second message follows. In an election storm, that rarely happens.
         """
         self._leads: dict[tuple[int | None, int | None], Lead] = {}  # by leader and term
         self._expected: tuple[int, Sample] | None = None
-        """What decides how the rules end for the message that is told after all, and how.
+        """The kind and outcome that the message being evaluated had in its original position.
 
-        What came behind it on other connections is known by now, so that may be another kind than in its place.
+        Later messages on other connections have been recorded by now, so evaluating it can give a different kind.
         """
 
     def take_rows(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Take rows of a batch from `row` on, before `end`, while they are quiet; give the first that is not.
+        """Consume steady rows from `row` up to `end`, and return the first row that is not steady.
 
-        Of each connection the last of them is told, once what was passed over is learned from.
+        The bypassed rows are recorded in bulk, and then the last row of each connection is evaluated.
         """
         stream = batch.streams[row]
         if (stream in self._ready or (self._ready and stream in self._talks)) and batch.shapes[row] & 0xFF in _STEADY:
@@ -120,14 +121,14 @@ class QuietMessages:
             talk.leaked, talk.padded = {}, {}
 
     def end(self) -> None:
-        """Something happens that is not quiet: what was known of all connections is known no more."""
-        if self._ready or self._leads:  # without a lead there is no talk
+        """Leave the fast path on all connections, because something other than a steady message happened."""
+        if self._ready or self._leads:  # streams exist only together with a leader
             self._ready.clear()
             self._talks.clear()
             self._leads.clear()
 
     def kind(self, step: Step) -> int:
-        """What decides how the rules end for a message that could be quiet, before anything is learned from it."""
+        """Classify a message by what determines its outcome, before it is recorded; `NONE` if it is not steady."""
         if step.type not in _STEADY:
             return NONE
         if step.message.stream in self._ready:
@@ -146,11 +147,11 @@ class QuietMessages:
         return int(fields["last_log_index"] > line.matched.index)
 
     def may_go_on(self, step: Step, kind: int) -> bool:
-        """Whether quiet messages may follow one, so that it matters how the rules end for it."""
+        """Whether steady messages can follow this one, so that its outcome is worth sampling."""
         return kind != NONE or self._expected is not None or step.message.stream in self._talks
 
     def hears(self, step: Step, kind: int, sample: Sample | None) -> None:
-        """A message was told: what follows it may be quiet, if it is known how the rules ended for it."""
+        """Note an evaluated message. If its outcome was sampled, the messages after it can take the fast path."""
         if step.type not in _STEADY:
             self.end()
             return
@@ -170,7 +171,7 @@ class QuietMessages:
                 lead.follow()
 
     def _go_on(self) -> None:
-        """A message follows one after which there may be quiet ones: so it will be on the other connections."""
+        """Start the fast path on all ready connections, now that one of them has a second message."""
         ready, self._ready = self._ready, {}
         for stream, (step, kind, sample, known) in ready.items():
             talk = self._begin(step)
@@ -186,7 +187,7 @@ class QuietMessages:
                 return
 
     def _begin(self, step: Step) -> Talk | None:
-        """What may go on quietly behind a message; None if nothing may."""
+        """Return the fast-path state for the messages after `step`; None if they must all be evaluated."""
         if self._going_on is None:
             return None
         fields, message = step.fields, step.message
@@ -216,7 +217,7 @@ class QuietMessages:
         return JudgedAppends(step, same, lead, patience_ns, sent, pair, intervals)
 
     def _patience_ns(self, step: Step) -> int | None:
-        """After how long the next message must be told in any case; None if every one must."""
+        """Return the longest pause after which a message can still be bypassed; None if none can."""
         patience_ns = NEVER_NS
         for group in self._patient:
             of_group = group.patience_ns(step)
@@ -240,7 +241,7 @@ class QuietMessages:
 
 
 def _is_plain(step: Step) -> bool:
-    """Whether AppendEntries have no more than a command."""
+    """Whether an AppendEntries has no entries, or one command."""
     entries = step.entries
     if len(entries) != step.fields["n_entries"] or len(entries) > 1:
         return False
@@ -248,5 +249,5 @@ def _is_plain(step: Step) -> bool:
 
 
 def _is_stale(header: bytes, entries: int) -> bool:
-    """Whether bytes without a meaning are not zero in the header of AppendEntries with at most one entry."""
+    """Whether an AppendEntries header with at most one entry has nonzero unused bytes."""
     return header[-_WORD:] != _NOTHING or (entries > 0 and header[-15:-12] != _NOTHING[:3])

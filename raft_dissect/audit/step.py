@@ -1,4 +1,4 @@
-"""One message as the rules see it: what it says, who said it to whom, and how well that is known."""
+"""A message with the context that rules need: its sender, its receiver, and how certain those are."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 class Speaker(Protocol):
-    """What a message needs to know of who sends or receives it."""
+    """The sender or receiver of a message."""
 
     @property
     def id(self) -> int | None: ...
@@ -34,12 +34,12 @@ class Speaker(Protocol):
 
 
 class Step:
-    """One message of one server to another."""
+    """One message from one server to another, with its context."""
 
     def __init__(self, message: Message, line: Coverage, sender: Speaker, receiver: Speaker) -> None:
         self.message = message
         self.line = line
-        """The connection that it came on."""
+        """The connection that carried it."""
         self.place: Place = message.place
         preamble = message.preamble
         self.type: int = preamble.type
@@ -47,40 +47,40 @@ class Step:
         header = message.decoded
         fields = header.fields
         self.fields: dict[str, int] = fields
-        """As far as they were captured."""
+        """The header fields; truncated ones are absent."""
         self.entries: tuple[wire.EntryHeader, ...] = header.entries
         self.term: int | None = fields.get("term")
         self.ends: int | None = None
-        """Of AppendEntries: the index of the last entry that it brings, or of the one that it would follow."""
+        """In AppendEntries: prev_log_index plus the entry count."""
         self.commit: int = -1
-        """What AppendEntries say to be committed; -1 where they do not, or where it cannot be so."""
+        """In AppendEntries: leader_commit; -1 if it is absent or beyond the leader's known log."""
         self.sender: int | None = sender.id
         self.receiver: int | None = receiver.id
         self.sure: bool = sender.known_by in ("handshake", "configuration") and line.from_start and line.unbroken
-        """Whether the sender is known by a handshake or a configuration, and this is a message for sure.
+        """Whether a handshake or configuration identifies the sender, and this is certainly a message.
 
-        Behind a break in its connection what looks like a message may be what somebody stores.
+        After a gap in the connection, stored data can look like a message.
         """
         self.synchronous: bool = line.synchronous(message.offset)
-        """Whether a message must begin where it does, so that its mistakes are its sender's."""
+        """Whether it starts at a trusted message boundary, so that encoding errors are the sender's fault."""
         self.whole: bool = len(message.header) >= preamble.header_length
-        """Whether all fields and the headers of all entries were captured."""
+        """Whether the whole header was captured, including all entry headers."""
         self.real: bool = True
-        """Whether its term is one that its sender has reached: that of a pre-vote, or of an answer to it, is not."""
+        """Whether the sender has actually reached `term`. False for pre-votes and their responses."""
         self.layouts: frozenset[str] = sender.labels
-        """The layouts of which one is the sender's own, by what it wrote so far; empty if that tells nothing."""
+        """The sender's possible wire formats, judging by its messages so far; empty if unknown."""
         self.asked: Asked | None = None
-        """Of RequestVote: what it asks, as far as that is known."""
+        """In RequestVote: the parsed request, if enough of it is known."""
         self.answer: VoteAnswer | None = None
-        """The same of RequestVoteResult."""
+        """In RequestVoteResult: the parsed response, if enough of it is known."""
         self.consistent: bool = True
-        """Of AppendEntries: whether its terms, that of its leader the last one, are in an order that a log can have."""
+        """In AppendEntries: whether terms never decrease from prev_log_term through the entries to `term`."""
         self.reign: ShownReign | None = None
-        """What its leader has shown in its term before: who sends it or, if it is an answer, gets it."""
+        """The leader's state before this message. The leader is the sender or, for a response, the receiver."""
         self.sent: Sent | None = None
-        """What that leader has sent before to the follower at the other end."""
+        """What that leader sent to this follower before this message."""
         self.idle = False
-        """Of RequestVote: whether its sender is no voter, so that it can win nothing, and its term is nobody's."""
+        """In RequestVote: whether the sender is a non-voter, which cannot win, so that its term is ignored."""
         self._runs: list[tuple[int, int, int]] | None = None
         if self.type == table.REQUEST_VOTE:
             self.real = not fields.get("pre_vote") and ("pre_vote" in fields or self.whole)
@@ -96,11 +96,11 @@ class Step:
 
     @property
     def known(self) -> bool:
-        """Whether both servers are known by their ids."""
+        """Whether the ids of both servers are known."""
         return self.sender is not None and self.receiver is not None
 
     def stand_idle(self) -> None:
-        """Its sender asks for votes and is no voter."""
+        """Mark this vote request as coming from a non-voter."""
         self.idle, self.real = True, False
 
     def _in_order(self) -> bool:
@@ -116,7 +116,7 @@ class Step:
         return before <= self.term
 
     def entries_between(self, first: int, last: int) -> Iterable[tuple[wire.EntryHeader, int | None]]:
-        """Its entries from one index to another, each with the CRC-32 of its data, if that is known."""
+        """Return its entries from index `first` to `last`, each with the CRC-32 of its data if known."""
         begin, digests = self.fields["prev_log_index"] + 1, self.message.digests
         if first == last and digests is not None:
             return ((self.entries[first - begin], digests[first - begin]),)
@@ -125,7 +125,7 @@ class Step:
 
     @property
     def runs(self) -> list[tuple[int, int, int]]:
-        """Its entries as runs of the same term: first and last index of each, and the term."""
+        """Its entries as runs of one term: (first index, last index, term)."""
         if self._runs is None:
             self._runs = self._in_runs()
         return self._runs
@@ -143,5 +143,5 @@ class Step:
         return runs
 
     def subject(self, index: int | None = None) -> Subject:
-        """The sender as whom a finding is about, with the receiver and the term."""
+        """Return the subject for a finding about this message's sender."""
         return Subject(self.sender, self.receiver, self.term, index)

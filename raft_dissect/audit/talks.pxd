@@ -1,4 +1,4 @@
-# The types of what talks.py defines, for its compiled form. Indexes and terms of quiet messages are below 2**62.
+# Cython types for steady_streams.py. Indexes and terms on the fast path are below 2**62.
 
 import cython
 

@@ -1,4 +1,4 @@
-"""What goes on quietly on each connection, as `quiet.py` explains; apart from it because only this part is compiled."""
+"""The per-connection state of the fast path (`fast_path.py`). A separate module, because only this is compiled."""
 
 from __future__ import annotations
 
@@ -34,46 +34,46 @@ if TYPE_CHECKING:
 
 COMPILED = not __file__.endswith(".py")
 _LONGEST_NS = 10_000_000
-"""For so long a leader's messages are passed over while its follower answers none: the first one may get no answer."""
+"""How long requests can be bypassed without a response, since the first of them may never get one."""
 _CHECK_NS = 50_000_000
-"""How often it is looked for how long a leader's election timeout is, while that is not known."""
+"""How often to look up a leader's election timeout while it is unknown."""
 _SHORTEST_NS = SHORTEST_NS
 _FIRST_ENTRY = APPEND_ENTRIES_HEAD.size
-"""Where the first entry stands in the header of AppendEntries: its term, then its type in a byte."""
+"""The offset of the first entry in an AppendEntries header: its term, then a type byte."""
 _WORD = 8
 NONE = -1
-"""The kind of a message that cannot be quiet."""
+"""The kind of a message that is not steady."""
 _COMMAND = table.COMMAND
 _PREAMBLE = table.PREAMBLE_LENGTH
 _unpack_entry = struct.Struct("<QII").unpack_from
 _unpack_word = struct.Struct("<Q").unpack_from
 STALE = 16
-"""Of a kind: there are bytes without a meaning that are not zero."""
+"""The bit in a kind that marks nonzero unused bytes."""
 _NONE, _STALE = NONE, STALE  # C constants in the compiled form
 _KINDS = 32
-"""Kinds of messages are numbered below it."""
+"""All kinds are below this number."""
 
 
 class Follower:
-    """How far a leader has come with one server in its term, quiet messages included; -1 where nothing is known."""
+    """A follower's progress in a leader's term, including bypassed messages. -1 means unknown."""
 
     def __init__(self, heard_ns: int) -> None:
         self.sent = -1
-        """Up to where it was sent entries."""
+        """The highest index sent to it."""
         self.acknowledged = -1
         self.heard_ns = heard_ns
-        """When it answered last."""
+        """The time of its last response."""
         self.asked_ns = -1
-        """When it was sent the first message since then; -1 if there was none."""
+        """The time of the first request since that response; -1 if there is none."""
 
     def hears(self, time_ns: int) -> None:
-        """It answers."""
+        """Record a response."""
         self.heard_ns = max(self.heard_ns, time_ns)
         self.asked_ns = -1
 
 
 class Lead:
-    """What a leader has in its term, quiet messages included."""
+    """A leader's state in its term, including bypassed messages."""
 
     def __init__(self, reign: ShownReign, knowledge: Knowledge) -> None:
         voters = knowledge.configurations.voters(reign.end)
@@ -85,9 +85,9 @@ class Lead:
         self.end = -1
         self.commit = -1
         self.committed = -1
-        """Up to here its entries were told to the log as committed."""
+        """Its entries up to this index have been marked as committed in `ClusterLog`."""
         self.own = LARGEST
-        """All entries from here on have its own term."""
+        """All entries from this index on have its own term."""
         self.raised_row = -1
         """The last row that raised its commit index."""
         self.durable = knowledge.durable
@@ -97,7 +97,7 @@ class Lead:
         self.needed = majority(len(voters)) - (reign.leader in voters)
         self.known = bool(voters)
         self._heeded_ns = -1
-        """Until then a majority has answered it for sure within an election timeout."""
+        """Until this time, a majority has certainly responded within an election timeout."""
 
     def follower(self, id_: int) -> Follower:
         follower = self._followers.get(id_)
@@ -108,7 +108,7 @@ class Lead:
         return follower
 
     def commits(self, batch: MessageBatch, row: int, index: int) -> None:
-        """A row raises its commit index: what the one before it has raised is told to the log."""
+        """Raise the commit index to `index`, after marking the entries of the previous increase as committed."""
         before, leader, term = self.raised_row, self.leader, self.term
         if before >= 0:
             first, time_ns, frame = self.committed + 1, batch.times[before], batch.frames[before]
@@ -120,7 +120,7 @@ class Lead:
         self.raised_row = row
 
     def learn(self, batch: MessageBatch, waiting: Collection[int]) -> None:
-        """Learn what rows raised, but for those that are still to be told."""
+        """Apply the last increase of the commit index, unless its row is still waiting to be evaluated."""
         row, reign = self.raised_row, self.reign
         if row >= 0 and row not in waiting:
             place = batch.place(row)
@@ -130,7 +130,7 @@ class Lead:
         self.raised_row = -1
 
     def follow(self) -> None:
-        """Take over what is known of its reign."""
+        """Catch up with the leader's state in `Knowledge`."""
         reign = self.reign
         self.end = max(self.end, reign.end)
         self.commit = max(self.commit, reign.commit)
@@ -139,7 +139,7 @@ class Lead:
         self.own = LARGEST if begun is None else begun
 
     def is_heeded(self, time_ns: int) -> bool:
-        """Whether a majority of the voters has answered within an election timeout, as far as both are known."""
+        """Whether a majority has responded within an election timeout. True if the voters or timeout are unknown."""
         if time_ns > self._heeded_ns:
             self._heeded_ns = self._until(time_ns)
         return time_ns <= self._heeded_ns
@@ -153,7 +153,7 @@ class Lead:
         return sorted((follower.heard_ns for follower in self._voters), reverse=True)[self.needed - 1] + timeout
 
     def may_commit(self, index: int) -> bool:
-        """Whether a majority of the voters has an entry of its own term, or it is not known who votes."""
+        """Whether a majority has acknowledged `index`, an entry of this term. True if the voters are unknown."""
         if self.committed + 1 < self.own:
             return False
         if not self.known:
@@ -166,11 +166,11 @@ class Lead:
 
 
 class Talk:
-    """What goes on on one connection, quietly."""
+    """The fast-path state of one stream."""
 
     def __init__(self, step: Step, same: Template, lead: Lead, patience_ns: int) -> None:
         self.step = step
-        """The last message that was told."""
+        """The last evaluated message."""
         self.line: Coverage = step.line
         self.template = same
         self.lead = lead
@@ -179,32 +179,32 @@ class Talk:
         self.patience_ns = patience_ns
         self.last_ns = step.place.time_ns
         self.samples: dict[int, Sample] = {}
-        """How the rules end, by kind: what decides it."""
+        """The outcome of the rules for each kind of message."""
         self.kinds = 0
-        """A bit for each of these kinds."""
+        """A bit set of the kinds in `samples`."""
         self.counts = column(_KINDS)
-        """Messages that were passed over, by kind."""
+        """The number of bypassed messages, by kind."""
         self.kind = 0
-        """Of the row that waits."""
+        """The kind of the pending row."""
         self.row = -1
-        """The last quiet message, which is still to be told."""
+        """The pending row: the last steady message, which has yet to be evaluated."""
         self.before = -1
-        """The one before it."""
+        """The last bypassed row."""
         self.passed = 0
-        """Messages that were passed over."""
+        """The number of bypassed messages."""
         self.leaked: dict[int, int] = {}
-        """The last words of their headers that should be zero and are not, and how often each was there."""
+        """Counts of the nonzero values in the unused last word of bypassed headers."""
         self.padded: dict[int, int] = {}
-        """The same of the bytes behind the types of their entries."""
+        """Counts of the nonzero values in the padding after the entry type."""
         self.leaked_row = -1
-        """The last message with one of either."""
+        """The last bypassed row with either kind of leak."""
 
     def takes(self, batch: MessageBatch, row: int) -> bool:
-        """Take a row of a batch if it is quiet, and say whether it was."""
+        """Consume a row if it is steady, and return whether it was."""
         raise NotImplementedError
 
     def next(self, row: int, kind: int, time_ns: int) -> None:
-        """A row is quiet: the one before it is passed over."""
+        """Make a row the pending one, and bypass the previous one."""
         if self.row >= 0:
             self.counts[self.kind] += 1
             self.passed += 1
@@ -214,7 +214,7 @@ class Talk:
         self.last_ns = time_ns
 
     def learn(self, batch: MessageBatch) -> None:
-        """Learn what the messages that were passed over say of their connection."""
+        """Record the bypassed messages in the connection's coverage."""
         row, line = self.before, self.line
         place = batch.place(row)
         line.messages += self.passed
@@ -225,12 +225,12 @@ class Talk:
         self.tell(batch, row, place)
 
     def tell(self, batch: MessageBatch, row: int, place: Place) -> None:
-        """Learn the rest of them, of which the last one is at a row."""
+        """Record the type-specific effects of the bypassed messages, the last of which is `row`."""
         raise NotImplementedError
 
 
 class JudgedAppends(Talk):
-    """AppendEntries of a leader to one follower."""
+    """The AppendEntries from a leader to one follower."""
 
     def __init__(
         self, step: Step, same: Template, lead: Lead, patience_ns: int, sent: Sent, pair: Pair, intervals: Intervals
@@ -242,24 +242,24 @@ class JudgedAppends(Talk):
         self.pair = pair
         self.ends = fields["prev_log_index"] + len(step.entries)
         self.begun = self.ends
-        """Where the messages that were passed over begin."""
+        """The prev_log_index of the first bypassed message."""
         self.last_term = step.entries[-1].term if step.entries else fields["prev_log_term"]
         self.commit = fields["leader_commit"]
         self.trailer = self.padding = 0
-        """Of the row that waits: the last word of its header, and the bytes behind the type of its entry."""
+        """The unused bytes of the pending row: its header's last word, and the padding after its entry type."""
         self.follower.sent = max(self.ends, self.follower.sent, sent.highest)
         if self.follower.asked_ns < 0:
             self.follower.asked_ns = self.told_ns
         self.idle = intervals.idle
         self.busy = intervals.busy
         self.elapsed_ns = 0
-        """From the message before it to the row that waits."""
+        """The time from the previous message to the pending row."""
         self.is_idle = False
-        """Whether that has no entries."""
+        """Whether the pending row has no entries."""
         self.raises = False
-        """Whether its commit index is higher than that of the message before it."""
+        """Whether the pending row has a higher commit index than the previous message."""
         self.ended_row = self.raised_row = -1
-        """The last rows that were passed over and had entries, or a higher commit index than before."""
+        """The last bypassed row with entries, and the last one that raised the commit index."""
 
     def takes(self, batch: MessageBatch, row: int) -> bool:
         time_ns = batch.times[row]
@@ -294,14 +294,14 @@ class JudgedAppends(Talk):
         return True
 
     def _is_soon(self, time_ns: int) -> bool:
-        """Whether the groups can do without a message at some time."""
+        """Whether a message at this time is soon enough to be bypassed."""
         if not 0 <= time_ns - self.last_ns <= self.patience_ns or not self.lead.is_heeded(time_ns):
             return False
         asked_ns = self.follower.asked_ns
         return asked_ns < 0 or time_ns - max(asked_ns, self.told_ns) <= _LONGEST_NS
 
     def _pass(self) -> None:
-        """Count what the row that waits has of times, and of bytes that should be zero."""
+        """Count the interval and the leaked bytes of the pending row, which is being bypassed."""
         if self.elapsed_ns >= _SHORTEST_NS:
             (self.idle if self.is_idle else self.busy).add(self.elapsed_ns)
         if not self.is_idle:
@@ -316,7 +316,7 @@ class JudgedAppends(Talk):
             self.leaked_row = self.row
 
     def _kind(self, batch: MessageBatch, row: int) -> int:
-        """What decides how the rules end for a row that continues the one before it; -1 if it does not."""
+        """Return the kind of a row that continues the previous one; -1 if it does not."""
         lead, commit, entries = self.lead, batch.word3[row], batch.word4[row]
         if entries > 1 or batch.word1[row] != self.ends or not self.template.fits(batch, row):
             return _NONE
@@ -333,7 +333,7 @@ class JudgedAppends(Talk):
         return _NONE if batch.payloads[row] else rises * 2 + stale
 
     def _has(self, batch: MessageBatch, row: int, index: int) -> bool:
-        """See whether the entry of a message is the next one, or one that is known."""
+        """Record the row's entry if it is the next one, or match it with its known copy. Return False otherwise."""
         if not batch.digest_entries:
             return False
         at = batch.headers[row]
@@ -401,7 +401,7 @@ class JudgedAppends(Talk):
 
 
 class JudgedResults(Talk):
-    """Acknowledgements of a follower."""
+    """The acknowledgements from one follower."""
 
     def __init__(self, step: Step, same: Template, lead: Lead, patience_ns: int, sent: Sent, pair: Pair) -> None:
         super().__init__(step, same, lead, patience_ns)
@@ -410,9 +410,9 @@ class JudgedResults(Talk):
         self.pair = pair
         self.last = step.fields["last_log_index"]
         self.rises = False
-        """Whether the row that waits acknowledges more than the message before it."""
+        """Whether the pending row acknowledges a higher index than the previous message."""
         self.risen_row = -1
-        """The last row that was passed over and did."""
+        """The last bypassed row that raised the acknowledged index."""
         self.follower.acknowledged = max(self.last, pair.acked(lead.term))
         self.follower.hears(self.told_ns)
 
@@ -450,9 +450,9 @@ class JudgedResults(Talk):
 
 
 def take_rows(talks: dict[Stream | None, Talk], due_ns: int, batch: MessageBatch, row: int, end: int) -> int:
-    """Take rows of a batch from `row` on, before `end`, while they are quiet; give the first that is not.
+    """Consume steady rows from `row` up to `end`, and return the first row that is not steady.
 
-    What was sent at `due_ns`, in nanoseconds since the epoch, or later is not taken.
+    Stops at `due_ns`, in nanoseconds since the epoch, when a deferred check is due.
     """
     while row < end and batch.is_whole(row):
         talk = talks.get(batch.streams[row])
@@ -463,7 +463,7 @@ def take_rows(talks: dict[Stream | None, Talk], due_ns: int, batch: MessageBatch
 
 
 def _word(batch: MessageBatch, row: int, offset: int) -> int:
-    """The word at a place of a header."""
+    """Return the 64-bit word at `offset` in a row's header."""
     at = batch.headers[row] + offset
     word: int
     if batch.headers[row] < 0:
@@ -476,10 +476,10 @@ def _word(batch: MessageBatch, row: int, offset: int) -> int:
 
 
 def _trailer(batch: MessageBatch, row: int) -> int:
-    """The last word of the header."""
+    """Return the last word of a row's header."""
     return _word(batch, row, batch.size(row) - _WORD)
 
 
 def _padding(batch: MessageBatch, row: int) -> int:
-    """The three bytes behind the type of the only entry."""
+    """Return the three padding bytes after the type of a row's only entry."""
     return _word(batch, row, _FIRST_ENTRY + _WORD) >> 8 & 0xFFFFFF

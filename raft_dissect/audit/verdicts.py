@@ -1,4 +1,4 @@
-"""What the audit gives: findings, each with its evidence, and how often each rule was evaluated."""
+"""The results of an audit: findings with their evidence, and how often each rule was evaluated."""
 
 from __future__ import annotations
 
@@ -11,8 +11,11 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 Verdict = Literal["violation", "suspect", "observation"]
-"""`violation`: the protocol was violated, and all that proves it is in the capture. `suspect`: it looks so, but a
-server's identity, or something else that was used, is inferred. `observation`: what a rule below `error` found."""
+"""How certain a finding is.
+
+A `violation` is fully proven by the capture. A `suspect` would be a violation, but relies on an inference, such as a
+server's identity. An `observation` is any finding below severity `error`.
+"""
 
 Reason = Literal[
     "gap",
@@ -29,7 +32,7 @@ Reason = Literal[
     "ambiguous",
     "same_id",
 ]
-"""Why a rule was not evaluated for a subject."""
+"""Why a check was skipped."""
 
 REASONS: dict[Reason, str] = {
     "gap": "packets are missing from the capture; use a larger buffer (tcpdump -B)",
@@ -46,13 +49,13 @@ REASONS: dict[Reason, str] = {
     "same_id": "two hosts use the same server id; stop one of them",
     "ambiguous": "a vote response cannot be matched to its request; releases before v0.11.3 have no pre-vote flag",
 }
-"""What each reason means, and what capture would have allowed to evaluate the rule."""
+"""The meaning of each reason, and how to get a capture that avoids it."""
 
 NO_DEFECT = "none"
 
 
 class AuditFinding(NamedTuple):
-    """Something that a rule found; repeats of it are folded into one."""
+    """One finding of a rule. Repeats are folded into it."""
 
     rule: Rule
     severity: Severity
@@ -60,28 +63,30 @@ class AuditFinding(NamedTuple):
     place: Place
     """The packet that shows it."""
     evidence: tuple[Place, ...]
-    """All packets that show it, that one included, in the order of time."""
+    """All packets that show it, including `place`, in time order."""
     server: int | None
-    """Whom it is about, by id."""
+    """The id of the server that the finding is about."""
     peer: int | None
     term: int | None
     log_index: int | None
     message: str
-    """One sentence for somebody who does not know the rule."""
+    """A description that needs no knowledge of the rule."""
     times: int = 1
     last: Place | None = None
     """The last repeat; None if there is none."""
     defects: tuple[Explanation, ...] = ()
-    """The known defects of the releases of those whom it names that explain it, the likeliest first."""
+    """The known defects of the servers' releases that explain it, likeliest first."""
     cluster: int = 0
     """Index of the cluster within the capture."""
     cause: str = ""
-    """Id of the known defect that the messages themselves show to be the cause, if the server's release has it;
-    `NO_DEFECT` where they show that it is none."""
+    """The id of the known defect that the messages identify as the cause, if the server's release has it.
+
+    `NO_DEFECT` if they rule out every known defect.
+    """
 
 
 class Tally(NamedTuple):
-    """How often one rule was evaluated, and how it ended."""
+    """How often one rule passed, produced findings, or was skipped."""
 
     rule: Rule
     held: int
@@ -91,7 +96,7 @@ class Tally(NamedTuple):
     not_evaluated: dict[Reason, int]
 
     def plus(self, other: Tally) -> Tally:
-        """The same rule, of two clusters together."""
+        """Return the sum of this tally and another one for the same rule."""
         return Tally(
             self.rule,
             self.held + other.held,
@@ -108,12 +113,12 @@ class Verdicts(NamedTuple):
     findings: tuple[AuditFinding, ...]
     """In the order of the capture."""
     tallies: tuple[Tally, ...]
-    """One for each rule that was asked, in the order of the catalogue."""
+    """One for each enabled rule, in catalogue order."""
     clusters: int = 0
     messages: int = 0
-    """That were judged, those that were cut included."""
+    """The number of messages audited, including truncated ones."""
 
     @property
     def violations(self) -> tuple[AuditFinding, ...]:
-        """The findings that prove a violation. A healthy cluster has none, but has other findings, such as figures."""
+        """The proven violations. A healthy cluster has none, but does have other findings, such as measurements."""
         return tuple(finding for finding in self.findings if finding.verdict == "violation")

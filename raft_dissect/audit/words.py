@@ -1,4 +1,4 @@
-"""What findings call servers, alone and together."""
+"""How findings refer to servers."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def receiver_of(line: Coverage) -> str:
 
 
 def id_of(name: ServerName) -> int | None:
-    """The id that a server is called by; None when its host stands for it."""
+    """Return a server's id; None if it is known only by its host."""
     return name if isinstance(name, int) else None
 
 

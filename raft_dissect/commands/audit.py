@@ -1,4 +1,4 @@
-"""The command `audit`: where the rules of Raft and of its protocol do not hold."""
+"""The `audit` command: checks a capture against the rules of Raft and of its wire protocol."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ def add(commands: Commands) -> None:
 
 
 def run(options: argparse.Namespace) -> int:
-    from raft_dissect.audit.builder import AuditBuilder  # start-up counts: each command imports what it needs
+    from raft_dissect.audit.builder import AuditBuilder  # imported late to keep start-up fast
     from raft_dissect.report.audit.words import Audited, fails
 
     if wants_each(options, ("--rules", "--explain", "--full", "--sarif", "--junit", "--trace")):
@@ -102,7 +102,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _print_rules(options: argparse.Namespace) -> int:
-    """Print what there is to know of all rules, or of one."""
+    """Print the list of all rules, or the details of one."""
     from raft_dissect.audit import RULES
     from raft_dissect.audit.defects import known_defects
     from raft_dissect.report.audit.catalogue import rule_text, rules_text
@@ -136,7 +136,7 @@ def _rules_off(options: argparse.Namespace) -> frozenset[str]:
 
 
 def _rules_called(text: str) -> list[Rule]:
-    """The rules with these ids, or of these groups."""
+    """Return the rules selected by a comma-separated list of ids and groups."""
     from raft_dissect.audit import RULES
     from raft_dissect.report.audit.words import group
 
@@ -154,7 +154,7 @@ def _audit_paths(options: argparse.Namespace) -> list[str | None]:
 
 
 def _audit_outputs(options: argparse.Namespace) -> list[Output[Audited]]:
-    """What is to be written where; wrong usage ends the run before the capture is read."""
+    """Return the requested output files. Usage errors exit before the capture is read."""
     paths = _audit_paths(options)
     if paths.count(None) + bool(None in paths and options.json) > 1:
         usage("only one result can go to standard output: choose one of --json, --sarif -, --junit - and --trace -")
@@ -178,7 +178,7 @@ def _write_junit(fail_on: FailOn, audited: Audited, clock: Clock, file: TextIO) 
 
 @contextmanager
 def _state_trace(options: argparse.Namespace, run: Run) -> Iterator[StateTrace | None]:
-    """What writes the trace that the options ask for, while the capture is read."""
+    """Yield the writer for `--trace`, or None without that option."""
     if options.trace is None:
         yield None
         return
@@ -192,10 +192,10 @@ def _state_trace(options: argparse.Namespace, run: Run) -> Iterator[StateTrace |
 
 
 class _AuditPrinter:
-    """Prints an audit as text or as JSON: at its end, or each finding as it is made."""
+    """Prints an audit as text or JSON, either at the end or finding by finding."""
 
     def __init__(self, options: argparse.Namespace, run: Run, printed: bool) -> None:
-        """`printed` says whether it goes to standard output at all."""
+        """`printed` is False if another output takes over standard output."""
         from raft_dissect.report.audit.records import AuditRecords
         from raft_dissect.report.audit.text import FindingText
 

@@ -1,6 +1,6 @@
-"""Clusters that were really broken are convicted of it, in the right frame: `tests/data/broken/README.md` has them.
+"""The audit reports the faults of deliberately broken servers at the right frame (`tests/data/broken/README.md`).
 
-Rules and frames come from what was changed in the servers, and from reading the packets.
+The expected rules and frames come from the patches to the servers, and from reading the packets.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ from tests.support.drive.audits import Said, said
 
 
 class Fault(NamedTuple):
-    """What must be found first of all that is as severe."""
+    """The expected first finding of its severity."""
 
     capture: str
     rule: str
@@ -42,7 +42,7 @@ FAULTS = (
 
 
 @pytest.mark.parametrize("fault", FAULTS, ids=[fault.capture for fault in FAULTS])
-def test_a_broken_cluster_is_convicted(fault: Fault) -> None:
+def test_a_broken_cluster_is_reported(fault: Fault) -> None:
     found = [said(finding) for finding in audit(BROKEN / f"{fault.capture}.pcap.xz").findings]
     accusations = [each for each in found if each.verdict != "observation"]
     severity = "error" if fault.verdict != "observation" else "warning"
@@ -54,5 +54,5 @@ def test_a_broken_cluster_is_convicted(fault: Fault) -> None:
         assert accusations == []
 
 
-def test_every_capture_is_asked_for() -> None:
+def test_every_broken_capture_has_an_expectation() -> None:
     assert sorted(f"{fault.capture}.pcap.xz" for fault in FAULTS) == sorted(path.name for path in BROKEN.glob("*.xz"))

@@ -1,4 +1,4 @@
-"""CM: what is called committed is. Expected values are section 5.4.2 and figures 2 and 8 of the Raft paper, by hand."""
+"""CM rules. Expected values come from section 5.4.2 and figures 2 and 8 of the Raft paper."""
 
 from __future__ import annotations
 
@@ -13,13 +13,13 @@ from tests.support.build.scenarios import load, scenario
 from tests.support.drive.audits import accusations, accused, after_start, errors_at, findings, one, skipped, tally
 
 S6 = "s6-canon-0.18.1.pcap"
-"""Server 3 is leader in term 2; the configurations of its voters are on the wire."""
+"""Server 3 leads term 2, and the configuration is in the capture."""
 OLD = "s5-canon-0.10.0.pcap"
 """A release that counts entries of earlier terms (B5)."""
 
 
 def test_a_commit_index_beyond_the_log() -> None:
-    """The same value to everybody until the end, so that it never falls."""
+    """The leader keeps sending the same value to all followers, so it never decreases."""
     packets = after_start(
         """
 at 1000ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=9    as beyond
@@ -29,7 +29,7 @@ at 1101ms..4901ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=5
 """,
         "cowsql-0.22.1",
     )
-    # Leader 1 of this start has never stood, so what it has sent before the capture is not known.
+    # Leader 1's election is not in the capture, so its earlier requests are unknown.
     assert skipped(packets, "CM-01") >= {"begun_midway"}
     assert not errors_at(packets)
     elected = after_start(
@@ -53,8 +53,8 @@ at 5101ms  2 -> 1  AppendEntries term=3 prev=5/1 commit=9
 
 
 @pytest.mark.parametrize("release", ["canonical-0.18.1", "cowsql-0.22.1"])
-def test_a_commit_index_beyond_entries_that_come_later(release: str) -> None:
-    """AppendEntries bring all that the leader has, so it had no entry 9 at 1000 ms: sections 7.5 and 7.6."""
+def test_a_commit_index_beyond_entries_that_are_sent_later(release: str) -> None:
+    """AppendEntries carries all of the leader's entries, so it had no entry 9 at 1000 ms."""
     packets = after_start(
         """
 at 1000ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=9 entries=command
@@ -70,7 +70,7 @@ at 1200ms  1 -> 2,3  AppendEntries term=1 prev=9/1 commit=9
     assert {each.rule.id for each in findings(packets) if each.verdict != "observation"} == {"CM-01"}
 
 
-def test_a_leader_that_votes_alone_may_commit_what_it_has_not_sent() -> None:
+def test_a_sole_voter_can_commit_entries_that_it_has_not_sent() -> None:
     """Server 2 is a standby that catches up, 32 entries at a time."""
     packets = scenario(
         """
@@ -96,8 +96,8 @@ def test_a_commit_that_followers_contradict() -> None:
     assert finding.place.frame == expected.frame
 
 
-def test_a_commit_of_what_one_of_three_has() -> None:
-    """The leader commits index 6, of which its followers say for seconds that they lack it."""
+def test_a_commit_by_one_of_three_voters() -> None:
+    """The leader commits index 6, while its followers keep acknowledging less for seconds."""
     packets = after_start(
         """
 at 1000ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=5 entries=command
@@ -110,8 +110,8 @@ at 1101ms..4901ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=5
     assert "servers 1, 2 and 3; only server 1 can have" in finding.message
 
 
-def test_where_no_configuration_is_seen_those_count_whom_the_leader_asked_for_votes() -> None:
-    """Both followers stand still for 700 ms, and the leader goes on to commit; there may be others."""
+def test_without_a_configuration_the_recipients_of_vote_requests_count_as_voters() -> None:
+    """Both followers stall for 700 ms while the leader keeps committing; there could be other voters."""
     talk = transcript("s1-canon-0.18.1.pcap")
     answer = talk.find("AppendEntriesResult", 30, receiver=3)
     freeze(talk, answer.time_ns + 1, 700 * MILLISECOND, 3)
@@ -132,8 +132,8 @@ at 1102ms..4902ms every 100ms  3 -> 1    AppendEntriesResult term=1 last=5
     assert tally(packets, "CM-02").held
 
 
-def test_a_voter_that_is_added_meanwhile_does_not_count_against_the_leader() -> None:
-    """Index 6 is committed by 1 and 2 of three; index 7 makes 4 and 5 voters at once, who have nothing yet."""
+def test_a_voter_added_later_does_not_count_against_an_earlier_commit() -> None:
+    """Servers 1 and 2 commit index 6 among three voters. Index 7 adds voters 4 and 5, whose logs are still empty."""
     packets = after_start(
         """
 at 1000ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=5 entries=command
@@ -154,14 +154,14 @@ def test_majorities_are_seen_in_real_captures(file: str) -> None:
 
 @pytest.mark.parametrize("file", [OLD])
 def test_old_terms_are_counted_by_an_old_release(file: str) -> None:
-    """Terms 3 to 6 of this run begin with a log whose last entry is of the term before, as its servers logged."""
+    """According to the servers' logs, terms 3 to 6 start with a last entry from the previous term."""
     found = findings(file, "CM-03")
     assert [(finding.server, finding.term) for finding in found] == [(1, 3), (3, 4), (1, 5), (2, 6)]
     assert {finding.verdict for finding in found} == {"violation"}
 
 
 @pytest.mark.parametrize("file", ["s5-canon-0.18.1.pcap", "s2-cowsql-0.22.1.pcap", "s3-cowsql-0.22.1.pcap"])
-def test_old_terms_are_not_counted_by_others(file: str) -> None:
+def test_old_terms_are_not_counted_by_newer_releases(file: str) -> None:
     assert tally(file, "CM-03").held
     assert not findings(file, "CM-03")
 
@@ -186,7 +186,7 @@ at 3811ms  3 -> 2  AppendEntriesResult term=3 last=6
     assert (finding.verdict, finding.server, finding.term, finding.log_index) == ("violation", 2, 3, 6)
 
 
-def test_what_a_new_leader_knows_to_be_committed_is_not_counted() -> None:
+def test_an_inherited_commit_index_is_not_checked() -> None:
     packets = after_start(
         """
 at 1350ms  kill 1
@@ -199,7 +199,7 @@ at 3711ms..4711ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=5
     assert not errors_at(packets)
 
 
-def test_the_first_commit_index_behind_a_snapshot_is_inherited() -> None:
+def test_the_first_commit_index_after_a_snapshot_is_inherited() -> None:
     packets = after_start(
         """
 at 950ms  kill 1
@@ -217,7 +217,7 @@ at 3610ms 3 -> 2  AppendEntriesResult term=3 last=5
 
 @pytest.mark.parametrize("file", [S6])
 def test_a_window_without_acknowledgements_proves_nothing(file: str) -> None:
-    """For three seconds the capture lacks all that is sent to leader 3."""
+    """For three seconds, the capture lacks all messages to leader 3."""
     packets = captures.packets(file)
     begin = packets[0].time_ns + 6 * SECOND
     worse = audit(
@@ -238,7 +238,7 @@ def test_a_window_without_acknowledgements_proves_nothing(file: str) -> None:
     [("canonical-0.11.3", "observation", "note"), ("canonical-0.18.1", "violation", "error")],
 )
 def test_a_new_leader_commits_before_an_entry_of_its_own(release: str, verdict: str, severity: str) -> None:
-    """Nothing shows the entries 6 and 7, but 8 is of term 1 and so they are no later ones."""
+    """Entries 6 and 7 are not captured, but entry 8 is from term 1, so they cannot be newer."""
     packets = after_start(
         """
 at 1000ms  2 -> 1    AppendEntriesResult term=1 last=5
@@ -270,8 +270,8 @@ at 3711ms  2 -> 3  AppendEntriesResult term=3 last=5
 """
 
 
-def test_a_commit_index_over_entries_that_differ() -> None:
-    """Server 2 has entries of leader 1 behind 5, and is told that 6 is committed before it is sent that."""
+def test_a_commit_index_covers_conflicting_entries() -> None:
+    """Server 2 has leader 1's entries after index 5, and gets commit index 6 before the new entry 6."""
     (finding,) = findings(after_start(EXPOSED), "CM-05")
     assert (finding.severity, finding.server, finding.peer, finding.log_index) == ("warning", 3, 2, 6)
 

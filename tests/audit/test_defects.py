@@ -1,4 +1,4 @@
-"""Known defects: each is told of what has it, and never named where the servers' releases exclude it."""
+"""Known defects are named for affected releases, and never for releases that exclude them."""
 
 from __future__ import annotations
 
@@ -22,16 +22,16 @@ def finding(rule: str, server: int | None = 2, peer: int | None = 1) -> AuditFin
 
 
 def named(rule: str, *labels: str, peer: tuple[str, ...] = ()) -> list[tuple[str, bool]]:
-    """The defects that explain a finding about a server with these layouts, and whether it must have them."""
+    """Return the defects that explain a finding about a server with these layouts, and whether each is certain."""
     wrote = {2: frozenset(labels), 1: frozenset(peer)}
     return [(known.defect.id, known.certain) for known in explanations(finding(rule), wrote.__getitem__)]
 
 
-def test_rules_that_defects_name_exist() -> None:
+def test_defects_refer_to_existing_rules() -> None:
     assert {rule for defect in DEFECTS for rule in defect.explains} <= {rule.id for rule in RULES}
 
 
-def test_entries_are_whole() -> None:
+def test_defect_entries_are_complete() -> None:
     assert [defect.id for defect in DEFECTS] == [f"B{number}" for number in range(1, 29) if number != 25]
     for defect in DEFECTS:
         assert defect.explains
@@ -42,15 +42,15 @@ def test_entries_are_whole() -> None:
 
 
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.id)
-def test_releases_in_words_agree_with_the_layouts(defect: object) -> None:
-    """A lineage is in the words exactly if one of its layouts is in the entry; c-0.18.0 is of all three lineages."""
+def test_release_text_agrees_with_the_layouts(defect: object) -> None:
+    """A lineage is in the text if and only if one of its layouts is affected; c-0.18.0 belongs to all three."""
     entry = next(one for one in DEFECTS if one is defect)
     labels = entry.layouts | entry.perhaps
     assert ("cowsql" in entry.releases) == any(label.startswith("w-") for label in labels)
     assert ("canonical" in entry.releases) == bool(labels & {"c-0.9.0", "c-0.9.15", "c-0.9.21", "c-0.11.3"})
 
 
-def test_vote_that_was_given_twice_has_different_causes_by_release() -> None:
+def test_a_double_vote_has_different_causes_by_release() -> None:
     """Catalogue: B3 is in v0.9.23..v0.11.2, B4 from v0.9.22 on and in cowsql before v0.19.0, B2 before v0.18.0."""
     assert [id_ for id_, _ in named("EL-02", "c-0.9.21")] == ["B3", "B4", "B2"]
     assert named("EL-02", "c-0.11.3") == [("B4", True), ("B2", True)]
@@ -59,22 +59,22 @@ def test_vote_that_was_given_twice_has_different_causes_by_release() -> None:
     assert named("EL-02", "w-0.22.1") == []
 
 
-def test_server_that_may_run_a_release_without_it_is_not_explained() -> None:
+def test_no_defect_is_named_if_the_layout_may_be_unaffected() -> None:
     assert named("EL-02", "c-0.18.0", "w-0.22.1") == []
     assert named("CM-03", "c-0.11.3", "c-0.18.0") == []
     assert named("CM-03", "c-0.9.21", "c-0.11.3") == [("B5", False)]
     assert named("CM-03") == []
 
 
-def test_layouts_that_cannot_show_it_do_not_count() -> None:
-    """Pre-votes, which B6 and B14 are about, came with v0.9.21; older vote requests have the same size."""
+def test_layouts_without_the_affected_feature_are_ignored() -> None:
+    """B6 and B14 concern pre-votes, which came with v0.9.21; older vote requests have the same size."""
     assert named("EL-08", "c-0.9.15", "c-0.9.21") == [("B14", False)]
     assert named("EL-08", "c-0.9.15") == []
     assert named("EL-06", "c-0.9.0", "c-0.9.15", "c-0.9.21") == [("B6", True)]
 
 
-def test_defect_of_the_other_side_is_looked_for_there() -> None:
-    """B24: the receiver is too old for the version byte; B10: the receiver reads beyond the end of an old request."""
+def test_a_defect_of_the_receiver_depends_on_the_peers_release() -> None:
+    """B24: the receiver is too old for the version byte. B10: it reads past the end of an old request."""
     assert named("ENC-08", "w-0.22.1", peer=("c-0.9.21",)) == [("B24", True)]
     assert named("ENC-08", "c-0.9.21", peer=("w-0.22.1",)) == []
     assert named("ENC-13", "c-0.9.0", peer=("w-0.22.1",)) == [("B10", True)]
@@ -87,7 +87,7 @@ def test_rule_without_known_defects_has_no_explanation() -> None:
 
 
 def two_votes(layout: str) -> Script:
-    """Server 3 asks for votes in term 4, and then grants its vote of term 5 to both others."""
+    """Server 3 requests votes in term 4, and then votes for both other servers in term 5."""
     script = Script(layout).ask(3, 1, 4).vote(1, 3, 4, 0).ask(3, 2, 4).vote(2, 3, 4, 0)
     return script.ask(1, 3, 5).vote(3, 1, 5, 1).ask(2, 3, 5).vote(3, 2, 5, 1)
 
@@ -97,28 +97,28 @@ def found(script: Script) -> tuple[Explanation, ...]:
     return told.defects
 
 
-def test_finding_is_explained_by_what_its_server_writes() -> None:
-    """B2 is in canonical/raft before v0.18.0. A vote request of 32 bytes is from v0.9.0..v0.9.14 alone."""
+def test_a_finding_is_explained_by_the_wire_format_of_its_server() -> None:
+    """B2 affects canonical/raft before v0.18.0. Only v0.9.0 to v0.9.14 send 32-byte vote requests."""
     (known,) = found(two_votes("c-0.9.0"))
     assert (known.defect.id, known.certain) == ("B2", True)
     assert found(two_votes("w-0.22.1")) == ()
 
 
-def test_upgrade_afterwards_changes_no_explanation() -> None:
+def test_a_later_upgrade_does_not_change_the_explanation() -> None:
     script = two_votes("c-0.9.0").wait(4000).ask(1, 2, 6).vote(2, 1, 6, 0)
     script.layout = "w-0.22.1"
     (known,) = found(script.ask(3, 2, 7).vote(2, 3, 7, 1))
     assert known.defect.id == "B2"
 
 
-def test_late_results_explain_no_message_of_a_leader() -> None:
-    """B20 is about who sends results: in REPL-06 that is the server that told the leader of the higher term."""
+def test_the_late_responses_defect_applies_to_the_responder() -> None:
+    """B20 affects the sender of responses. In REPL-06, that is the server that sent the higher term."""
     assert named("MON-06", *LABELS) == []
     assert named("REPL-06", "w-0.22.1", peer=("c-0.9.21",)) == [("B20", True)]
     assert named("REPL-06", "c-0.9.21", peer=("w-0.22.1",)) == []
 
 
-def test_what_is_off_is_not_among_the_tallies() -> None:
+def test_disabled_rules_have_no_tally() -> None:
     verdicts = audit(falling_term().packets(), ports=[PORT], off=["MON-01"])
     assert [tally.rule.id for tally in verdicts.tallies] == [rule.id for rule in RULES if rule.id != "MON-01"]
     assert (verdicts.clusters, verdicts.messages) == (1, 10)

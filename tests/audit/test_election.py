@@ -1,4 +1,4 @@
-"""Elections that go wrong in every way that Raft forbids: the audit finds each, and says who and where."""
+"""EL rules: each kind of invalid election is reported with the right servers and frames."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ ELECTION = [f"EL-{number:02}" for number in range(1, 14)]
 
 
 def three(release: str, text: str, *rules: str) -> list[AuditFinding]:
-    """What is found behind the start of three servers, of which server 1 is leader in term 1 with a log up to 5."""
+    """Return the findings of a scenario that starts with three servers: leader 1, term 1, a log up to index 5."""
     return of_scenario(f"cluster 1 2 3 release {release}\ninclude start-of-three\n{text}", *rules)
 
 
@@ -43,8 +43,8 @@ def test_a_second_leader_of_a_term_is_named_with_the_first() -> None:
     assert finding.evidence[0] < finding.place
 
 
-def test_the_only_voter_leads_without_an_election() -> None:
-    """Leader 1 gives its vote away; then server 3 is started, and leads the term that it finds."""
+def test_a_sole_voter_leads_without_an_election() -> None:
+    """Leader 1 demotes itself. Server 3 then starts, and takes over the current term."""
     text = """
         at 950ms 1 -> 2,3 AppendEntries term=1 prev=5/1 commit=5 entries=change(1 standby, 2 standby, 3 voter)
         at 2000ms 3 -> 2 AppendEntries term=1 prev=6/1 commit=6
@@ -55,7 +55,7 @@ def test_the_only_voter_leads_without_an_election() -> None:
 
 
 def test_the_order_of_two_votes_does_not_matter() -> None:
-    """The request of the second candidate, and its grant, come first."""
+    """The second candidate's request and grant are captured first."""
     text = """
         at 2300ms 3 -> 1 RequestVote term=2 last=5/1
         at 2301ms 1 -> 3 RequestVoteResult term=2 granted
@@ -66,7 +66,7 @@ def test_the_order_of_two_votes_does_not_matter() -> None:
     assert (finding.server, finding.peer, finding.term, finding.verdict) == (1, 2, 2, "violation")
 
 
-def test_a_vote_for_the_same_candidate_twice_and_pre_votes_for_two_are_no_second_vote() -> None:
+def test_repeated_votes_and_pre_votes_are_not_double_votes() -> None:
     text = """
         at 2300ms 2,3 -> 1 RequestVote term=2 last=5/1 pre
         at 2301ms 1 -> 2,3 RequestVoteResult term=2 granted pre
@@ -77,8 +77,8 @@ def test_a_vote_for_the_same_candidate_twice_and_pre_votes_for_two_are_no_second
     assert not three("canonical-0.18.1", text, "EL-02", "EL-03")
 
 
-def test_a_transfer_does_not_free_a_voter_that_has_voted() -> None:
-    """Old leaders grant the target of their transfer a vote even after they have voted for another in that term."""
+def test_a_transfer_does_not_allow_a_second_vote() -> None:
+    """Old releases' leaders vote for the transfer target even if they already voted in that term."""
     text = """
         at 950ms  1 -> 2 TimeoutNow term=1 last=5/1
         at 951ms  3 -> 1 RequestVote term=2 last=5/1 disrupt
@@ -90,10 +90,10 @@ def test_a_transfer_does_not_free_a_voter_that_has_voted() -> None:
     assert (finding.server, finding.peer, finding.verdict) == (1, 2, "violation")
 
 
-def test_votes_of_releases_that_do_not_flag_pre_votes_are_told_by_their_order() -> None:
-    """A pre-vote of its own makes server 1 forget that it voted for 2, so it votes for 3, too: releases up to v0.11.2.
+def test_unflagged_vote_responses_are_matched_by_position() -> None:
+    """Up to v0.11.2, starting a pre-vote erases server 1's vote for server 2, so it also votes for server 3.
 
-    The answers to the pre-votes carry the term before, those of real votes term 2; both say no more than granted.
+    The pre-vote responses carry the previous term and the real ones term 2. Neither has a pre-vote flag.
     """
     text = """
         at 2300ms 2 -> 1 RequestVote term=2 last=5/1 pre
@@ -115,7 +115,7 @@ def test_votes_of_releases_that_do_not_flag_pre_votes_are_told_by_their_order() 
     assert not three("canonical-0.10.0", pre, "EL-02", "EL-03")
 
 
-def test_a_candidate_that_votes_for_another_is_found_whichever_comes_first() -> None:
+def test_a_candidate_that_votes_for_another_is_reported_in_either_order() -> None:
     text = """
         at 2300ms 3 -> 2 RequestVote term=2 last=5/1
         at 2301ms 2 -> 3 RequestVoteResult term=2 granted
@@ -135,15 +135,15 @@ COMMITTED = """
 """
 
 
-def test_a_voter_may_lose_only_what_is_not_committed() -> None:
-    """Entry 6 stands on server 2 when it votes for 3; if nobody committed it, another leader may have removed it."""
+def test_a_voter_can_lose_only_uncommitted_entries() -> None:
+    """Server 2 has entry 6 when it votes for server 3. If it was not committed, another leader may have removed it."""
     finding = only(three("canonical-0.18.1", COMMITTED.format(commit=6), "EL-04"))
     assert (finding.server, finding.peer, finding.log_index) == (2, 3, 6)
     assert not three("canonical-0.18.1", COMMITTED.format(commit=5), "EL-04")
 
 
-def test_a_voter_that_voted_before_it_had_the_entry_is_not_accused() -> None:
-    """Its acknowledgement carries the term of its vote, so it may be later, whatever the clocks say."""
+def test_a_vote_before_receiving_the_entry_is_valid() -> None:
+    """The acknowledgement has the same term as the vote, so it may be the later one, whatever the timestamps."""
     text = """
         at 1000ms 3 -> 2 RequestVote term=2 last=5/1
         at 1200ms 1 -> 2,3 AppendEntries term=2 prev=5/1 commit=5 entries=command
@@ -154,7 +154,7 @@ def test_a_voter_that_voted_before_it_had_the_entry_is_not_accused() -> None:
     assert not three("canonical-0.18.1", text, "EL-04")
 
 
-def test_a_candidate_that_tells_voters_different_things_is_noted() -> None:
+def test_inconsistent_vote_requests_are_reported() -> None:
     text = """
         at 2300ms 2 -> 1 RequestVote term=2 last=5/1
         at 2300ms 2 -> 3 RequestVote term=2 last=4/1
@@ -163,17 +163,19 @@ def test_a_candidate_that_tells_voters_different_things_is_noted() -> None:
     assert (finding.severity, finding.server, finding.peer) == ("warning", 2, 3)
 
 
-def test_a_vote_that_nobody_asked_for_is_found() -> None:
+def test_an_unrequested_vote_is_reported() -> None:
     text = """
         at 2300ms 2 -> 3 RequestVote term=2 last=5/1
         at 2301ms 3 -> 2 RequestVoteResult term=4 granted
     """
-    assert not three("canonical-0.18.1", text, "EL-06")  # the request may have been the last thing, and not captured
+    assert not three(
+        "canonical-0.18.1", text, "EL-06"
+    )  # the request may have been the last packet, and lost from the capture
     finding = only(three("canonical-0.18.1", f"{text}\nat 2310ms 2 -> 3 AppendEntries term=2 prev=5/1", "EL-06"))
     assert (finding.verdict, finding.server, finding.peer, finding.term) == ("violation", 3, 2, 4)
 
 
-def test_a_voter_that_was_stopped_answers_requests_of_forgotten_terms(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_resumed_voter_responds_to_requests_of_evicted_terms(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(bounded, "MOST_TERMS", 2)
     terms = range(2, 7)
     asks = "".join(f"at {1000 * term}ms 2 -> 3 RequestVote term={term} last=5/1\n" for term in terms)
@@ -196,11 +198,11 @@ PRE_VOTE_ANSWER = """
         ("canonical-0.18.1", 4, []),
         ("canonical-0.18.1", 1, ["error"]),
         ("canonical-0.18.1", 3, ["error"]),
-        ("canonical-0.11.3", 3, []),  # its own term, as the candidate's: the candidate counts it
-        ("canonical-0.11.3", 1, ["warning"]),  # the candidate is in term 3, and takes this for an answer of long ago
+        ("canonical-0.11.3", 3, []),  # its own term equals the candidate's, so the grant counts
+        ("canonical-0.11.3", 1, ["warning"]),  # the candidate is in term 3, and discards this as stale
     ],
 )
-def test_the_answer_to_a_pre_vote_mirrors_its_term_since_0_14(release: str, term: int, severities: list[str]) -> None:
+def test_a_pre_vote_response_has_the_requests_term_since_0_14(release: str, term: int, severities: list[str]) -> None:
     found = three(release, PRE_VOTE_ANSWER.format(term=term), "EL-06")
     assert [finding.severity for finding in found] == severities
 
@@ -213,14 +215,14 @@ REAL_ROUND = """
 """
 
 
-def test_real_votes_want_pre_votes_first() -> None:
+def test_real_votes_require_a_pre_vote_majority() -> None:
     finding = only(three("canonical-0.18.1", REAL_ROUND.format(answer="refused"), "EL-07"))
     assert (finding.severity, finding.server, finding.term) == ("warning", 2, 2)
     assert "1 of 3 voters" in finding.message
     assert not three("canonical-0.18.1", REAL_ROUND.format(answer="granted"), "EL-07")
 
 
-def test_a_pre_vote_counts_though_the_candidate_soon_gets_another_one() -> None:
+def test_a_pre_vote_counts_even_if_another_one_follows() -> None:
     again = """
         at 4300ms 2 -> 1,3 RequestVote term=3 last=5/1 pre
         at 4301ms 1,3 -> 2 RequestVoteResult term=3 granted pre
@@ -229,11 +231,11 @@ def test_a_pre_vote_counts_though_the_candidate_soon_gets_another_one() -> None:
     assert only(three("canonical-0.18.1", REAL_ROUND.format(answer="refused") + again, "EL-07")).term == 2
 
 
-def test_loyalty_is_not_judged_for_want_of_heartbeats_where_the_capture_has_the_beginning() -> None:
+def test_the_active_leader_rule_is_skipped_without_heartbeats() -> None:
     assert skipped(storm(3).packets(), "EL-09") == {"unknown_timers"}
 
 
-def test_who_disrupts_a_leader_was_told_to_by_it() -> None:
+def test_disrupt_leader_requires_timeout_now() -> None:
     asks = "at 1950ms 2 -> 1,3 RequestVote term=2 last=5/1 disrupt\nat 1951ms 1,3 -> 2 RequestVoteResult term=2 granted"
     finding = only(three("canonical-0.18.1", asks, "EL-08"))
     assert (finding.verdict, finding.server, finding.term) == ("violation", 2, 2)
@@ -249,7 +251,7 @@ def test_a_transfer_by_pre_votes_is_a_defect_of_old_releases(release: str, sever
     assert only(three(release, text, "EL-08")).severity == severity
 
 
-def test_a_follower_that_has_just_answered_its_leader_grants_nothing() -> None:
+def test_a_follower_with_an_active_leader_grants_no_votes() -> None:
     text = "at 915ms 2 -> 3 RequestVote term=2 last=5/1 pre\nat 916ms 3 -> 2 RequestVoteResult term=2 granted pre"
     finding = only(three("canonical-0.18.1", text, "EL-09"))
     assert (finding.severity, finding.server, finding.peer) == ("warning", 3, 2)
@@ -265,14 +267,14 @@ DEMOTED = """
 """
 
 
-def test_a_demoted_server_that_stands_is_a_warning_and_one_that_votes_an_error() -> None:
+def test_a_demoted_candidate_is_a_warning_and_a_demoted_voter_an_error() -> None:
     stands = three("canonical-0.9.15", f"{DEMOTED}\nat 2300ms 3 -> 1,2 RequestVote term=2 last=6/1", "EL-10")
     assert {(finding.severity, finding.server) for finding in stands} == {("warning", 3)}
     votes = (
         f"{DEMOTED}\nat 2300ms 2 -> 3 RequestVote term=2 last=6/1\nat 2301ms 3 -> 2 RequestVoteResult term=2 granted"
     )
     found = three("canonical-0.18.1", votes, "EL-10")
-    # Candidate 2 has the configuration, too, and asks only voters of it.
+    # Candidate 2 also has the configuration, and asks only its voters.
     assert {(finding.verdict, finding.server, finding.peer) for finding in found} == {
         ("violation", 2, 3),
         ("violation", 3, 2),
@@ -287,14 +289,14 @@ MINORITY = """
 """
 
 
-def test_a_leader_with_its_own_vote_only_is_found() -> None:
+def test_a_leader_with_only_its_own_vote_is_reported() -> None:
     finding = only(three("canonical-0.18.1", MINORITY, "EL-11"))
     assert (finding.verdict, finding.server, finding.term) == ("violation", 2, 2)
     assert "1 of 3 votes" in finding.message
 
 
-def test_answers_to_pre_votes_are_no_votes() -> None:
-    """Releases up to v0.11.2 count the second answer to the pre-vote as one to the request for real votes."""
+def test_pre_vote_responses_are_not_votes() -> None:
+    """Releases up to v0.11.2 count the second pre-vote response as a real vote."""
     text = """
         at 2300ms 2 -> 1,3 RequestVote term=2 last=5/1 pre
         at 2301ms 1,3 -> 2 RequestVoteResult term=1 granted
@@ -306,7 +308,7 @@ def test_answers_to_pre_votes_are_no_votes() -> None:
     assert only(three("canonical-0.10.0", text, "EL-11")).verdict == "violation"
 
 
-def test_nobody_knows_whether_a_voter_whose_connection_is_missing_has_voted() -> None:
+def test_majority_is_not_checked_if_a_voters_connection_is_missing() -> None:
     one = scenario(f"cluster 1 2 3 release canonical-0.18.1\ninclude start-of-three\n{MINORITY}")
     host = bytes([10, 0, 0, 3])
     packets = [packet for packet in one.packets if host not in (packet.data[26:30], packet.data[30:34])]
@@ -319,8 +321,8 @@ def test_terms_do_not_rise_faster_than_elections_can_be_held() -> None:
     assert not three("canonical-0.18.1", "at 950ms 2 -> 1 AppendEntriesResult term=5 last=5", "EL-13")
 
 
-def test_answers_are_counted_on_all_connections_of_two_servers() -> None:
-    """Server 3 asks ten times, each time on another connection, and is answered on another one, the last time twice."""
+def test_responses_are_counted_across_all_connections_of_two_servers() -> None:
+    """Server 3 sends ten requests, each on a new connection. The last one gets two responses."""
     rounds = "".join(
         f"""
 at {at}ms  3 -> 1  RequestVote term=1 last=4/1
@@ -339,12 +341,12 @@ at {at + 4}ms  close 1 -> 3
 
 
 @pytest.mark.parametrize("file", captures.CLEAR)
-def test_real_clusters_hold_elections_as_raft_says(file: str) -> None:
+def test_real_clusters_have_valid_elections(file: str) -> None:
     verdicts = of_file(file)
     assert [found for found in accusations(verdicts) if found.rule in ELECTION] == []
 
 
-def test_rules_are_asked_in_real_captures() -> None:
+def test_election_rules_are_evaluated_in_real_captures() -> None:
     for rule, file in [
         ("EL-01", PRE_VOTE),
         ("EL-02", PRE_VOTE),
@@ -363,15 +365,15 @@ def test_rules_are_asked_in_real_captures() -> None:
         assert times_held(of_file(file), rule), rule
 
 
-def test_pre_votes_of_a_transfer_in_a_real_capture_of_an_old_release_are_warnings() -> None:
+def test_pre_votes_in_a_real_transfer_of_an_old_release_are_warnings() -> None:
     every = [said(f) for f in of_file("s5-canon-0.10.0.pcap").findings]
     found = [f for f in every if f.rule.startswith("EL")]
     assert {(f.rule, f.verdict, f.severity) for f in found} == {("EL-08", "observation", "warning")}
     assert [f.frame for f in found] == [251, 713, 1171, 1437]
 
 
-def test_a_request_of_which_too_little_was_captured_may_be_what_was_granted() -> None:
-    """The snaplen cuts what says whether requests are pre-votes, and leaves the shorter results whole."""
+def test_a_truncated_request_can_justify_a_grant() -> None:
+    """The snaplen cuts off the requests' pre-vote flag, but leaves the shorter responses complete."""
     short = [packet._replace(data=packet.data[:128]) for packet in captures.packets("s4-ipv6-cowsql-0.22.1.pcap")]
     verdicts = audit(short)
     assert not accusations(verdicts)

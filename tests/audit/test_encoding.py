@@ -1,6 +1,6 @@
-"""What the audit says of messages whose bytes no release writes, and of those that some releases cannot read.
+"""ENC rules: messages that no release sends, and messages that some releases cannot decode.
 
-Which bytes are wrong comes from the protocol document: sections 2, 3, 4 and 8.3.
+The invalid bytes come from sections 2, 3, 4 and 8.3 of the protocol document.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ def is_no_message(talk: Transcript, nth: int = 5) -> Utterance:
     return talk.find("AppendEntriesResult", nth).patch(0, b"\xc8")
 
 
-def test_a_capture_begun_midway_makes_a_suspect_of_it_once_messages_have_followed_one_another() -> None:
+def test_invalid_bytes_in_a_midway_capture_are_a_suspect_after_consecutive_messages() -> None:
     talk = transcript(COWSQL, 3)
     message = is_no_message(talk, 40)
     begin = talk.frame(talk.find("AppendEntriesResult", 1))
@@ -40,7 +40,7 @@ def test_a_capture_begun_midway_makes_a_suspect_of_it_once_messages_have_followe
     assert (rule, verdict, frame, more) == ("ENC-01", "suspect", talk.frame(message), [])
 
 
-def test_behind_a_gap_nobody_knows_where_a_message_must_begin() -> None:
+def test_message_boundaries_are_not_trusted_after_a_gap() -> None:
     talk = transcript(COWSQL, 1.5)
     message = talk.find("AppendEntriesResult", 5)
     before = talk.all("AppendEntriesResult", sender=message.sender, receiver=message.receiver)
@@ -50,8 +50,8 @@ def test_behind_a_gap_nobody_knows_where_a_message_must_begin() -> None:
     assert errors([packet for packet in talk.packets() if packet.frame != frame]) == []
 
 
-def test_messages_inside_of_a_payload_whose_header_is_lost_are_no_proof() -> None:
-    """They are what the leader appends; it sends nothing wrong."""
+def test_messages_inside_a_payload_with_a_lost_header_prove_nothing() -> None:
+    """They are only entry data; the leader sends nothing invalid."""
     inner = b"".join(
         wire.encode_message(1, {"term": term, "prev_log_index": 7, "prev_log_term": 1}, layout="c-0.9.0")
         for term in (2, 2, 2)
@@ -69,7 +69,7 @@ def test_messages_inside_of_a_payload_whose_header_is_lost_are_no_proof() -> Non
 
 
 @pytest.mark.parametrize("more", [8, -8])
-def test_a_payload_that_ends_elsewhere_is_told_where_no_message_begins(more: int) -> None:
+def test_a_wrong_payload_length_is_reported_at_the_next_boundary(more: int) -> None:
     talk = transcript("s2-cowsql-0.22.1.pcap", 0.5)
     message = talk.find(entries=1, where=lambda each: len(each.payload) == 64)
     following = talk.find(sender=message.sender, receiver=message.receiver, after=message)
@@ -84,7 +84,7 @@ def test_a_payload_that_ends_elsewhere_is_told_where_no_message_begins(more: int
         assert f"AppendEntries with a payload of {64 + more} bytes" in finding.message
 
 
-def test_what_newer_releases_may_send_is_a_note() -> None:
+def test_possible_extensions_of_newer_releases_are_a_note() -> None:
     talk = transcript(COWSQL, 1.5)
     reserved = talk.find("AppendEntriesResult", 5).patch(0, b"\x09")
     version = talk.find("RequestVoteResult").patch(2, b"\x03")
@@ -115,7 +115,7 @@ def one_entry_of_an_odd_size(talk: Transcript) -> Utterance:
         ("ENC-06", one_entry_of_an_odd_size),
     ],
 )
-def test_what_is_read_rightly_is_a_warning(rule: str, mutate: Callable[[Transcript], Utterance]) -> None:
+def test_unusual_but_readable_messages_are_a_warning(rule: str, mutate: Callable[[Transcript], Utterance]) -> None:
     talk = transcript(COWSQL, 1.5)
     assert found(talk.packets(), rule) == []
     message = mutate(talk)
@@ -124,8 +124,8 @@ def test_what_is_read_rightly_is_a_warning(rule: str, mutate: Callable[[Transcri
     assert ("warning", talk.frame(message), message.sender) in warned
 
 
-def test_headers_and_payloads_beyond_the_limits_of_dqlite_are_warnings_although_they_never_end() -> None:
-    """4 MiB and 500 MiB: section 2. No other release has a limit, and leaders send all entries at once."""
+def test_oversized_headers_and_payloads_are_warnings_even_if_unfinished() -> None:
+    """The limits of dqlite are 4 MiB and 500 MiB. No other release has one, and leaders send all entries at once."""
     script = Script().append(1, 2, 3, (2, 8)).result(2, 1, 3, 8)
     limit = 4 * 1024 * 1024
     script._send(1, 2, wire.encode_preamble(1, 0, limit + 16) + struct.pack("<5Q", 3, 8, 3, 0, limit // 16))
@@ -156,7 +156,7 @@ CONFIGURATIONS = {
 
 @pytest.mark.parametrize("what", CONFIGURATIONS)
 @pytest.mark.parametrize("where", ["snapshot", "entry"])
-def test_servers_accept_no_configuration_with(what: str, where: str) -> None:
+def test_an_invalid_configuration_is_a_violation(what: str, where: str) -> None:
     talk = transcript(SNAPSHOT, 3.5)
     if where == "snapshot":
         message = talk.find("InstallSnapshot").set_configuration(CONFIGURATIONS[what])
@@ -174,7 +174,7 @@ def test_servers_accept_no_configuration_with(what: str, where: str) -> None:
         pytest.param(b"", id="no bytes"),
     ],
 )
-def test_a_snapshot_has_a_configuration_that_decodes(data: bytes) -> None:
+def test_an_undecodable_snapshot_configuration_is_a_violation(data: bytes) -> None:
     talk = transcript(SNAPSHOT, 3.5)
     message = talk.find("InstallSnapshot").set_configuration(data)
     verdicts = [error for error in errors(talk.packets()) if error[0].startswith("ENC")]
@@ -188,7 +188,7 @@ def test_a_snapshot_has_a_configuration_that_decodes(data: bytes) -> None:
         pytest.param(servers() + bytes(8), id="padded too far"),
     ],
 )
-def test_configurations_that_are_legal_and_of_no_use_are_warnings(data: bytes) -> None:
+def test_legal_but_useless_configurations_are_warnings(data: bytes) -> None:
     talk = transcript(SNAPSHOT, 3.5)
     message = talk.find("InstallSnapshot").set_configuration(data)
     (finding,) = found(talk.packets(), "ENC-10")
@@ -204,8 +204,8 @@ def test_a_configuration_that_is_longer_than_its_header() -> None:
     assert error[2] <= talk.frame(message)
 
 
-def test_each_server_that_sends_a_header_of_a_wrong_length_is_told_of() -> None:
-    """Releases write results of 24 or 32 bytes: what one server has sent does not make it right for another."""
+def test_every_sender_of_a_wrong_header_length_is_reported() -> None:
+    """Responses have 24 or 32 bytes. One server's invalid length must not be cached as valid for another."""
     script = Script().append(1, 2, 3, (2, 8)).append(1, 3, 3, (2, 8))
     for follower in (2, 3):
         script._send(follower, 1, wire.encode_preamble(2, 0, 96) + struct.pack("<3Q72x", 3, 0, 8))
@@ -213,7 +213,7 @@ def test_each_server_that_sends_a_header_of_a_wrong_length_is_told_of() -> None:
     assert [finding.server for finding in found(script.packets(), "ENC-02")] == [2, 3]
 
 
-# --- Stale memory ---
+# --- Uninitialized memory ---
 
 
 @pytest.mark.parametrize(
@@ -224,7 +224,7 @@ def test_each_server_that_sends_a_header_of_a_wrong_length_is_told_of() -> None:
         ((0x55D9CAC99D20).to_bytes(8, "little"), "warning"),
     ],
 )
-def test_stale_memory_is_one_finding_for_each_server(stale: bytes, severity: str) -> None:
+def test_leaked_memory_is_one_finding_per_server(stale: bytes, severity: str) -> None:
     talk = transcript(COWSQL, 1.5)
     assert found(talk.packets(), "ENC-07") == []
     first, second = (talk.find("AppendEntries", nth, n_entries=0).patch(-8, stale) for nth in (3, 4))
@@ -239,14 +239,14 @@ def test_stale_memory_is_one_finding_for_each_server(stale: bytes, severity: str
 
 
 @pytest.mark.parametrize(("stale", "severity"), [(b"ROWS", "note"), (b"SELECT", "warning")])
-def test_a_few_characters_in_a_row_come_about_by_chance(stale: bytes, severity: str) -> None:
-    """Numbers look like text, too: only what can be a word of somebody's data is worth a warning."""
+def test_a_few_printable_characters_are_not_text(stale: bytes, severity: str) -> None:
+    """Numbers can look like text too. Only a run that could be a word of user data is a warning."""
     fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 8}
     script = Script("c-0.18.0").say(1, 2, "AppendEntries", fields, trailer=int.from_bytes(stale, "little"))
     assert [finding.severity for finding in found(script.packets(), "ENC-07")] == [severity]
 
 
-def test_stale_memory_behind_the_address_of_a_handshake() -> None:
+def test_leaked_memory_in_handshake_padding() -> None:
     """`10.77.77.1:9001` and its NUL have 16 bytes, so another address is needed for any padding."""
     script = Script("w-0.22.1", host="10.77.77.11")
     packets = script.append(1, 2, 3, (2, 8)).result(2, 1, 3, 8).packets()
@@ -259,7 +259,7 @@ def test_stale_memory_behind_the_address_of_a_handshake() -> None:
 
 
 @pytest.mark.parametrize("file", [file for file in captures.WHOLE if "cowsql-0.20" not in file and "node4" not in file])
-def test_canonical_releases_send_stale_memory_and_cowsql_does_not_since_0_22_1(file: str) -> None:
+def test_canonical_releases_leak_memory_and_cowsql_since_0_22_1_does_not(file: str) -> None:
     """B7."""
     assert bool(found(file, "ENC-07")) == ("canon" in file or "dqlite" in file)
 
@@ -268,7 +268,7 @@ def test_canonical_releases_send_stale_memory_and_cowsql_does_not_since_0_22_1(f
 
 
 def test_unaligned_entries_of_canonical_0_9_0_are_found() -> None:
-    """Entries of 100 bytes were asked for in this run; who received them aborted."""
+    """The recorded run appended 100-byte entries, and their receivers aborted."""
     findings = found("odd100-canon-0.9.0.pcap", "ENC-06")
     assert [(finding.verdict, finding.severity, finding.server) for finding in findings] == [
         ("violation", "error", 3),
@@ -278,12 +278,12 @@ def test_unaligned_entries_of_canonical_0_9_0_are_found() -> None:
 
 
 def test_releases_that_cannot_read_each_other() -> None:
-    """B24: canonical/raft before v0.17.1 closes the connection for a version byte."""
+    """B24: canonical/raft before v0.17.1 closes the connection on a version byte."""
     script = Script("c-0.9.0").ask(1, 2, 3).vote(1, 2, 2, 0)
     script.layout = "w-0.22.1"
     script.ask(2, 1, 4).vote(2, 1, 3, 0).append(2, 1, 4, (1, 1), command(4))
     (refused, beyond) = sorted(found(script.packets(), "ENC-13"), key=lambda finding: finding.severity, reverse=True)
     assert (refused.server, refused.peer, refused.severity) == (2, 1, "warning")
     assert "RequestVote and RequestVoteResult from server 2: it closes the connection" in refused.message
-    # Whether server 2 is cowsql/raft v0.20.0, which reads such requests, or a later one is not known.
+    # Server 2 could be cowsql/raft v0.20.0, which decodes such requests, or a later release.
     assert (beyond.server, beyond.peer, beyond.severity) == (1, 2, "note")

@@ -1,4 +1,4 @@
-"""What was forgotten to save memory, or was not captured, accuses nobody: rules say `forgotten`, or find nothing."""
+"""Evicted or uncaptured state causes no false findings: rules are skipped as `forgotten`, or report nothing."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from tests.support.build.mutations import Transcript
 
 _MANY = 100
-"""More connections from one server to another than are remembered."""
+"""More connections between two servers than are retained."""
 ELECTION = """
 at {at}ms          {candidate} -> {voter}  RequestVote term={term} last={last}
 at {at}.2ms        {voter} -> {candidate}  RequestVoteResult term={term} granted
@@ -33,12 +33,12 @@ SNAPSHOT = "InstallSnapshot term=1 last=5/1 conf=5(1 voter, 2 voter, 3 voter) si
 
 @pytest.fixture
 def few_terms(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Only the two highest terms are remembered."""
+    """Retain only the two highest terms."""
     monkeypatch.setattr(bounded, "MOST_TERMS", 2)
 
 
 def elections(terms: range, last: str = "5/1", candidate: int = 2, voter: int = 3) -> str:
-    """One each second."""
+    """Return a scenario with one election per second."""
     return "".join(
         ELECTION.format(
             at=1000 * term, term=term, last=last, index=last.partition("/")[0], candidate=candidate, voter=voter
@@ -67,8 +67,8 @@ at 9502ms  2,4,5 -> 3  RequestVoteResult term=3 granted
 """
 
 
-def test_requests_that_were_not_captured_show_only_when_their_sender_goes_on() -> None:
-    """The next request comes 4.5 s later, which is longer than rules wait."""
+def test_uncaptured_requests_show_only_when_the_sender_continues() -> None:
+    """The next request comes 4.5 s later, after the deferred checks have run."""
     lost = scenario(FIVE).transcript
     for request in lost.all("RequestVote", sender=3, term=2):
         request.captured = False
@@ -76,8 +76,8 @@ def test_requests_that_were_not_captured_show_only_when_their_sender_goes_on() -
     assert skipped(lost.packets(), "EL-06") == {"capture_end"}
 
 
-def test_dropped_packets_may_have_been_of_any_connection() -> None:
-    """Server 2 acknowledges entries up to 50: the kernel dropped packets before."""
+def test_kernel_drops_affect_every_connection() -> None:
+    """Server 2 acknowledges index 50 after the kernel dropped packets."""
     captured = packets(
         """
 at 3600ms  2 -> 3  RequestVote term=3 last=5/1
@@ -89,14 +89,14 @@ at 3611ms..9011ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=50
     at = next(index for index, packet in enumerate(captured) if packet.time_ns >= START + 3605 * MILLISECOND)
     drop = CaptureProblem("dropped", 0, at, 0, "the kernel dropped 3 packets", 3)
     assert findings(captured, "REPL-05")
-    verdicts = audit(cast("list[Packet]", [*captured[:at], drop, *captured[at:]]))  # as a live capture gives them
+    verdicts = audit(cast("list[Packet]", [*captured[:at], drop, *captured[at:]]))  # as reported by a live capture
     assert not [finding for finding in verdicts.findings if finding.rule.id == "REPL-05"]
     (tally,) = (tally for tally in verdicts.tallies if tally.rule.id == "REPL-05")
     assert set(tally.not_evaluated) == {"gap"}
 
 
 def test_acknowledgements_of_an_old_term() -> None:
-    """Server 3 acknowledged entry 6 in term 2, of which a message to server 1 comes late, on a slow connection."""
+    """Server 3 acknowledged entry 6 in term 2. A message of that term reaches server 1 late, on a slow connection."""
     text = (
         elections(range(2, 3))
         + """
@@ -123,8 +123,8 @@ at 72201ms..81001ms every 100ms  1,3 -> 2  AppendEntriesResult term=72 last=6
 
 
 @pytest.mark.usefixtures("few_terms")
-def test_votes_of_a_forgotten_term() -> None:
-    """The requests of server 3 are not captured: of votes alone there are more terms than of requests."""
+def test_votes_of_an_evicted_term() -> None:
+    """Server 3's requests are not captured, so more terms have grants than requests."""
     later = range(3, 8)
     text = (
         """
@@ -154,15 +154,15 @@ at 12000ms  1,3 -> 2  AppendEntriesResult term=7 last=5
 
 
 @pytest.mark.usefixtures("few_terms")
-def test_a_snapshot_of_a_leader_that_is_forgotten() -> None:
-    """Leader 1 lost power behind the snapshot, which nothing answers; the capture ends much later."""
+def test_a_snapshot_from_an_evicted_leader() -> None:
+    """Leader 1 loses power after the snapshot, which gets no response. The capture ends much later."""
     text = f"at 1000ms  1 -> 3  {SNAPSHOT}\n" + elections(range(2, 8))
     assert not findings(packets(text), "SN-04")
     assert skipped(packets(text), "SN-04") == {"forgotten"}
 
 
 @pytest.mark.usefixtures("few_terms")
-def test_a_transfer_in_a_term_that_is_forgotten() -> None:
+def test_a_transfer_in_an_evicted_term() -> None:
     text = (
         elections(range(2, 8))
         + """
@@ -176,8 +176,8 @@ at 8201ms..16001ms every 100ms  2 -> 1    AppendEntriesResult term=7 last=5
 
 
 @pytest.mark.usefixtures("few_terms")
-def test_a_late_request_for_votes_of_a_forgotten_term() -> None:
-    """Server 3 asked for pre-votes before each of its rounds; the request to server 1 comes much later."""
+def test_a_late_vote_request_of_an_evicted_term() -> None:
+    """Server 3 requested pre-votes before each round. Its request to server 1 arrives much later."""
     rounds = "".join(
         f"""
 at {3000 * term}ms  3 -> 2  RequestVote term={term} last=5/1 pre
@@ -196,7 +196,7 @@ at 27000ms  1,2 -> 3  RequestVoteResult term=6 refused
 
 
 def many(sender: int, receiver: int, begin: int) -> str:
-    """A server opens connections to another, one after the other."""
+    """Let a server open a series of connections to a peer."""
     return "".join(
         f"""
 at {at}ms  {sender} -> {receiver}  RequestVoteResult term=1 refused
@@ -206,7 +206,7 @@ at {at + 5}ms  close {sender} -> {receiver}
     )
 
 
-def test_an_answer_to_a_snapshot_was_lost_on_a_forgotten_connection() -> None:
+def test_a_snapshot_response_was_lost_on_an_evicted_connection() -> None:
     lost = talk(
         f"""
 at 1000ms  1 -> 3  {SNAPSHOT}
@@ -222,7 +222,7 @@ at 10500ms  3 -> 1  RequestVoteResult term=1 refused
     assert not findings(lost.packets(), "SN-02", "SN-03")
 
 
-def test_what_a_new_voter_acknowledged_was_lost_on_a_forgotten_connection() -> None:
+def test_a_new_voters_acknowledgement_was_lost_on_an_evicted_connection() -> None:
     spare, voter = (f"change(1 voter, 2 voter, 3 voter, 4 {role})" for role in ("spare", "voter"))
     text = f"""
 at 1000ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=5 entries={spare}
@@ -244,8 +244,8 @@ at 12000ms 4 -> 1    RequestVoteResult term=1 refused
     assert skipped(lost.packets(), "MEM-03") == {"forgotten"}
 
 
-def test_the_indexes_that_an_earlier_leader_named(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Server 3 still answers leader 2, who named entry 5 twice, when server 1 leads already."""
+def test_the_request_history_of_an_earlier_leader_is_evicted(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Server 3 still responds to leader 2, which sent index 5 twice, after server 1 has taken over."""
     text = """
 at 3600ms  2 -> 3  RequestVote term=3 last=5/1
 at 3602ms  3 -> 2  RequestVoteResult term=3 granted
@@ -262,7 +262,7 @@ at 3800ms..9000ms every 100ms  2 -> 3  AppendEntries term=3 prev=7/3 commit=5
     assert skipped(packets(text), "MON-05") == {"forgotten"}
 
 
-def test_connections_between_unknown_servers_may_be_between_any_two(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unidentified_connections_may_be_between_any_two_servers(monkeypatch: pytest.MonkeyPatch) -> None:
     text = """
 at 3600ms  2 -> 3  RequestVote term=3 last=5/1
 at 3602ms  3 -> 2  RequestVoteResult term=3 granted
@@ -275,7 +275,7 @@ at 3611ms..9011ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=50
     assert skipped(packets(text), "REPL-05") >= {"unknown_server"}
 
 
-def test_connections_whose_ends_were_not_captured_are_forgotten_too(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_unidentified_connections_that_never_close_are_evicted_too(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(engine, "MAX_CONNECTIONS", 20)
     held = []
     finish = ClusterAudit.finish

@@ -1,4 +1,4 @@
-"""Real clusters are accused of nothing but known defects, however bad the capture of them is."""
+"""Real clusters have no violations other than known defects, however degraded their capture is."""
 
 from __future__ import annotations
 
@@ -19,20 +19,20 @@ if TYPE_CHECKING:
 
 
 class Known(NamedTuple):
-    """A violation in a real capture, which was checked by hand against its packets."""
+    """A violation in a real capture, confirmed against its packets."""
 
     file: str
     rule: str
     frame: int
     defect: str | None
-    """The known defect of the server's release, if it is one of the catalogue."""
+    """The known defect that explains it, if any."""
 
 
 KNOWN = (
-    # Entry 2 of 3 has 100 bytes: canonical/raft v0.9.0 does not pad, and its receivers do not read it so.
+    # Entry 2 of 3 has 100 bytes. canonical/raft v0.9.0 does not pad it, but its receivers expect padding.
     Known("odd100-canon-0.9.0.pcap", "ENC-06", 57, None),
     Known("odd100-canon-0.9.0.pcap", "ENC-06", 59, None),
-    # Each new leader calls the last entry of the term before committed when a majority has it, before one of its own.
+    # Each new leader commits the previous term's last entry by counting replicas, before an entry of its own.
     Known("s5-canon-0.10.0.pcap", "CM-03", 287, "B5"),
     Known("s5-canon-0.10.0.pcap", "CM-03", 737, "B5"),
     Known("s5-canon-0.10.0.pcap", "CM-03", 1195, "B5"),
@@ -41,7 +41,7 @@ KNOWN = (
 
 
 NOTHING = ("MON-04", "MON-05", "LT-01", "LT-02", "LT-03", "LT-04", "LT-05")
-"""Rules that find nothing at all in real captures: no server loses anything, and leaders hand over as Raft says."""
+"""Rules with no findings in real captures: no server loses state, and all transfers are valid."""
 
 
 @pytest.mark.parametrize("file", captures.FILES)
@@ -59,14 +59,14 @@ def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> N
 @pytest.mark.parametrize(
     ("file", "name"),
     [
-        # What says whether requests are pre-votes is cut off.
+        # The pre-vote flag of requests is truncated.
         ("s4-ipv6-cowsql-0.22.1.pcap", "snaplen 128"),
-        # Whole messages are cut off, behind one of which the end was.
+        # Whole messages are truncated away, including one that precedes the end of its connection.
         ("s7-canon-0.18.1-pv.pcap", "snaplen 128"),
         ("s9-canon0.18.1+cowsql0.22.1.pcap", "snaplen 128"),
         # Forwarders of several servers connect from 127.0.0.1.
         ("tls13-cowsql-0.22.1.plain1.pcap", "from 2/51"),
-        # Servers are known by their hosts until one asks for votes, and again from then on.
+        # Servers are known by host until one requests votes, and the host state is reset then.
         ("s1-canon-0.18.1.pcap", "behind the handshakes"),
         ("s7-stall-canon-0.18.1.pcap", "behind the handshakes"),
         # One of each family: elections, transfers, and a snapshot.
@@ -86,7 +86,7 @@ def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> N
         ("s4-64k-canon-0.18.1.pcap", "at 10.77.77.1"),
     ],
 )
-def test_nobody_is_accused_because_of(file: str, name: str, tmp_path: Path) -> None:
+def test_a_degraded_capture_causes_no_violation(file: str, name: str, tmp_path: Path) -> None:
     path = tmp_path / "worse.pcap"
     path.write_bytes(pcap(*variants.called(file, name)))
     assert not [finding.message for finding in audit(str(path)).findings if finding.verdict != "observation"]
@@ -94,7 +94,7 @@ def test_nobody_is_accused_because_of(file: str, name: str, tmp_path: Path) -> N
 
 @thorough
 @pytest.mark.parametrize("file", variants.FILES)
-def test_nobody_is_accused_because_of_a_bad_capture(file: str, tmp_path: Path) -> None:
+def test_no_degradation_of_any_capture_causes_a_violation(file: str, tmp_path: Path) -> None:
     known = {each.rule for each in KNOWN if each.file == file}
     path = tmp_path / "worse.pcap"
     for name, make in variants.variants(file):
@@ -104,8 +104,8 @@ def test_nobody_is_accused_because_of_a_bad_capture(file: str, tmp_path: Path) -
         assert accused <= known, name
 
 
-def test_a_copy_of_a_server_under_the_same_id_lets_nobody_lose_entries() -> None:
-    """Two hosts speak as server 1: what one has acknowledged the other need not have (`tests/data/situations`)."""
+def test_a_cloned_server_id_is_not_reported_as_lost_entries() -> None:
+    """Two hosts use id 1, so one need not have what the other acknowledged (`tests/data/situations`)."""
     found = audit(SITUATIONS / "same-id.pcap")
     assert not [finding.message for finding in found.findings if finding.verdict != "observation"]
     assert next(tally for tally in found.tallies if tally.rule.id == "MON-04").not_evaluated["same_id"]

@@ -1,4 +1,4 @@
-"""Captures of a running cluster have no handshakes: there a host stands for a server, under suspicion at most."""
+"""A capture of a running cluster has no handshakes, so hosts stand for servers and errors are only suspects."""
 
 from __future__ import annotations
 
@@ -18,19 +18,19 @@ CAPTURE = "s1-canon-0.18.1.pcap"
 
 
 def midway(talk: Transcript) -> Verdicts:
-    """The audit of a capture that begins behind handshakes and votes."""
+    """Audit a capture that starts after the handshakes and votes."""
     for message in (*talk.all("RequestVote"), *talk.all("RequestVoteResult")):
         talk.drop(message)
     return audit(begun_midway(talk.packets()))
 
 
 def takes_back(talk: Transcript) -> Utterance:
-    """Let the leader's commit index fall once."""
+    """Make the leader's commit index decrease once."""
     beat = talk.find("AppendEntries", 60, receiver=2, n_entries=0)
     return beat.set(leader_commit=beat.fields["leader_commit"] - 5)
 
 
-def test_what_a_host_says_is_judged() -> None:
+def test_messages_are_checked_by_host() -> None:
     talk = transcript(CAPTURE)
     takes_back(talk)
     found = midway(talk)
@@ -47,8 +47,8 @@ def test_rules_on_logs_commits_and_acknowledgements_are_evaluated() -> None:
         assert times_held(found, rule) > 20, rule
 
 
-def test_servers_that_an_election_names_are_judged_though_others_have_no_name() -> None:
-    """Of five servers only 1 and 2 ask for votes; 2 takes back an acknowledgement."""
+def test_identified_servers_are_checked_although_others_are_not() -> None:
+    """Of five servers, only 1 and 2 request votes. Server 2's acknowledged index decreases."""
     talk = transcript("s1-5n-cowsql-0.22.1.pcap")
     answer = talk.find("AppendEntriesResult", 30, sender=2, receiver=1)
     answer.set(last_log_index=answer.fields["last_log_index"] - 5)
@@ -56,8 +56,8 @@ def test_servers_that_an_election_names_are_judged_though_others_have_no_name() 
     assert [(one.rule, one.verdict) for one in accusations(found)] == [("MON-05", "suspect")]
 
 
-def test_servers_that_share_a_host_are_not_judged_by_it() -> None:
-    """Followers 1 and 2 run on one machine, with ports of their own."""
+def test_servers_that_share_a_host_are_not_checked_by_host() -> None:
+    """Followers 1 and 2 run on one host, on different ports."""
     talk = transcript(CAPTURE)
     for channel in talk.channels:
         if channel.sender == 2:

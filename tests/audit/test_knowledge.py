@@ -1,4 +1,4 @@
-"""What the audit remembers of many terms, against the same found by looking at all of them."""
+"""The audit's bounded data structures agree with a brute-force search."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ from tests.support.build.packets import START
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_the_last_committed_entry_by_what_leaders_of_lower_terms_said(seed: int) -> None:
+def test_last_committed_entry_before_each_term(seed: int) -> None:
     chance, last = Random(seed), LastCommitted()
     said = [(chance.randrange(1, 9), chance.randrange(1, 30)) for _ in range(12)]
     for term, index in said:
@@ -31,7 +31,7 @@ def test_the_last_committed_entry_by_what_leaders_of_lower_terms_said(seed: int)
 
 
 @pytest.mark.parametrize("seed", range(5))
-def test_the_lowest_terms_are_forgotten_in_whatever_order_they_came(seed: int) -> None:
+def test_the_lowest_terms_are_evicted_regardless_of_arrival_order(seed: int) -> None:
     terms = list(range(MOST_TERMS + 9))
     Random(seed).shuffle(terms)
     known: dict[int, int] = {}
@@ -41,7 +41,7 @@ def test_the_lowest_terms_are_forgotten_in_whatever_order_they_came(seed: int) -
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_entries_that_are_missing_in_a_log_or_have_another_term(seed: int) -> None:
+def test_runs_count_missing_and_conflicting_entries(seed: int) -> None:
     chance, runs = Random(seed), Runs()
     log = {index: chance.choice((2, 2, 2, 3)) for index in range(1, 20) if chance.random() < 0.7}
     for index in chance.sample(sorted(log), len(log)):
@@ -55,7 +55,7 @@ def test_entries_that_are_missing_in_a_log_or_have_another_term(seed: int) -> No
         assert fitting == [index for index in between if log.get(index) != 3]
 
 
-def test_an_index_keeps_its_first_place_and_the_least_recently_named_is_forgotten() -> None:
+def test_an_index_keeps_its_first_place_and_the_least_recent_is_evicted() -> None:
     indexes, places = Indexes(), [Place(START, frame) for frame in range(1030)]
     for index in (3, 5, 4):
         indexes.put(Named(index, places[index]))
@@ -68,7 +68,7 @@ def test_an_index_keeps_its_first_place_and_the_least_recently_named_is_forgotte
     assert [indexes.place(index) for index in (3, 4, 5)] == [places[3], places[1], None]
 
 
-def test_indexes_that_no_log_reaches_are_known_as_they_were_sent() -> None:
+def test_huge_indexes_are_stored_exactly() -> None:
     largest, place = 2**64 - 1, Place(START, 1)
     indexes, ends = Indexes(), Ends()
     indexes.put(Named(largest, place))
@@ -76,7 +76,7 @@ def test_indexes_that_no_log_reaches_are_known_as_they_were_sent() -> None:
     assert indexes.place(largest) == ends.reached(2 * largest) == place
 
 
-def test_how_often_a_rule_held_takes_no_memory_while_time_stands_still() -> None:
+def test_counting_passes_takes_bounded_memory_while_time_stands_still() -> None:
     judge, often = Judge(RULES), 30_000
     tracemalloc.start()
     for _ in range(often):

@@ -1,4 +1,4 @@
-"""LIVE: what an audit observes of a cluster that does not get on, and that it keeps silent where it cannot know."""
+"""LIVE rules: a cluster that makes no progress is reported, unless the capture cannot show it."""
 
 from __future__ import annotations
 
@@ -20,11 +20,11 @@ if TYPE_CHECKING:
 
 RULES = tuple(f"LIVE-{number:02}" for number in range(1, 15))
 TOLD = ("LIVE-06", "LIVE-13")
-"""Chat, which says how the cluster works."""
+"""The rules that only measure."""
 
 
 def beats(begin: int, end: int, *followers: int, leader: int = 1, term: int = 1, index: int = 5) -> str:
-    """Heartbeats every 100 ms, and their answers."""
+    """Return heartbeats every 100 ms, and their responses."""
     to = ",".join(map(str, followers))
     return (
         f"at {begin}ms..{end}ms every 100ms {leader} -> {to} "
@@ -33,7 +33,7 @@ def beats(begin: int, end: int, *followers: int, leader: int = 1, term: int = 1,
     )
 
 
-def test_a_cluster_that_gets_on_is_told_of_in_chat_only() -> None:
+def test_a_healthy_cluster_has_only_measurements() -> None:
     found = audited(THREE + beats(1006, 2006, 2, 3))
     assert {finding.rule.id for finding in found.verdicts.findings} <= set(TOLD)
     for rule in ("LIVE-01", "LIVE-02", "LIVE-07", "LIVE-08", "LIVE-10", "LIVE-12", "LIVE-14"):
@@ -41,8 +41,8 @@ def test_a_cluster_that_gets_on_is_told_of_in_chat_only() -> None:
 
 
 @pytest.mark.parametrize(("pause", "told"), [(250, False), (290, False), (420, True)])
-def test_a_pause_of_more_than_three_intervals_is_told_of(pause: int, told: bool) -> None:
-    """The interval is 100 ms, known within 2 %; server 3 is sent nothing behind 906 ms for so long."""
+def test_a_pause_of_more_than_three_intervals_is_reported(pause: int, told: bool) -> None:
+    """The interval is 100 ms, estimated within 2 %. Server 3 is sent nothing for `pause` ms after 906 ms."""
     late = 906 + pause
     text = beats(1006, 3006, 2) + beats(late, 3006, 3)
     found = audited(THREE + text).of("LIVE-01")
@@ -50,8 +50,8 @@ def test_a_pause_of_more_than_three_intervals_is_told_of(pause: int, told: bool)
     assert all(f" for {pause} ms" in finding.message for finding in found)
 
 
-def test_pauses_in_which_packets_are_missing_are_not_told_of() -> None:
-    """Server 3 gets a message of 72 bytes every 100 ms, of which those from 1306 to 1706 ms are lost to the capture."""
+def test_pauses_with_missing_packets_are_not_reported() -> None:
+    """Server 3 gets a 72-byte message every 100 ms. Those from 1306 to 1706 ms are missing from the capture."""
     one = scenario(THREE + beats(1006, 3006, 2, 3))
     lost = one.transcript.all("AppendEntries", sender=1, receiver=3)[-17:-12]
     frames = {one.written.frames[message] for message in lost}
@@ -67,8 +67,8 @@ def election(time: int, candidate: int, voter: int, term: int, granted: str) -> 
     return ELECTION.format(time, candidate, voter, term, time + 1, granted)
 
 
-def test_a_time_without_a_leader_is_told_of() -> None:
-    """The last message of leader 1 is at 906 ms, the first of leader 2 at 3104 ms; ten intervals are one second."""
+def test_a_leaderless_period_is_reported() -> None:
+    """Leader 1's last message is at 906 ms, and leader 2's first at 3104 ms. The election timeout is one second."""
     won = election(3100, 2, 3, 2, "granted")
     begin = "at 3104ms 2 -> 3 AppendEntries term=2 prev=5/1 commit=5 entries=barrier\n"
     found = audited(THREE + won + begin)
@@ -79,22 +79,22 @@ def test_a_time_without_a_leader_is_told_of() -> None:
     assert not audited(THREE + soon + begin.replace("3104", "1504")).of("LIVE-02")
 
 
-def test_nobody_says_that_there_is_no_leader_where_one_server_was_captured() -> None:
-    """Server 5 was cut off from a leader that the others hear."""
+def test_a_capture_of_one_server_does_not_prove_a_leaderless_period() -> None:
+    """Server 5 was cut off from a leader that still reaches the others."""
     found = of_packets(variants.called("s7-canon-0.18.1-pv.pcap", "at 10.77.77.5"))
     for rule in ("LIVE-02", "LIVE-03"):
         assert not found.of(rule)
         assert found.tally(rule).not_evaluated.get("other_direction")
 
 
-def test_attempts_to_connect_show_that_more_than_one_server_was_captured() -> None:
-    """All messages are from or to server 1, which led; it and server 2 are dead, and server 3 looks for both."""
+def test_connection_attempts_show_that_more_than_one_server_was_captured() -> None:
+    """All messages involve the former leader 1. It and server 2 are down, and server 3 tries to connect to both."""
     findings = audit(str(SITUATIONS / "quorum-lost-known-voters.pcap")).findings
     (finding,) = [one for one in findings if one.rule.id == "LIVE-02"]
     assert "servers 1 and 2 are down. A quorum needs 2 of the 3 voters" in finding.message
 
 
-def test_rounds_of_votes_that_elect_nobody_are_told_of_with_who_refuses() -> None:
+def test_failed_elections_are_reported_with_the_refusing_voter() -> None:
     rounds = "".join(election(2500 + 1500 * round_, 3, 2, 2 + round_, "refused") for round_ in range(3))
     found = audited(THREE + beats(1006, 6006, 2) + rounds)
     finding = found.one("LIVE-03")
@@ -113,8 +113,8 @@ def test_candidates_of_one_term_are_one_round() -> None:
 
 
 @pytest.mark.parametrize("file", ["s7-stall-canon-0.18.1.pcap"])
-def test_a_split_vote_is_told_of(file: str) -> None:
-    """The truth: servers 1 and 3 stood in term 3 at the same time, and server 3 won term 4."""
+def test_a_split_vote_is_reported(file: str) -> None:
+    """According to the servers' logs, servers 1 and 3 both campaigned in term 3, and server 3 won term 4."""
     finding = found(file, "LIVE-04")[0]
     assert (finding.term, finding.severity) == (3, "note")
     assert "servers 3 and 1" in finding.message
@@ -127,8 +127,8 @@ STARVED = "".join(
 )
 
 
-def test_pre_votes_that_cannot_be_counted_are_told_of() -> None:
-    """B6: the candidate is in term 6 and ignores what comes from term 4; from term 6 or 7 it does not."""
+def test_ignored_pre_votes_are_reported() -> None:
+    """B6: the candidate is in term 6. It ignores responses with term 4, but not with term 6 or 7."""
     head = THREE.replace("0.18.1", "0.13.0")
     found = audited(head + STARVED.replace("TERM", "4"))
     finding = found.one("LIVE-05")
@@ -137,8 +137,8 @@ def test_pre_votes_that_cannot_be_counted_are_told_of() -> None:
         assert not audited(head + STARVED.replace("TERM", term)).of("LIVE-05")
 
 
-def test_the_time_of_commits_is_told() -> None:
-    """Three voters: an entry is committed with its first answer, 4 ms behind it."""
+def test_commit_latency_is_measured() -> None:
+    """With three voters, an entry is committed by its first acknowledgement, 4 ms after it is sent."""
     text = "".join(
         f"at {1000 + 10 * n}ms 1 -> 2,3 AppendEntries term=1 prev={5 + n}/1 commit={5 + n} entries=command\n"
         f"at {1004 + 10 * n}ms 2,3 -> 1 AppendEntriesResult term=1 last={6 + n}\n"
@@ -149,8 +149,8 @@ def test_the_time_of_commits_is_told() -> None:
     assert median == pytest.approx(4, rel=0.02)
 
 
-def test_a_follower_that_falls_behind_ever_more_is_told_of() -> None:
-    """Server 3 acknowledges one entry where four are sent: 60 entries behind after a quarter of 80 rounds."""
+def test_growing_follower_lag_is_reported() -> None:
+    """Server 3 acknowledges one of every four entries, so it is 60 behind after a quarter of the 80 rounds."""
     text = "".join(
         f"at {1000 + 100 * n}ms 1 -> 2,3 AppendEntries term=1 prev={5 + 4 * n}/1 commit={5 + 4 * n} entries=command*4\n"
         f"at {1002 + 100 * n}ms 2 -> 1 AppendEntriesResult term=1 last={9 + 4 * n}\n"
@@ -162,14 +162,14 @@ def test_a_follower_that_falls_behind_ever_more_is_told_of() -> None:
     assert audited(THREE + text.replace("2,3 ->", "2 ->")).tally("LIVE-07").held
 
 
-def test_a_follower_whose_snapshot_was_cut_off_and_that_is_sent_nothing_is_told_of() -> None:
-    """B17: the follower is back, its leader is connected and sends to the other one alone."""
+def test_no_replication_after_an_interrupted_snapshot_is_reported() -> None:
+    """B17: the follower is back and connected, but the leader sends only to the other follower."""
     script = Script(layout="c-0.9.0")
     for follower in (2, 3):
         script.append(1, follower, 1, (1, 1)).result(follower, 1, 1, 1)
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
     script.say(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=bytes(8192), cut=1000).wait(10).kill(2)
-    script._open(1, 2)  # SYN and handshake, and nothing behind them
+    script._open(1, 2)  # only the SYN and the handshake
     for _ in range(40):
         script.wait(100).append(1, 3, 1, (1, 1)).result(3, 1, 1, 1)
     found = of_packets(script.packets())
@@ -180,14 +180,14 @@ def test_a_follower_whose_snapshot_was_cut_off_and_that_is_sent_nothing_is_told_
 
 
 @pytest.mark.parametrize("file", ["tls13-cowsql-0.22.1.plain1.pcap"])
-def test_a_follower_that_answers_nothing_is_told_of(file: str) -> None:
-    """In clear text behind the proxies: server 2 was killed at 8.1 s, its proxy goes on to acknowledge."""
+def test_a_follower_that_never_responds_is_reported(file: str) -> None:
+    """Cleartext behind proxies: server 2 was killed at 8.1 s, but its proxy keeps sending TCP ACKs."""
     (finding,) = found(file, "LIVE-08")
     assert (finding.server, finding.peer) == (2, 1)
 
 
-def test_a_leader_that_no_majority_answers_and_that_goes_on_is_told_of() -> None:
-    """Both followers fall silent behind 907 ms; an election timeout is one second, so that three are over at 4 s."""
+def test_a_leader_that_keeps_sending_without_a_quorum_is_reported() -> None:
+    """Both followers stop responding at 907 ms. Three election timeouts of one second have passed by 4 s."""
     alone = "at 1006ms..{}ms every 100ms 1 -> 2,3 AppendEntries term=1 prev=5/1 commit=5\n"
     finding = audited(THREE + alone.format(4506)).one("LIVE-09")
     assert (finding.server, finding.term) == (1, 1)
@@ -197,20 +197,20 @@ def test_a_leader_that_no_majority_answers_and_that_goes_on_is_told_of() -> None
     assert with_one.tally("LIVE-09").held == 1
 
 
-def test_messages_that_waited_for_a_lost_connection_are_no_stubborn_leader() -> None:
-    """They leave all at once when the connection is back."""
+def test_a_burst_of_queued_messages_is_not_a_leader_without_a_quorum() -> None:
+    """They are all sent at once when the connection returns."""
     late = "".join(f"at {5000 + n}ms 1 -> 2,3 AppendEntries term=1 prev=5/1 commit=5\n" for n in range(30))
     assert not audited(THREE + late).of("LIVE-09")
 
 
 @pytest.mark.parametrize(("file", "terms"), [("s2-cowsql-0.22.1.pcap", [8]), ("s5-canon-0.18.1.pcap", [])])
-def test_leaders_that_follow_each_other_quickly_are_told_of(file: str, terms: list[int]) -> None:
-    """The leader is killed three times; with transfers, which are asked for, nobody is told of."""
+def test_frequent_leader_changes_are_reported(file: str, terms: list[int]) -> None:
+    """The leader is killed three times. Changes by transfer are deliberate, and are not reported."""
     assert [finding.term for finding in found(file, "LIVE-10")] == terms
 
 
-def test_capture_points_with_different_clocks_are_told_of() -> None:
-    """What server 1 sends is in one file, all else in another one, whose clock is 50 ms slow."""
+def test_different_capture_clocks_are_reported() -> None:
+    """Server 1's packets are in one file. All others are in a second file whose clock is 50 ms slow."""
 
     def captured(slow: int) -> list[Packet]:
         packets = [
@@ -232,8 +232,8 @@ def test_capture_points_with_different_clocks_are_told_of() -> None:
 
 
 @pytest.mark.parametrize("what", ["", " pre"])
-def test_voters_that_are_missing_so_that_nobody_can_be_elected_are_told_of(what: str) -> None:
-    """Servers 1 and 2 are gone; server 3 asks in vain until the end, for votes of higher terms or pre-votes."""
+def test_a_lost_quorum_is_reported(what: str) -> None:
+    """Servers 1 and 2 are down. Server 3 keeps requesting votes or pre-votes until the end."""
     alone = "at 1000ms kill 1\nat 1000ms kill 2\n"
     alone += "".join(
         f"at {2500 + 1500 * n}ms 3 -> 2,1 RequestVote term={2 if what else 2 + n} last=5/1{what}\n" for n in range(3)
@@ -246,14 +246,14 @@ def test_voters_that_are_missing_so_that_nobody_can_be_elected_are_told_of(what:
     assert not audited(THREE + quorum + answers + "at 7s silence\n").of("LIVE-12")
 
 
-def test_what_an_idle_cluster_costs_is_told() -> None:
+def test_idle_traffic_is_measured() -> None:
     """Two heartbeats of 16 + 48 bytes every 100 ms, within 2 %."""
     message = audited(THREE + beats(1006, 3006, 2, 3)).one("LIVE-13").message
     assert "128 B to 2 followers" in message
     assert float(message.partition("(")[2].split()[0]) == pytest.approx(1280 / 1024, rel=0.03)
 
 
-def test_an_even_number_of_voters_is_told_of() -> None:
+def test_an_even_number_of_voters_is_reported() -> None:
     four = "at 1000ms 1 -> 2,3 AppendEntries term=1 prev=5/1 commit=5 entries=change(1 voter, 2 voter)\n"
     finding = audited(THREE + four).one("LIVE-14")
     assert (finding.log_index, finding.severity) == (6, "note")
@@ -261,11 +261,11 @@ def test_an_even_number_of_voters_is_told_of() -> None:
 
 
 @pytest.mark.parametrize("file", ["s1-canon-0.18.1.pcap", "s1-5n-cowsql-0.22.1.pcap", "dq1-dqlite-1.18.6.pcap"])
-def test_healthy_clusters_are_told_of_in_chat_only(file: str) -> None:
+def test_real_healthy_clusters_have_only_measurements(file: str) -> None:
     assert {finding.rule.id for finding in of_file(file).findings if finding.rule.id in RULES} <= set(TOLD)
 
 
-def test_a_leader_that_is_too_busy_for_heartbeats_owes_everybody_the_same() -> None:
+def test_a_busy_leader_must_not_starve_one_follower() -> None:
     """It sends server 2 an entry every 10 ms, and server 3 nothing for two seconds."""
     script = Script()
     for number in range(400):

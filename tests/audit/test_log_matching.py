@@ -1,4 +1,4 @@
-"""LM: logs agree wherever they are seen. Expected values are Raft's properties (figure 3) by hand."""
+"""LM rules. Expected values come from the properties in figure 3 of the Raft paper."""
 
 from __future__ import annotations
 
@@ -35,21 +35,21 @@ at 1101ms..1301ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=6
         ('command:"one-data"', 'command:"two-data"', ("CRC-32",)),
     ],
 )
-def test_an_entry_is_another_one_for_another_follower(there: str, here: str, words: tuple[str, ...]) -> None:
+def test_an_entry_differs_between_two_followers(there: str, here: str, words: tuple[str, ...]) -> None:
     finding = one(after_start(DISAGREE.format(there=there, here=here)), "LM-01")
     assert (finding.verdict, finding.server, finding.peer, finding.log_index) == ("violation", 1, 3, 6)
     assert len(finding.evidence) == 2
     assert all(word in finding.message for word in words)
 
 
-def test_the_same_entry_is_no_other_one() -> None:
+def test_identical_entries_are_not_reported() -> None:
     packets = after_start(DISAGREE.format(there='command:"one-data"', here='command:"one-data"'))
     assert not findings(packets)
     assert tally(packets, "LM-01").held
 
 
 def the_biggest(talk: Transcript) -> tuple[Utterance, int]:
-    """The last AppendEntries with the largest entry, which another follower was sent before, and the entry's number."""
+    """Return the last AppendEntries with the largest entry that was already sent elsewhere, and its position."""
     last = max(talk.all("AppendEntries"), key=lambda each: max((len(e.data) for e in each.entries), default=0))
     size = max(len(entry.data) for entry in last.entries)
     found = talk.all("AppendEntries", where=lambda each: any(len(entry.data) == size for entry in each.entries))
@@ -57,7 +57,7 @@ def the_biggest(talk: Transcript) -> tuple[Utterance, int]:
     return found[-1], next(n for n, entry in enumerate(found[-1].entries) if len(entry.data) == size)
 
 
-def test_data_that_differs_in_an_entry_of_many_segments() -> None:
+def test_different_data_in_a_multi_segment_entry() -> None:
     talk = transcript("dq1-dqlite-1.18.6.pcap")
     target, number = the_biggest(talk)
     data = target.entries[number].data
@@ -67,7 +67,7 @@ def test_data_that_differs_in_an_entry_of_many_segments() -> None:
 
 
 def test_data_with_a_hole_is_not_compared() -> None:
-    """A packet is missing within the payload that was changed."""
+    """A packet is missing from the modified payload."""
     talk = transcript("dq1-dqlite-1.18.6.pcap")
     target, number = the_biggest(talk)
     target.set_entry(number, data=bytes(len(target.entries[number].data)))
@@ -77,8 +77,8 @@ def test_data_with_a_hole_is_not_compared() -> None:
     assert not findings([packet for packet in written.packets if packet.frame != hole], "LM-01")
 
 
-def test_what_one_leader_changes_itself_is_judged_once() -> None:
-    """MON-03 says that leader 2 changes its own entry 6, which it has committed."""
+def test_a_leader_changing_its_own_entry_is_reported_once() -> None:
+    """MON-03 reports that leader 2 changes its own committed entry 6."""
     packets = after_start(
         """
 at 950ms  kill 1
@@ -96,10 +96,10 @@ at 3801ms 3 -> 2  AppendEntriesResult term=3 last=6
 
 
 @pytest.mark.parametrize("id_", [1, 2**64 - 1])
-def test_a_new_leader_names_another_term_for_a_committed_entry(id_: int) -> None:
-    """Index 5 of term 1 is committed; leader 2 of term 3 has never named it before.
+def test_a_new_leader_sends_a_wrong_term_for_a_committed_entry(id_: int) -> None:
+    """Index 5 of term 1 is committed, and leader 2 of term 3 has not sent it before.
 
-    The first leader's id may be any number of 64 bits: go-dqlite makes ids of random ones.
+    The first leader's id can be any 64-bit number, since go-dqlite generates random ids.
     """
     packets = after_start(
         """
@@ -123,7 +123,7 @@ def test_a_committed_entry_is_replaced() -> None:
 
 
 def test_an_uncommitted_entry_may_be_replaced() -> None:
-    """Index 6 reaches server 2 alone; leader 3 puts its own entry there."""
+    """Only server 2 receives index 6, and leader 3 overwrites it."""
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=5/1 commit=5 entries=command:"lost"
@@ -140,7 +140,7 @@ at 2910ms  3 -> 2  AppendEntries term=3 prev=5/1 commit=5 entries=barrier
 
 
 def test_a_late_message_of_an_old_leader_replaces_nothing() -> None:
-    """What leader 1 of term 1 sent before index 6 of term 3 was committed leaves a socket late."""
+    """A request from leader 1 in term 1 is delayed until after index 6 of term 3 is committed."""
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=5/1 commit=5
@@ -157,7 +157,7 @@ at 3101ms  2 -> 1  AppendEntriesResult term=3 rejected=5 last=6
     assert not [error for error in errors_at(packets) if error[0].startswith("LM")]
 
 
-def test_cut_headers_are_not_judged() -> None:
+def test_truncated_headers_are_not_checked() -> None:
     packets = [packet._replace(data=packet.data[:96]) for packet in captures.packets(S1)]
     assert "cut_short" in skipped(packets, "LM-02")
     assert not errors_at(packets)

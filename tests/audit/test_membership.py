@@ -1,4 +1,4 @@
-"""MEM: how configurations change, and who keeps quiet afterwards; the defects B18, B19 and B26 are found."""
+"""MEM rules on membership changes and former voters, including the defects B18, B19 and B26."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def test_both_changes_may_come_in_one_message() -> None:
     ],
 )
 def test_a_change_of_more_than_one_server_is_a_violation(servers: str, words: str) -> None:
-    """In term 2, where nobody was recovered."""
+    """The change is in term 2, so it is not a recovery."""
     text = (
         "at 1150ms 1 -> 2 TimeoutNow term=1 last=5/1\n"
         "at 1152ms 2 -> 1,3 RequestVote term=2 last=5/1 disrupt\n"
@@ -74,7 +74,7 @@ def test_a_change_of_more_than_one_server_is_a_violation(servers: str, words: st
     assert found.convicting == {"MEM-02"}
 
 
-def test_a_change_behind_entries_that_were_not_seen_is_not_judged() -> None:
+def test_a_change_after_uncaptured_entries_is_not_checked() -> None:
     found = audited(
         "cluster 1 2 3 release canonical-0.18.1 midway\n"
         "at 0ms 1 -> 2,3 AppendEntries term=2 prev=6/2 commit=6 entries=change(1 voter, 2 voter, 3 voter)\n"
@@ -84,7 +84,7 @@ def test_a_change_behind_entries_that_were_not_seen_is_not_judged() -> None:
     assert found.tally("MEM-02").not_evaluated == {"begun_midway": 4}
 
 
-def test_a_recovered_configuration_follows_none() -> None:
+def test_a_recovery_configuration_has_no_predecessor() -> None:
     found = audited(THREE + changed("1 voter"))
     assert not found.convicting
     assert found.tally("MEM-02").not_evaluated == {"begun_midway": 2}
@@ -97,8 +97,8 @@ def test_a_server_that_is_added_as_a_voter_is_a_warning() -> None:
 
 
 @pytest.mark.parametrize("file", ["s6-canon-0.18.1.pcap"])
-def test_changes_of_a_real_cluster_are_in_order(file: str) -> None:
-    """Server 1 is removed and asks for votes; in the end leader 3 removes itself and stops."""
+def test_changes_of_a_real_cluster_are_valid(file: str) -> None:
+    """Server 1 is removed and requests votes. Finally, leader 3 removes itself and stops."""
     whole = of_packets(file)
     assert not whole.convicting
     assert whole.tally("MEM-01").held >= 20
@@ -109,8 +109,8 @@ def test_changes_of_a_real_cluster_are_in_order(file: str) -> None:
     assert (finding.server, finding.log_index) == (1, 284)
 
 
-def test_a_voter_that_has_acknowledged_little_is_told_of() -> None:
-    """Server 4 has entry 5 and not 6 and 7, which others have for ten seconds: an election timeout is one."""
+def test_promoting_a_lagging_server_is_reported() -> None:
+    """Server 4 lacks entries 6 and 7, which the others have had for ten election timeouts."""
     added = changed(f"{THREE_VOTERS}, 4 spare")
     text = (
         "at 1010ms 1 -> 4 AppendEntries term=1 prev=5/1 commit=6\n"
@@ -132,7 +132,7 @@ def test_a_voter_that_has_acknowledged_little_is_told_of() -> None:
     assert caught_up.tally("MEM-03").held
 
 
-def test_a_leader_that_removed_itself_and_goes_on_is_told_of() -> None:
+def test_a_removed_leader_that_keeps_leading_is_reported() -> None:
     """B19."""
     found = audited(THREE + changed("1 standby, 2 voter, 3 voter") + BEATS)
     finding = found.one("MEM-04")
@@ -142,7 +142,7 @@ def test_a_leader_that_removed_itself_and_goes_on_is_told_of() -> None:
 
 
 @pytest.mark.parametrize(("role", "words"), [("3 standby", "made it a standby"), ("", "removed it")])
-def test_a_server_that_votes_no_more_and_asks_for_votes_is_told_of(role: str, words: str) -> None:
+def test_a_former_voter_that_keeps_campaigning_is_reported(role: str, words: str) -> None:
     """B18."""
     servers = f"1 voter, 2 voter{', ' if role else ''}{role}"
     rounds = (
@@ -162,13 +162,13 @@ ROLES = {1: table.VOTER, 2: table.VOTER}
 
 
 def snapshot(moved: Mapping[int, str], host: str | None = None) -> Script:
-    """Leader 1 sends a snapshot up to entry 8, whose configuration is that of entry 3, and one more entry."""
+    """Leader 1 sends a snapshot up to index 8 with the configuration from index 3, and then one more entry."""
     fields = {"term": 2, "last_index": 8, "last_term": 2, "conf_index": 3}
     script = Script(host=host).say(1, 2, "InstallSnapshot", fields, roles=ROLES, moved=moved, data=bytes(8))
     return script.result(2, 1, 2, 8).append(1, 2, 2, (2, 8), command(2)).result(2, 1, 2, 9)
 
 
-def test_a_snapshot_with_an_address_that_others_cannot_reach_is_told_of() -> None:
+def test_a_host_local_address_in_a_snapshot_is_reported() -> None:
     finding = of_packets(snapshot(OWN).packets()).one("MEM-07")
     assert (finding.server, finding.peer, finding.log_index, finding.verdict) == (1, 1, 3, "observation")
     assert finding.message.startswith(
@@ -186,12 +186,12 @@ def test_a_snapshot_with_an_address_that_others_cannot_reach_is_told_of() -> Non
     ],
     ids=["others reach it", "one machine", "forwarders", "a later change, after long, has another address"],
 )
-def test_an_address_in_a_snapshot_may_be_right_or_put_right_later(script: Script) -> None:
+def test_a_valid_or_later_corrected_address_in_a_snapshot_is_not_reported(script: Script) -> None:
     assert not of_packets(script.packets()).of("MEM-07")
 
 
-def test_where_a_later_change_may_be_missing_an_address_in_a_snapshot_is_not_judged() -> None:
-    """The packet was lost in which the leader sent a change, before a heartbeat and the answer to both."""
+def test_a_snapshot_address_is_not_checked_if_a_later_change_may_be_missing() -> None:
+    """The packet with a membership change is lost. A heartbeat and the response to both follow it."""
     script = snapshot(OWN).append(1, 2, 2, (2, 9), change(2, ROLES)).append(1, 2, 2, (2, 10)).result(2, 1, 2, 10)
     *before, _, beat, answer = script.packets()
     found = of_packets([*before, beat, answer])
@@ -213,14 +213,14 @@ at 101ms..9.001s every 100ms 5 -> 4 AppendEntriesResult term=7 last=20
 """
 
 
-def test_two_majorities_that_work_apart_are_a_violation() -> None:
+def test_two_disjoint_majorities_are_a_violation() -> None:
     finding = audited(SPLIT.replace("OTHERS", "3 voter, 4 voter, 5 voter")).one("MEM-06")
     assert (finding.server, finding.peer, finding.term, finding.verdict) == (4, 1, 7, "violation")
     assert "leader 1 (term 5) had a majority of servers 1 and 2" in finding.message
     assert "leader 4 (term 7) had a majority of servers 4 and 5" in finding.message
 
 
-def test_two_leaders_without_two_majorities_are_no_two_clusters() -> None:
+def test_two_leaders_without_two_majorities_are_not_a_split_brain() -> None:
     found = audited(SPLIT.replace("OTHERS", "1 voter, 2 voter, 3 voter, 4 voter, 5 voter"))
     assert not found.of("MEM-06")
     assert found.tally("MEM-06").held == 1

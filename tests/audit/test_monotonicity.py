@@ -1,4 +1,4 @@
-"""What servers forget: the audit tells lost terms and lost entries from what Raft lets them drop."""
+"""MON rules: lost terms and lost entries are distinguished from what Raft allows a server to drop."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ RESTARTED = """
 
 
 def three(text: str, *rules: str, release: str = "canonical-0.18.1") -> list[AuditFinding]:
-    """What is found behind the start of three servers, of which server 1 is leader in term 1 with a log up to 5."""
+    """Return the findings of a scenario that starts with three servers: leader 1, term 1, a log up to index 5."""
     return of_scenario(f"cluster 1 2 3 release {release}\n{START}{text}", *rules)
 
 
@@ -32,7 +32,7 @@ def three(text: str, *rules: str, release: str = "canonical-0.18.1") -> list[Aud
     [
         (8, "5/1", []),
         (6, "5/1", ["error"]),
-        (2, "1/1", ["warning"]),  # an empty log: the server was made anew
+        (2, "1/1", ["warning"]),  # an empty log: the server was recreated
     ],
 )
 def test_a_restart_keeps_the_term(term: int, last: str, severities: list[str]) -> None:
@@ -40,7 +40,7 @@ def test_a_restart_keeps_the_term(term: int, last: str, severities: list[str]) -
     assert sorted(finding.severity for finding in found) == severities
 
 
-def test_a_server_that_names_less_than_it_acknowledged_has_lost_it() -> None:
+def test_a_candidate_must_still_have_the_committed_entries_that_it_acknowledged() -> None:
     text = """
         at 1000ms 1 -> 2 AppendEntries term=1 prev=5/1 commit=5 entries=command
         at 1002ms 2 -> 1 AppendEntriesResult term=1 last=6
@@ -72,16 +72,16 @@ SHRINKS = """
         ("canonical-0.18.1", 9, []),
         ("canonical-0.18.1", 7, ["warning"]),
         ("cowsql-0.22.1", 7, ["error"]),
-        ("cowsql-0.22.1", 0, []),  # the answer to a snapshot that it has already
-        ("cowsql-0.22.1", 5, ["error"]),  # a request has ended there, but before those that were acknowledged
+        ("cowsql-0.22.1", 0, []),  # the response to a snapshot that it already has
+        ("cowsql-0.22.1", 5, ["error"]),  # a request ended at that index, but before the acknowledged ones
     ],
 )
-def test_what_is_acknowledged_does_not_shrink(release: str, last: int, severities: list[str]) -> None:
+def test_the_acknowledged_index_does_not_decrease(release: str, last: int, severities: list[str]) -> None:
     found = three(SHRINKS.replace("{last}", str(last)), "MON-05", release=release)
     assert [finding.severity for finding in found] == severities
 
 
 @pytest.mark.parametrize("file", ["s2-cowsql-0.22.1.pcap"])
-def test_rules_are_asked_in_real_captures(file: str) -> None:
+def test_monotonicity_rules_are_evaluated_in_real_captures(file: str) -> None:
     for rule in ("MON-04", "MON-05"):
         assert times_held(of_file(file), rule), rule

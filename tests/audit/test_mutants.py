@@ -1,4 +1,4 @@
-"""Each rule of the audit finds its fault in a real capture, where it is, and no other rule calls it an error."""
+"""Each rule finds its injected fault in a real capture at the right frame, and no other rule reports an error."""
 
 from __future__ import annotations
 
@@ -29,8 +29,8 @@ SEVERITY = {rule.id: rule.severity for rule in RULES}
     [pytest.param(each.capture, each, id=each.id) for each in sorted(MUTANTS, key=lambda each: each.capture)],
 )
 def test_one_rule_finds_the_fault(file: str, mutant: Mutant, tmp_path: Path) -> None:
-    """The seconds around the fault are enough for it; with everything behind it no other rule has more to say."""
-    # A figure is told of healthy clusters too: with the fault it is another one.
+    """The seconds around the fault are enough. With every variant enabled, the whole capture is used."""
+    # Healthy clusters have measurements too, so the fault must change the measurement.
     chat = SEVERITY[mutant.rule] == "chat"
     before = audit(transcript(file).packets()) if chat else of_file(file)
     known = {finding.message for finding in before.findings if finding.rule.id == mutant.rule}
@@ -56,22 +56,22 @@ def test_one_rule_finds_the_fault(file: str, mutant: Mutant, tmp_path: Path) -> 
         assert accusations(verdicts) == []
 
 
-def test_every_rule_has_a_fault_that_it_finds() -> None:
+def test_every_rule_has_an_injected_fault() -> None:
     assert {mutant.rule for mutant in MUTANTS} | set(WITHOUT) == {rule.id for rule in RULES}
 
 
-def test_groups_of_rules_have_no_method_that_nobody_calls() -> None:
-    """A misspelt one would leave its rules without the messages of a type."""
+def test_rule_groups_have_no_uncalled_public_method() -> None:
+    """A misspelt hook would silently receive no messages."""
     methods = {name for group in GROUPS for name in vars(group) if not name.startswith("_")}
     assert methods - set(dir(Group)) == set()
 
 
-def test_faults_are_declared_once_and_in_words() -> None:
+def test_injected_faults_are_unique_and_described() -> None:
     assert len({(mutant.id, mutant.capture) for mutant in MUTANTS}) == len(MUTANTS)
     assert [mutant.id for mutant in MUTANTS if not mutant.what.endswith(".")] == []
 
 
-def test_every_rule_says_what_harm_it_prevents_and_follows_only_from_others() -> None:
+def test_every_rule_states_its_impact_and_has_valid_causes() -> None:
     assert [rule.id for rule in RULES if not rule.harm.endswith(".")] == []
     causes = {rule.id: set(rule.follows) for rule in RULES}
     for _ in RULES:  # causes of causes

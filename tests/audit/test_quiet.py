@@ -1,6 +1,6 @@
-"""Messages that are passed over because they tell the rules nothing new: the verdicts are the same without that.
+"""The fast path gives the same verdicts as evaluating every message.
 
-Only what is read in blocks is passed over: packets one by one are told to the rules one by one.
+Only captures that are read in blocks take the fast path. Packets fed one by one are all evaluated.
 """
 
 from __future__ import annotations
@@ -33,13 +33,13 @@ if TYPE_CHECKING:
 
 
 QUICK = ("lo-cowsql-0.22.1.pcap", "s1-cowsql-0.20.0.pcap", "s4-64k-canon-0.18.1.pcap", "s7-stall-canon-0.18.1.pcap")
-"""On one machine, with many entries at once, with a snapshot, and with elections."""
+"""Captures on one host, with many entries per message, with a snapshot, and with elections."""
 SITUATION_FILES = [
     path
     for path in sorted(SITUATIONS.glob("*.pcap"))
     if EVERY or path.stem in ("clocks-differ.old-leader", "leader-demotes-itself", "other-history")
 ]
-"""Those that are always tried begin midway: first messages are judged otherwise, and not everybody has a name."""
+"""The default ones start midway, so their first messages have other outcomes and some servers are unidentified."""
 
 
 def check(packets: Sequence[Packet], path: Path) -> None:
@@ -47,7 +47,7 @@ def check(packets: Sequence[Packet], path: Path) -> None:
     assert audit(str(path)) == audit(packets)
 
 
-def test_reigns_of_any_length_are_judged_as_message_by_message(tmp_path: Path) -> None:
+def test_leader_terms_of_any_length_have_the_same_verdicts(tmp_path: Path) -> None:
     script = Script()
     for heartbeats in range(9):
         leader, term = heartbeats % 3 + 1, heartbeats + 2
@@ -64,9 +64,9 @@ def busy(
     trailers: Sequence[int] = (0,),
     paddings: Sequence[bytes] = (b"",),
 ) -> Script:
-    """A leader and two followers who replicate entries, each to both followers.
+    """Return a leader that replicates every entry to two followers.
 
-    The headers of its AppendEntries end with one of the trailers after the other, and so with the paddings of entries.
+    Its AppendEntries cycle through the given header trailers and entry paddings.
     """
     script = Script(layout)
     script.append(1, 2, 2, (1, 8)).append(1, 3, 2, (1, 8)).result(2, 1, 2, 8).result(3, 1, 2, 8)
@@ -102,7 +102,7 @@ def test_a_busy_cluster_has_the_same_verdicts(every_ms: float, tmp_path: Path) -
 
 
 def idle(rounds: int, every_ms: float) -> Script:
-    """A leader whose two followers answer each of its heartbeats."""
+    """Return a leader whose two followers respond to every heartbeat."""
     script = busy(rounds=10, every_ms=every_ms)
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": 18, "leader_commit": 18}
     for number in range(rounds):
@@ -113,10 +113,10 @@ def idle(rounds: int, every_ms: float) -> Script:
 
 
 @pytest.mark.parametrize(("every_ms", "leader"), [(25, 1), (500, 1), (500, 2**64 - 1)])
-def test_heartbeats_are_passed_over_at_any_pace(
+def test_heartbeats_are_bypassed_at_any_interval(
     every_ms: float, leader: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    """Of 800 messages the rules are told some until all pauses are known, and the last ones."""
+    """Of 800 messages, only the first few, until the longest pauses are known, and the last ones are evaluated."""
     told: list[object] = []
     monkeypatch.setattr(auditor, "Step", lambda *about: told.append(about) or Step(*about))
     packets = renamed(idle(200, every_ms).packets(), "10.0.0.1:9001", 1, leader)
@@ -127,8 +127,8 @@ def test_heartbeats_are_passed_over_at_any_pace(
     assert verdicts == audit(packets)
 
 
-def test_a_leader_who_hears_of_one_of_four_followers_is_found_at_the_same_message(tmp_path: Path) -> None:
-    """One follower is no majority of five voters: Raft 6.2."""
+def test_a_leader_with_one_of_four_followers_is_reported_at_the_same_message(tmp_path: Path) -> None:
+    """One follower does not make a majority of five voters (Raft 6.2)."""
     script = Script()
     voters = change(2, dict.fromkeys(range(1, 6), VOTER))
     fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 7, "leader_commit": 0}
@@ -143,8 +143,8 @@ def test_a_leader_who_hears_of_one_of_four_followers_is_found_at_the_same_messag
     check(packets, tmp_path / "alone.pcap")
 
 
-def test_all_stale_bytes_of_a_busy_cluster_are_counted(tmp_path: Path) -> None:
-    """Canonical releases never write the trailer. Here a third are zero; the others have 6 and 2 bytes that are not."""
+def test_all_leaked_bytes_of_a_busy_cluster_are_counted(tmp_path: Path) -> None:
+    """Canonical releases never initialize the trailer. A third are zero here; the others have 6 or 2 nonzero bytes."""
     script = busy(layout="c-0.18.0", trailers=(0x7F8A_6C01_2018, 0, 0x40_00_31))
     path = tmp_path / "stale.pcap"
     check(script.packets(), path)
@@ -153,8 +153,8 @@ def test_all_stale_bytes_of_a_busy_cluster_are_counted(tmp_path: Path) -> None:
     assert f"({2 * (20 + 20)} times)" in leak.message
 
 
-def test_all_stale_bytes_of_entries_are_counted(tmp_path: Path) -> None:
-    """Canonical releases never write the bytes behind an entry's type: here 3, none, and 1 of them are not zero."""
+def test_all_leaked_bytes_of_entry_headers_are_counted(tmp_path: Path) -> None:
+    """Canonical releases never initialize the bytes after an entry's type. Here 3, 0 and 1 of them are nonzero."""
     script = busy(layout="c-0.18.0", paddings=(b"\xe3\x23\x61", b"", b"\0\x7c\0"))
     path = tmp_path / "stale.pcap"
     check(script.packets(), path)
@@ -165,12 +165,12 @@ def test_all_stale_bytes_of_entries_are_counted(tmp_path: Path) -> None:
 
 @pytest.mark.parametrize("size", [40, 90])
 def test_messages_in_several_packets_have_the_same_verdicts(size: int, tmp_path: Path) -> None:
-    """With 16 bytes of data AppendEntries have 96 bytes here, and their results 48."""
+    """With 16 bytes of data, each AppendEntries has 96 bytes and each response 48."""
     script = busy(layout="c-0.18.0", trailers=(0x7F8A_6C01_2018, 0), paddings=(b"\xe3\x23\x61", b""))
     check(cut(script.packets(), size), tmp_path / "cut.pcap")
 
 
-def test_other_data_under_the_same_index_is_found_in_messages_in_several_packets(tmp_path: Path) -> None:
+def test_different_data_at_one_index_is_found_in_multi_packet_messages(tmp_path: Path) -> None:
     """Both followers get an entry of the same term, with different data: Log Matching, Raft figure 3."""
     script = busy()
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": 68, "leader_commit": 67}
@@ -182,8 +182,8 @@ def test_other_data_under_the_same_index_is_found_in_messages_in_several_packets
 
 
 @pytest.mark.parametrize("asked_again", [True, False])
-def test_an_acknowledgement_falls_only_to_where_a_newer_request_ends(asked_again: bool, tmp_path: Path) -> None:
-    """Cowsql answers requests in their order, each with the index up to which that one brought entries: section 7.5."""
+def test_an_acknowledged_index_decreases_only_to_the_end_of_a_newer_request(asked_again: bool, tmp_path: Path) -> None:
+    """A cowsql follower responds in request order, each time with the last index of that request."""
     script = busy()
     for number in range(80):
         last = 68 + (number > 40)
@@ -198,8 +198,8 @@ def test_an_acknowledgement_falls_only_to_where_a_newer_request_ends(asked_again
     check(packets, tmp_path / "late.pcap")
 
 
-def test_an_entry_was_acknowledged_where_that_was_said_first(tmp_path: Path) -> None:
-    """Answers to heartbeats only repeat it. Server 3 has entry 28, and names entry 8 as its last one: Raft 5.2."""
+def test_the_evidence_is_the_first_acknowledgement_of_an_entry(tmp_path: Path) -> None:
+    """Heartbeat responses only repeat it. Server 3 has entry 28, but reports entry 8 as its last (Raft 5.2)."""
     script = idle(10, 20)
     for number in range(42):
         last = 18 + number // 4
@@ -214,7 +214,7 @@ def test_an_entry_was_acknowledged_where_that_was_said_first(tmp_path: Path) -> 
     check(packets, tmp_path / "forgets.pcap")
 
 
-def test_all_messages_of_connections_that_end_again_and_again_are_counted(tmp_path: Path) -> None:
+def test_all_messages_of_repeatedly_reset_connections_are_counted(tmp_path: Path) -> None:
     """The leader's connections are reset after 30 heartbeats each."""
     script = Script()
     for term in range(2, 9):
@@ -228,8 +228,8 @@ def test_all_messages_of_connections_that_end_again_and_again_are_counted(tmp_pa
     assert any("7 closed after at most 30 messages" in finding.message for finding in audit(str(path)).findings)
 
 
-def test_a_busy_leader_whom_nobody_answers_is_found_at_the_same_message(tmp_path: Path) -> None:
-    """It must give up within an election timeout, here 1 s by its heartbeats; it goes on for 3 s: Raft 6.2."""
+def test_a_busy_leader_without_responses_is_reported_at_the_same_message(tmp_path: Path) -> None:
+    """It must step down within an election timeout, 1 s by its heartbeats, but continues for 3 s (Raft 6.2)."""
     script = Script()
     voters = change(2, {1: VOTER, 2: VOTER, 3: VOTER})
     fields = {"term": 2, "prev_log_term": 1, "prev_log_index": 7, "leader_commit": 0}
@@ -257,7 +257,7 @@ def test_real_captures_have_the_same_verdicts(file: str) -> None:
 
 
 class Curious(Group):
-    """Wants to be told every message, since it gives up no field."""
+    """A group that declares no steady fields, and so needs every message."""
 
     def message(self, step: Step) -> None:
         del step
@@ -265,7 +265,7 @@ class Curious(Group):
 
 @pytest.mark.parametrize("path", SITUATION_FILES, ids=attrgetter("stem"))
 def test_situations_have_the_same_verdicts(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """A group that declares nothing is told every message, and so are all others."""
+    """One group without steady fields disables the fast path for all groups."""
     expected = audit(str(path))
     monkeypatch.setattr(auditor, "GROUPS", (*auditor.GROUPS, Curious))
     assert audit(str(path)) == expected

@@ -1,4 +1,4 @@
-"""REPL: what followers answer. Expected values are section 5.3 of the Raft paper, and what releases were seen to do."""
+"""REPL rules. Expected values come from section 5.3 of the Raft paper, and from the behaviour of real releases."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 S1 = "s1-canon-0.18.1.pcap"
-"""Server 3 is leader in term 2 and stood for it in the capture."""
+"""Server 3 leads term 2, and its election is in the capture."""
 BEATS = """
 at {begin}ms..{end}ms every 100ms  1 -> 2,3  AppendEntries term=1 prev={prev}/1 commit={prev}
 at {begin}.5ms..{end}.5ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last={prev}
@@ -23,7 +23,7 @@ at {begin}.5ms..{end}.5ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last
 
 
 def beats(begin: int, end: int, prev: int = 5) -> str:
-    """Heartbeats of leader 1 behind an entry, and their answers."""
+    """Return heartbeats from leader 1 after a given entry, and their responses."""
     return BEATS.format(begin=begin, end=end, prev=prev)
 
 
@@ -34,7 +34,7 @@ at 3602ms 3 -> 2  RequestVoteResult term=3 granted
 at 3604ms 2 -> 3  AppendEntries term=3 prev=5/1 commit=5
 at 3606ms 3 -> 2  AppendEntriesResult term=3 last=5
 """
-"""Server 2 is leader in term 3, and all that it and 3 say in it is in the capture."""
+"""Server 2 leads term 3, and all messages between it and server 3 in that term are captured."""
 
 
 LOST = """
@@ -42,7 +42,7 @@ at 4000ms 2 -> 3  AppendEntries term=3 prev=5/1 commit=5 entries=command*10
 at 4001ms 2 -> 3  AppendEntries term=3 prev=5/1 commit=5
 """
 _RECONNECTIONS = 100
-"""More than are remembered."""
+"""More than are retained."""
 
 
 def after_election(text: str, release: str = "canonical-0.18.1") -> list[Packet]:
@@ -53,7 +53,7 @@ def after_election(text: str, release: str = "canonical-0.18.1") -> list[Packet]
 
 
 def test_a_follower_that_cannot_write_to_its_disk() -> None:
-    """canonical/raft refuses the index behind prev_log_index then; later that one is named too."""
+    """canonical/raft then rejects prev_log_index + 1. The leader later sends that index too."""
     packets = after_election(
         """
 at 4000ms  2 -> 3    AppendEntries term=3 prev=5/1 commit=5 entries=command*2
@@ -82,8 +82,8 @@ def test_requests_that_are_not_in_the_capture_prove_nothing() -> None:
     assert skipped(packets, "REPL-01")
 
 
-def test_a_refusal_of_what_was_asked_in_a_forgotten_term(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The capture lacks the request of term 3 that server 3 refuses late."""
+def test_a_rejection_of_a_request_from_an_evicted_term(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The capture lacks the term 3 request that server 3 rejects late."""
     monkeypatch.setattr(bounded, "MOST_TERMS", 2)
     later = "".join(
         f"""
@@ -116,7 +116,7 @@ at 4001ms  2 -> 3  AppendEntries term=3 prev=5/1 commit=5
     ("release", "verdict", "severity"),
     [("canonical-0.18.1", "observation", "warning"), ("cowsql-0.22.1", "violation", "error")],
 )
-def test_a_refusal_with_a_hint_that_does_not_help(release: str, verdict: str, severity: str) -> None:
+def test_a_rejection_with_an_unhelpful_last_log_index(release: str, verdict: str, severity: str) -> None:
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=9/1 commit=5
@@ -129,8 +129,8 @@ at 1003ms  2 -> 1  AppendEntriesResult term=1 rejected=9 last=12
     assert (finding.verdict, finding.severity, finding.server) == (verdict, severity, 2)
 
 
-def test_the_hint_of_a_stale_request_is_no_hint() -> None:
-    """Server 2 has reached term 4 and says how long its log is."""
+def test_last_log_index_of_a_stale_rejection_is_not_a_hint() -> None:
+    """Server 2 has reached term 4, and reports the length of its log."""
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=3/1 commit=5
@@ -147,20 +147,20 @@ at {begin}.5ms..{end}.5ms every 100ms  2 -> 1  AppendEntriesResult term=1 reject
 """
 
 
-def test_a_leader_that_does_not_go_back() -> None:
+def test_a_leader_that_does_not_back_off() -> None:
     packets = after_start(REFUSED.format(begin=1000, end=6000))
     finding = one(packets, "REPL-04")
     assert (finding.severity, finding.server, finding.peer, finding.log_index) == ("warning", 1, 2, 9)
     assert finding.times > 10
 
 
-def test_a_leader_that_goes_back_later() -> None:
+def test_a_leader_that_backs_off_late() -> None:
     packets = after_start(REFUSED.format(begin=1000, end=2500) + beats(2600, 6000))
     assert not findings(packets, "REPL-04")
     assert tally(packets, "REPL-04").held
 
 
-def test_refusals_are_normal_while_a_snapshot_is_on_its_way() -> None:
+def test_rejections_are_normal_while_a_snapshot_is_in_flight() -> None:
     packets = after_start(
         """
 at 950ms  1 -> 2  InstallSnapshot term=1 last=9/1 conf=5(1 voter, 2 voter, 3 voter) size=64
@@ -191,7 +191,7 @@ at 1003ms  2 -> 1  AppendEntriesResult term=1 last=90
 
 
 def test_what_an_earlier_leader_sent_does_not_count() -> None:
-    """B1: server 2 has 6 and 7 of leader 1, and acknowledges them to leader 3, who lacks them."""
+    """B1: server 2 has leader 1's entries 6 and 7, and acknowledges them to leader 3, which lacks them."""
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=5/1 commit=5 entries=command*2
@@ -208,8 +208,8 @@ at 3611ms..7011ms every 100ms  2 -> 3  AppendEntriesResult term=3 last=7
     assert "without verifying it" in finding.message
 
 
-def test_a_stale_refusal_that_looks_like_success() -> None:
-    """Server 2 of term 3 refuses the whole log of leader 1's term 1: `rejected` is its prev_log_index, 0."""
+def test_a_stale_rejection_that_looks_like_success() -> None:
+    """Server 2, in term 3, rejects leader 1's whole log from term 1. `rejected` is then the prev_log_index, 0."""
     packets = after_start(
         """
 at 1000ms  1 -> 2  AppendEntries term=1 prev=0/0 commit=5 entries=command
@@ -223,8 +223,8 @@ at 2011ms..9011ms every 100ms  2 -> 1  AppendEntriesResult term=3 last=5
     assert not findings(packets, "REPL-05")
 
 
-def test_what_was_lost_on_a_connection_counts_after_many_others() -> None:
-    """The capture lacks what leader 2 sent to 3 on its first connection in term 3, and closes it, as the next."""
+def test_a_gap_still_counts_after_many_more_connections() -> None:
+    """The capture lacks leader 2's requests on its first connection to server 3 in term 3. Many more follow."""
     many = "".join(
         f"""
 at {at}ms    2 -> 3  AppendEntries term=3 prev=5/1 commit=5
@@ -246,7 +246,7 @@ at 6001ms..9001ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=15
 # REPL-06, REPL-07
 
 
-def test_a_leader_that_goes_on_though_it_is_told_of_a_higher_term() -> None:
+def test_a_leader_that_ignores_a_higher_term() -> None:
     packets = after_start(
         """
 at 1000ms  3 -> 1  AppendEntriesResult term=4 rejected=5 last=5      as told
@@ -283,8 +283,8 @@ at 5003ms..{end}.5ms every 100000ms  4 -> 1  AppendEntriesResult term=1 rejected
 
 
 @pytest.mark.parametrize(("end", "severities"), [(4_000_000, {"note"}), (5_200_000, {"note", "warning"})])
-def test_a_spare_that_is_sent_something(end: int, severities: set[str]) -> None:
-    """It may be catching up to be promoted, for which dqlite and cowsql leave it 100 times 50 seconds."""
+def test_replication_to_a_spare(end: int, severities: set[str]) -> None:
+    """It may be catching up for a promotion, for which dqlite and cowsql allow 100 rounds of 50 seconds."""
     start = "cluster 1 2 3 4 release canonical-0.18.1\ninclude start-of-three\n"
     found = findings(scenario(start + TO_A_SPARE.format(end=end)).packets, "REPL-07")
     assert {finding.severity for finding in found} == severities
@@ -299,8 +299,8 @@ def test_a_spare_in_a_real_capture_gets_nothing(file: str) -> None:
 # REPL-08, REPL-09, REPL-10
 
 
-def test_a_follower_that_answers_nothing() -> None:
-    """It still asks for votes, so its connection to the leader is there."""
+def test_a_follower_that_does_not_respond() -> None:
+    """It still requests votes, so its connection to the leader is open."""
     packets = after_election(
         """
 at 4000ms..12000ms every 100ms  2 -> 3  AppendEntries term=3 prev=5/1 commit=5
@@ -311,14 +311,14 @@ at 7200ms..12200ms every 500ms  3 -> 2  RequestVote term=4 last=5/1 pre_vote=1
     assert (finding.severity, finding.server, finding.peer) == ("note", 3, 2)
 
 
-def test_a_dead_follower_is_not_expected_to_answer() -> None:
+def test_a_dead_follower_is_not_expected_to_respond() -> None:
     packets = after_start(
         "at 950ms kill 2\nat 1000ms..8000ms every 100ms  1 -> 2,3  AppendEntries term=1 prev=5/1 commit=5\n"
     )
     assert not [finding for finding in findings(packets, "REPL-08") if finding.server == 2]
 
 
-def test_the_same_entries_over_and_over() -> None:
+def test_the_same_entries_resent_repeatedly() -> None:
     packets = after_start(
         "at 1000ms..2000ms every 100ms  1 -> 2  AppendEntries term=1 prev=5/1 commit=5 entries=command*3\n"
     )
@@ -343,10 +343,10 @@ at 4021ms 3 -> 2    AppendEntriesResult term=3 last=45
 at 4100ms..8000ms every 100ms  2 -> 3  AppendEntries term=3 prev=45/3 commit=45
 at 4101ms..8001ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=45
 """
-"""40 entries are on their way to server 3 at 4001 ms; the leader's release is known by its answer to a pre-vote."""
+"""40 entries are in flight to server 3 at 4001 ms. A pre-vote response identifies the leader's release."""
 
 
-def test_more_entries_on_their_way_than_the_window() -> None:
+def test_more_entries_in_flight_than_the_window_allows() -> None:
     finding = one(after_election(WINDOW, "cowsql-0.22.1"), "REPL-10")
     assert (finding.severity, finding.server, finding.peer) == ("note", 2, 3)
     assert finding.message.startswith("Leader 2 had 40 entries in flight to server 3")

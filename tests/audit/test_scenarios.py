@@ -1,4 +1,4 @@
-"""Scenarios told in words: the audit finds in each what it says, where it says, and accuses nobody else."""
+"""The audit finds exactly the violations that each scenario file expects, at the expected frames."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ def _meets(finding: AuditFinding, expected: Expectation) -> bool:
 
 
 @pytest.mark.parametrize("name", SCENARIOS)
-def test_scenarios_are_judged_as_they_say(name: str) -> None:
+def test_scenarios_have_their_expected_findings(name: str) -> None:
     one = load(name)
     findings = audit(one.packets).findings
     expectations = [expected for expected in one.expectations if expected.kind != "none"]

@@ -1,4 +1,4 @@
-"""SN: what snapshots say, and how they are sent and answered; the defects B12, B16, B17, B21, B26, B28 are found."""
+"""SN rules on snapshot content, sending and installation, including the defects B12, B16, B17, B21, B26 and B28."""
 
 from __future__ import annotations
 
@@ -16,10 +16,10 @@ BEATS += "at 1107ms..1907ms every 100ms 2,3 -> 1 AppendEntriesResult term=1 last
 RULES = tuple(f"SN-0{number}" for number in range(1, 10))
 
 
-def test_a_snapshot_that_says_what_the_log_says_is_in_order() -> None:
+def test_a_snapshot_that_agrees_with_the_log_is_valid() -> None:
     found = audited(THREE + SNAPSHOT + "at 1005ms 3 -> 1 AppendEntriesResult term=1 last=5\n" + BEATS)
     assert not found.convicting
-    # The end of the snapshot, its configuration, its last term, and the commit index behind it.
+    # The snapshot's last index, its configuration, its last term, and the next commit index.
     assert found.tally("SN-01").held == 4
     for rule in ("SN-02", "SN-05", "SN-06", "SN-08"):
         assert found.tally(rule).held == 1
@@ -44,8 +44,8 @@ def test_a_snapshot_that_contradicts_the_log_is_a_violation(content: str, words:
     assert found.convicting == {"SN-01"}
 
 
-def test_what_contradicts_a_snapshot_may_come_behind_it() -> None:
-    """The entries up to 1000 are not there, and the leader says behind it how far it has come."""
+def test_a_later_message_can_contradict_a_snapshot() -> None:
+    """The entries up to 1000 are not captured, and the leader's commit index follows the snapshot."""
     talk = transcript("s4-64k-canon-0.18.1.pcap")
     snapshot = talk.find("InstallSnapshot").set(last_index=1000)
     found = of_packets(talk.packets())
@@ -64,7 +64,7 @@ def test_a_snapshot_is_not_compared_with_a_log_that_was_not_seen() -> None:
 
 
 def test_snapshots_at_every_heartbeat_are_found() -> None:
-    """B12: server 3 is silent behind 4 ms; the election timeout of ten heartbeats is over at 1004 ms."""
+    """B12: server 3 is silent after 4 ms, so the election timeout of ten heartbeats expires at 1004 ms."""
     found = of_packets(load("snapshot-at-every-heartbeat").packets)
     assert found.one("SN-02").times == 15
     assert found.one("SN-03").times == 5
@@ -73,12 +73,12 @@ def test_snapshots_at_every_heartbeat_are_found() -> None:
 
 @pytest.mark.parametrize("file", ["s4-64k-canon-0.9.0.pcap"])
 def test_queued_snapshots_of_an_old_release_are_found(file: str) -> None:
-    """Three of them wait for the follower, which has said nothing to its leader since it is back."""
+    """Three snapshots are queued for a follower that has sent nothing to its leader since it returned."""
     found = of_packets(file)
     assert found.one("SN-02").times == found.one("SN-03").times == 2
 
 
-def test_a_snapshot_that_is_sent_again_when_it_was_refused_is_in_order() -> None:
+def test_resending_a_rejected_snapshot_is_valid() -> None:
     again = SNAPSHOT.replace("1000ms", "1200ms").replace("sent", "again")
     refused = "at 1005ms 3 -> 1 AppendEntriesResult term=1 rejected=5 last=0\n"
     found = audited(THREE + SNAPSHOT + refused + again + "at 1205ms 3 -> 1 AppendEntriesResult term=1 last=5\n")
@@ -86,7 +86,7 @@ def test_a_snapshot_that_is_sent_again_when_it_was_refused_is_in_order() -> None
     assert found.tally("SN-02").held == 2
 
 
-def test_a_snapshot_for_each_request_that_was_refused_is_a_known_defect() -> None:
+def test_one_snapshot_per_rejection_is_a_known_defect() -> None:
     refused = "at 990ms..992ms every 1ms 3 -> 1 AppendEntriesResult term=1 rejected=5 last=0\n"
     copies = SNAPSHOT + SNAPSHOT.replace("1000ms", "1001ms").replace("sent", "again")
     found = audited(THREE + refused + copies + BEATS)
@@ -104,7 +104,7 @@ at 3000ms 3 -> 1 AppendEntriesResult term=1 last=5
 """
 
 
-def test_silence_while_a_snapshot_is_installed_is_found() -> None:
+def test_missing_heartbeats_during_an_installation_are_reported() -> None:
     """B16: no heartbeats, so that the installing server becomes a candidate."""
     found = audited(THREE + SNAPSHOT + SILENCE)
     finding = found.one("SN-04")
@@ -116,7 +116,7 @@ def test_silence_while_a_snapshot_is_installed_is_found() -> None:
     assert found.frames["sent"] in [place.frame for place in asks.evidence]
 
 
-def test_a_candidate_that_installs_a_snapshot_is_found_though_heartbeats_go_on() -> None:
+def test_campaigning_during_an_installation_is_reported_despite_heartbeats() -> None:
     """B21."""
     beats = "at 1100ms..2900ms every 100ms 1 -> 3 AppendEntries term=1 prev=5/1 commit=5\n"
     found = audited(THREE + SNAPSHOT + SILENCE + beats)
@@ -125,15 +125,15 @@ def test_a_candidate_that_installs_a_snapshot_is_found_though_heartbeats_go_on()
     assert found.one("SN-08").server == 3
 
 
-def test_a_vote_request_just_behind_a_snapshot_may_have_been_sent_before_it_came() -> None:
+def test_a_vote_request_just_after_a_snapshot_may_predate_its_arrival() -> None:
     asks = "at 1050ms 3 -> 1,2 RequestVote term=2 last=3/1\n"
     found = audited(THREE + SNAPSHOT + asks + "at 1090ms 3 -> 1 AppendEntriesResult term=1 last=5\n" + BEATS)
     assert not found.of("SN-08")
     assert found.tally("SN-08").held == 1
 
 
-def test_a_snapshot_that_is_cut_off_is_found() -> None:
-    """B17, its first part: 64 + 8192 bytes and a preamble of 16, of which the last 1000 never come."""
+def test_an_interrupted_snapshot_is_reported() -> None:
+    """The first part of B17: 16 + 64 + 8192 bytes, of which the last 1000 never arrive."""
     script = Script(layout="c-0.9.0").append(1, 2, 1, (1, 1)).append(1, 2, 1, (1, 1)).result(2, 1, 1, 1)
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
     script.say(1, 2, "InstallSnapshot", fields, roles={1: 1}, data=bytes(8192), cut=1000)
@@ -144,19 +144,19 @@ def test_a_snapshot_that_is_cut_off_is_found() -> None:
     assert not of_packets(begun).of("SN-05"), "the capture may end within a snapshot"
 
 
-def test_a_snapshot_that_is_accepted_with_less_than_it_holds_is_found() -> None:
+def test_a_snapshot_acknowledged_with_too_low_an_index_is_reported() -> None:
     found = audited(THREE + SNAPSHOT + "at 1005ms 3 -> 1 AppendEntriesResult term=1 last=4 as less\n")
     finding = found.one("SN-06")
     assert (finding.server, finding.place.frame) == (3, found.frames["less"])
 
 
-def test_a_low_result_may_answer_a_heartbeat_that_came_before() -> None:
+def test_a_low_acknowledgement_may_belong_to_an_earlier_heartbeat() -> None:
     beat = "at 999ms 1 -> 3 AppendEntries term=1 prev=5/1 commit=5\n"
     found = audited(THREE + beat + SNAPSHOT + "at 1005ms 3 -> 1 AppendEntriesResult term=1 last=4\n")
     assert not found.of("SN-06")
 
 
-def test_snapshots_are_not_compared_where_nobody_asked_to_look_at_them() -> None:
+def test_snapshots_are_not_compared_without_hashing() -> None:
     packets = captures.packets("s1-hostnames-cowsql-0.22.1.pcap")
     assert of_packets(packets).tally("SN-07").held == 12
     assert of_packets(packets, digested=False).tally("SN-07").not_evaluated == {"not_hashed": 12}
@@ -164,8 +164,8 @@ def test_snapshots_are_not_compared_where_nobody_asked_to_look_at_them() -> None
 
 @pytest.mark.parametrize("part", ["whole", "lost", "cut"])
 @pytest.mark.parametrize("last", [b"same", b"else"])
-def test_snapshots_that_are_not_there_to_the_last_byte_are_not_compared(part: str, last: bytes) -> None:
-    """A packet in the middle of the second snapshot is lost, or cut by the snaplen; the two end alike or not."""
+def test_incompletely_captured_snapshots_are_not_compared(part: str, last: bytes) -> None:
+    """A packet in the second snapshot is lost or truncated. The two snapshots have equal or different endings."""
     fields = {"term": 1, "last_index": 1, "last_term": 1, "conf_index": 1}
     script = Script().append(1, 2, 1, (1, 1)).append(1, 3, 1, (1, 1)).result(2, 1, 1, 1).result(3, 1, 1, 1)
     for follower, end in ((2, b"same"), (3, last)):
@@ -182,7 +182,7 @@ def test_snapshots_that_are_not_there_to_the_last_byte_are_not_compared(part: st
     assert found.tally("SN-07").not_evaluated == ({} if part == "whole" else {"cut_short": 1})
 
 
-def test_a_snapshot_for_a_follower_that_is_a_little_behind_is_told_of() -> None:
+def test_a_snapshot_for_a_slightly_lagging_follower_is_reported() -> None:
     refused = "at 950ms 3 -> 1 AppendEntriesResult term=1 rejected=5 last=2\n"
     finding = audited(THREE + refused + SNAPSHOT).one("SN-09")
     assert "lacked only 3 of those entries" in finding.message
@@ -195,7 +195,7 @@ def test_a_snapshot_for_a_follower_that_is_a_little_behind_is_told_of() -> None:
 
 
 @pytest.mark.parametrize("file", ["s4-64k-canon-0.18.1.pcap", "lo-cowsql-0.22.1.pcap", "dq4-dqlite-1.18.6.pcap"])
-def test_snapshots_of_healthy_clusters_are_in_order(file: str) -> None:
+def test_snapshots_of_healthy_clusters_are_valid(file: str) -> None:
     found = of_packets(file)
     assert not [finding for rule in RULES for finding in found.of(rule)]
     for rule in ("SN-01", "SN-02", "SN-05", "SN-06", "SN-08"):

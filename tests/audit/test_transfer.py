@@ -1,4 +1,4 @@
-"""Leadership transfers that go wrong: to whom TimeoutNow goes, when, and what the leader and its target do then."""
+"""LT rules: the target and timing of TimeoutNow, and what the leader and the target do next."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ LED_ON = """
 
 
 def three(text: str, *rules: str, release: str = "canonical-0.18.1") -> list[AuditFinding]:
-    """What is found behind the start of three servers, of which server 1 is leader in term 1 with a log up to 5."""
+    """Return the findings of a scenario that starts with three servers: leader 1, term 1, a log up to index 5."""
     return of_scenario(f"cluster 1 2 3 release {release}\ninclude start-of-three\n{text}", *rules)
 
 
@@ -38,11 +38,11 @@ def only(found: list[AuditFinding]) -> AuditFinding:
     return finding
 
 
-def test_a_transfer_as_it_should_be_is_right() -> None:
+def test_a_correct_transfer_has_no_findings() -> None:
     assert not three(f"at 950ms 1 -> 2 TimeoutNow term=1 last=5/1{ELECTED}")
 
 
-def test_nobody_hands_over_to_a_server_that_is_no_voter() -> None:
+def test_a_transfer_to_a_non_voter_is_reported() -> None:
     text = """
         at 910ms 1 -> 2,3 AppendEntries term=1 prev=5/1 commit=5 entries=change(1 voter, 2 voter, 3 standby)
         at 912ms 2,3 -> 1 AppendEntriesResult term=1 last=6
@@ -59,8 +59,8 @@ UNSTORED = """
 """
 
 
-def test_a_target_that_stands_before_it_has_stored_the_log_was_told_too_early() -> None:
-    """Releases before v0.18.0 send TimeoutNow right behind the entries."""
+def test_timeout_now_before_the_target_has_caught_up_is_reported() -> None:
+    """Releases before v0.18.0 send TimeoutNow directly after the entries."""
     finding = only(three(UNSTORED + ELECTED.replace("last=5/1", "last=6/1"), "LT-02", release="canonical-0.17.1"))
     assert (finding.severity, finding.server, finding.peer, finding.log_index) == ("warning", 1, 2, 6)
 
@@ -76,14 +76,14 @@ def test_a_target_that_does_nothing_ignores_the_transfer() -> None:
     assert finding.message == "Server 2 ignored TimeoutNow from leader 1 in term 1."
 
 
-def test_a_target_that_still_writes_ignores_the_transfer() -> None:
+def test_a_target_that_is_still_persisting_entries_ignores_the_transfer() -> None:
     found = three(UNSTORED + LED_ON.format(end=5) + "\nat 5s silence", "LT-02", "LT-03")
     assert [finding.rule.id for finding in found] == ["LT-02", "LT-03"]
     assert found[1].message.endswith("it had acknowledged only up to entry 5 of 6.")
 
 
-def test_a_transfer_that_pre_votes_and_a_heartbeat_undo_is_told_apart() -> None:
-    """Releases v0.9.21 to v0.10.1 with pre-votes: the old leader goes on."""
+def test_a_transfer_aborted_after_a_pre_vote_has_its_own_message() -> None:
+    """With pre-vote in releases v0.9.21 to v0.10.1, the old leader keeps leading."""
     text = """
         at 950ms 1 -> 2 TimeoutNow term=1 last=5/1
         at 951ms 2 -> 1,3 RequestVote term=2 last=5/1 pre disrupt
@@ -93,7 +93,7 @@ def test_a_transfer_that_pre_votes_and_a_heartbeat_undo_is_told_apart() -> None:
     assert "only requested pre-votes" in found[0].message
 
 
-def test_a_leader_that_goes_on_serving_clients_during_a_transfer_is_noted() -> None:
+def test_new_entries_during_a_transfer_are_reported() -> None:
     text = """
         at 950ms 1 -> 2   TimeoutNow term=1 last=5/1
         at {when} 1 -> 2,3 AppendEntries term=1 prev=5/1 commit=5 entries=command
@@ -101,7 +101,7 @@ def test_a_leader_that_goes_on_serving_clients_during_a_transfer_is_noted() -> N
     """
     finding = only(three(text.replace("{when}", "960ms"), "LT-04"))
     assert (finding.severity, finding.server, finding.log_index) == ("warning", 1, 6)
-    assert not three(text.replace("{when}", "2100ms"), "LT-04")  # the transfer was given up
+    assert not three(text.replace("{when}", "2100ms"), "LT-04")  # the transfer was abandoned
 
 
 @pytest.mark.parametrize(("when", "found"), [("960ms", 1), ("2010ms", 0)])
@@ -112,17 +112,17 @@ def test_two_targets_at_once_are_found(when: str, found: int) -> None:
     assert len(three(text, "LT-05")) == found
 
 
-def test_flags_that_were_cut_off_do_not_make_a_target_ignore_anything() -> None:
+def test_truncated_flags_are_not_an_ignored_transfer() -> None:
     packets = [packet._replace(data=packet.data[:96]) for packet in captures.packets(REAL)]
     assert findings(packets, *RULES) == []
 
 
-def test_a_capture_that_ends_behind_timeout_now_tells_nothing() -> None:
+def test_a_capture_that_ends_after_timeout_now_has_no_finding() -> None:
     assert not three(
         "at 950ms 1 -> 2 TimeoutNow term=1 last=5/1\nat 960ms 2 -> 1 AppendEntriesResult term=1 last=5", "LT-03"
     )
 
 
 @pytest.mark.parametrize("file", [REAL, OLD])
-def test_rules_are_asked_in_real_captures(file: str) -> None:
+def test_transfer_rules_are_evaluated_in_real_captures(file: str) -> None:
     assert [times_held(of_file(file), rule) for rule in RULES] == [4] * len(RULES)

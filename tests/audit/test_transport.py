@@ -1,4 +1,4 @@
-"""What the audit says of handshakes and connections."""
+"""HS and TCP rules: handshakes, connections and capture gaps."""
 
 from __future__ import annotations
 
@@ -23,14 +23,14 @@ CANONICAL = "s1-canon-0.18.1.pcap"
 PROXIES = "s4-ipv6-cowsql-0.22.1.pcap"
 MEMBERS = "s6-canon-0.18.1.pcap"
 FOLLOWER, LEADER = 1, 3
-"""Of CANONICAL."""
+"""Server ids in the CANONICAL capture."""
 
 
 def with_protocol_2(talk: Transcript) -> Utterance:
     return talk.opening(FOLLOWER, LEADER).patch(0, b"\x02")
 
 
-def test_messages_behind_a_handshake_that_is_refused_are_given() -> None:
+def test_messages_after_an_invalid_handshake_are_still_decoded() -> None:
     talk = transcript(CANONICAL)
     whole = [event for event in Dissection(talk.packets()) if isinstance(event, Message)]
     with_protocol_2(talk)
@@ -45,7 +45,7 @@ def test_no_server_has_the_id_0() -> None:
     assert refused == [("HS-02", "violation", talk.frame(opening), 0)]
 
 
-def test_a_server_moves_without_a_configuration_that_says_so() -> None:
+def test_a_server_moves_without_a_membership_change() -> None:
     talk = transcript(COWSQL)
     assert found(talk.packets(), "HS-03") == []
     second = talk.opening(1, 2, 1).set_handshake(address="10.77.77.9:9001")
@@ -56,7 +56,7 @@ def test_a_server_moves_without_a_configuration_that_says_so() -> None:
 
 
 def test_a_server_may_move_right_after_it_has_connected() -> None:
-    """Entry 131 has server 5 where it says to be when it connects; entry 172 gives it another port later."""
+    """Entry 131 lists server 5 at the address in its handshake. Entry 172 later gives it another port."""
     talk = transcript(MEMBERS)
     for message in changes(talk, 172):
         servers = wire.decode_configuration(message.entries[0].data)
@@ -74,7 +74,7 @@ def test_two_servers_advertise_one_address() -> None:
     )
 
 
-def test_a_candidate_asks_in_the_name_of_another() -> None:
+def test_a_candidate_uses_another_servers_id() -> None:
     """Figure 2 of the Raft paper: candidateId is the candidate requesting the vote."""
     talk = transcript(CANONICAL)
     message = talk.find("RequestVote").set(candidate_id=7)
@@ -83,7 +83,7 @@ def test_a_candidate_asks_in_the_name_of_another() -> None:
 
 
 def test_a_server_that_was_removed_connects_to_others() -> None:
-    """Server 1 was removed by entry 284, was not told of it, and asks 2 and 5 for votes."""
+    """Server 1 is unaware that entry 284 removed it, and requests votes from servers 2 and 5."""
     findings = found(MEMBERS, "HS-07")
     assert [(finding.server, finding.peer, finding.severity) for finding in findings] == [
         (1, 2, "note"),
@@ -96,7 +96,7 @@ def test_a_server_that_was_removed_connects_to_others() -> None:
 
 
 def connections(file: str, source: str, destination: str) -> list[int]:
-    """When a host sent another its SYNs, in nanoseconds."""
+    """Return the times of the SYNs from one host to another, in nanoseconds."""
     found = []
     for segment in segments(captures.packets(file)):
         hosts = tuple(":".join(f"{host[i] << 8 | host[i + 1]:x}" for i in range(0, 16, 2)) for host in segment.hosts)
@@ -106,7 +106,7 @@ def connections(file: str, source: str, destination: str) -> list[int]:
 
 
 def test_a_proxy_in_front_of_a_server_that_is_down_makes_a_storm() -> None:
-    """The proxy takes each connection and closes it, since its server was killed; 2 and then 1 were leaders."""
+    """The proxy accepts and closes each connection, because its server was killed. Server 2 led first, then 1."""
     findings = found(PROXIES, "HS-08")
     assert [(finding.server, finding.peer, finding.severity) for finding in findings] == [
         (2, 1, "warning"),
@@ -122,7 +122,7 @@ def test_a_proxy_in_front_of_a_server_that_is_down_makes_a_storm() -> None:
 
 
 def refused(step_ms: int, times: int) -> list[Packet]:
-    """Server 1 leads, and tries to connect to server 2, which is no more, every so often."""
+    """Leader 1 periodically tries to connect to server 2, which is down."""
     script = Script().append(1, 2, 3, (2, 8)).result(2, 1, 3, 8).append(1, 3, 3, (2, 8)).result(3, 1, 3, 8)
     script.at(100).kill(2)
     packets = [(packet.time_ns, packet.data) for packet in script.packets()]
@@ -135,11 +135,11 @@ def refused(step_ms: int, times: int) -> list[Packet]:
     return [Packet(data, time, 1, len(data), number) for number, (time, data) in enumerate(packets, 1)]
 
 
-def test_refused_attempts_once_a_second_are_what_every_release_makes() -> None:
+def test_refused_attempts_once_a_second_are_normal() -> None:
     assert found(refused(1000, 20), "HS-08") == []
 
 
-def test_refused_attempts_ten_times_a_second_are_a_storm_whose_cause_is_that_nothing_listens() -> None:
+def test_refused_attempts_ten_times_a_second_are_a_storm() -> None:
     (finding,) = found(refused(100, 20), "HS-08")
     assert (finding.severity, finding.server, finding.peer) == ("note", 1, 2)
     assert "20 connections to server 2 within 1.9 s" in finding.message
@@ -148,7 +148,7 @@ def test_refused_attempts_ten_times_a_second_are_a_storm_whose_cause_is_that_not
 
 
 def test_a_release_that_cannot_read_the_messages_is_named_as_the_cause() -> None:
-    """B24: canonical/raft 0.9 closes the connection at every result of cowsql/raft 0.22."""
+    """B24: canonical/raft 0.9 closes the connection on every response from cowsql/raft 0.22."""
     script = Script("c-0.9.0").ask(1, 2, 3).vote(1, 2, 2, 0)
     for number in range(8):
         script.at(100 + number * 100)
@@ -164,10 +164,10 @@ def test_a_release_that_cannot_read_the_messages_is_named_as_the_cause() -> None
     assert "The receiver's release cannot decode" in finding.message
 
 
-# --- What the capture lacks ---
+# --- Capture gaps ---
 
 
-def test_missing_bytes_are_told_with_their_packets() -> None:
+def test_missing_bytes_are_reported_with_their_frames() -> None:
     talk = transcript(CANONICAL)
     lost = talk.frame(talk.find("AppendEntries", 30, sender=LEADER))
     packets = [packet for packet in talk.packets() if packet.frame != lost]
@@ -180,6 +180,6 @@ def test_missing_bytes_are_told_with_their_packets() -> None:
 # --- Healthy captures ---
 
 
-def test_connections_that_were_refused_in_healthy_captures_are_no_storm() -> None:
+def test_refused_connections_in_healthy_captures_are_not_a_storm() -> None:
     for file in ("s3-cowsql-0.22.1.pcap", "dq4-dqlite-1.18.6.pcap", COWSQL):
         assert found(file, "HS-08") == []

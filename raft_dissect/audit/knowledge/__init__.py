@@ -1,7 +1,7 @@
-"""What the audit knows of a cluster: built once per message, and asked by all rules.
+"""The audit's model of a cluster: updated once per message, and queried by all rules.
 
-It keeps only what is proven, because a violation must not rest on a guess. That is why it does not reuse `cluster/`,
-which estimates and merges identities. `audit/hosts.py` is a second instance of `Knowledge`, not a third model.
+It holds only proven facts, because a violation must not rest on a guess. That is why it does not reuse `cluster/`,
+which estimates and merges identities. `audit/hosts.py` uses a second instance of `Knowledge`, not a third model.
 """
 
 from __future__ import annotations
@@ -32,22 +32,22 @@ if TYPE_CHECKING:
 
 _VOTES = table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT
 MOST_COMMITTED = 65_536
-"""Entries that one message can show to be committed; older ones are not remembered anyway."""
+"""The most entries that one message can mark as committed; older ones are not retained anyway."""
 
 
 _LIFE_NS = 3_000_000_000
-"""A server needs longer than that to be removed and made anew."""
+"""Removing and recreating a server takes longer than this."""
 _SHORT_LOG = 8
-"""Entries of a log that has just begun."""
+"""The maximum length of a newly created log."""
 _MAX_LATE = 16
-"""Messages to servers that are not known yet which are remembered: the first ones of connections."""
+"""Messages retained while their receiver is unidentified, which happens at the start of connections."""
 
 
 class Knowledge:
-    """What was learned from all messages so far. Rules are asked about a message before it is learned from."""
+    """The facts from all messages so far. Rules check each message before it is added."""
 
     def __init__(self, servers: Servers, lines: ClusterCoverage | None = None) -> None:
-        """`lines` are the connections if some are known already."""
+        """Pass `connections` to keep existing connections when the rest of the model is reset."""
         self.lines = ClusterCoverage() if lines is None else lines
         self.holes = Holes()
         self.order = Order(self.lines)
@@ -65,11 +65,11 @@ class Knowledge:
         self._late: deque[Step] = deque()
 
     def is_of_another_life(self, step: Step) -> bool:
-        """Whether a message shows that the cluster was made anew, under the same ids.
+        """Whether a message shows that the cluster was recreated with the same ids.
 
-        Its server is back in a lower term, on a connection that was opened long after it had reached a higher one, and
-        speaks of the begin of a log, where it had a longer one. A message that waited for a lost connection since the
-        cluster's first seconds may look like that, too: then what is known is forgotten in vain.
+        The sender is back in a lower term with a nearly empty log, on a connection opened long after it reached the
+        higher term. A message that was queued since the cluster's first seconds can look the same, which causes a
+        needless reset.
         """
         if step.sender is None or step.term is None or not step.real or step.term >= self.terms.current(step.sender):
             return False
@@ -80,10 +80,10 @@ class Knowledge:
         return end <= _SHORT_LOG < self.log.highest_committed
 
     def voters(self, last: tuple[int, int] | None) -> frozenset[int]:
-        """The voters in the configuration of a server, by (term, index) of the last entry of its log; empty if unknown.
+        """Return the voters of a server whose log ends with `last`, a (term, index); empty if unknown.
 
-        Where a leader has sent the same entry, the logs are the same up to there, and with them the configurations; but
-        entry 1 is written by who makes a cluster, perhaps anew.
+        If a leader sent the same entry, the logs and their configurations match up to it. Entry 1 is an exception,
+        because it is written at bootstrap, possibly of a recreated cluster.
         """
         if last is None or last[1] <= 1:
             return frozenset()
@@ -97,7 +97,7 @@ class Knowledge:
         return voters if known == term else frozenset()
 
     def recall(self, step: Step) -> None:
-        """Tell a message what is known of its sender, before the rules see it."""
+        """Attach what is known about the sender to `step`, before the rules check it."""
         if step.type not in _VOTES:
             self.reigns.recall(step)
         elif step.asked is not None and self.configurations.latest is not None:
@@ -135,13 +135,13 @@ class Knowledge:
             self.snapshots.message(step)
 
     def _before_line(self, step: Step) -> None:
-        """Learn from AppendEntries what depends on those before them on their connection."""
+        """Process the parts of AppendEntries that need the connection's previous state."""
         if not self.log_ends.is_known(step):
-            step.commit = -1  # CM-01 is asked whether that can be; nothing else follows from it
+            step.commit = -1  # checked by CM-01, and otherwise not trusted
         self.timers.message(step)
 
     def _of_leaders(self, step: Step, server: int, term: int) -> None:
-        """Learn from what leaders send, and from the answers to it."""
+        """Process leader messages and the responses to them."""
         self.reigns.message(step)
         if step.type == table.APPEND_ENTRIES:
             if term > self.configurations.elected_term:
@@ -154,7 +154,7 @@ class Knowledge:
             self.configurations.snapshot(step)
 
     def _wait(self, step: Step) -> None:
-        """Keep a message until its receiver is known. Where its sender is not known, nothing can be learned from it."""
+        """Queue a message until its receiver is identified. A message with an unknown sender counts as lost."""
         if step.sender is None:
             self.lines.unheard(step.line, step.place)
             return
@@ -169,7 +169,7 @@ class Knowledge:
             self.configurations.elected(leader, term, round_.last[1])
 
     def _learn_late(self) -> None:
-        """Learn from messages to servers that were not known then, and are now."""
+        """Process queued messages whose receiver has since been identified."""
         for step in [step for step in self._late if step.line.receiver is not None]:
             self._late.remove(step)
             step.receiver = step.line.receiver
@@ -200,13 +200,13 @@ class Knowledge:
             self._commit(reign, step.place)
 
     def _has(self, reign: ShownReign, first: int, last: int, term: int, place: Place) -> None:
-        """A leader has the entries from one index to another, which are committed as far as it has said so."""
+        """Add entries `first` to `last` to the leader's log, and mark those under its commit index as committed."""
         reign.has(first, last, term)
         if first <= reign.committed:
             self._commit_run(reign, first, min(last, reign.committed), term, place)
 
     def _commit(self, reign: ShownReign, place: Place) -> None:
-        """Everything in the leader's log up to its commit index is committed, as far as that log is known."""
+        """Mark the leader's known entries up to its commit index as committed."""
         first = max(reign.committed + 1, reign.commit - MOST_COMMITTED)
         for begin, end, term in reign.terms.between(first, reign.commit):
             self._commit_run(reign, begin, end, term, place)

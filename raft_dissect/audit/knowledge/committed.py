@@ -1,4 +1,4 @@
-"""Which entries leaders have called committed, and which is the last one by what leaders up to some term said."""
+"""Committed entries, and the last committed entry as of each term."""
 
 from __future__ import annotations
 
@@ -17,19 +17,19 @@ class Committed(NamedTuple):
     log_index: int
     term: int
     leader: int
-    """Whose commit index says so."""
+    """The leader whose commit index covers the entry."""
     leader_term: int
-    """The term of that leader: all leaders of later terms must have the entry."""
+    """That leader's term. Every leader of a later term must have the entry."""
     place: Place
 
     @property
     def position(self) -> tuple[int, int]:
-        """(term, index), as candidates compare the ends of their logs."""
+        """(term, index), the key by which Raft compares logs."""
         return self.term, self.log_index
 
 
 class LastCommitted:
-    """The last committed entry, for each term whose leader has said more than all before it."""
+    """The last committed entry for each term in which the commit index advanced."""
 
     def __init__(self) -> None:
         self._terms: list[int] = []
@@ -49,6 +49,6 @@ class LastCommitted:
             del terms[0], last[0]
 
     def before(self, term: int) -> Committed | None:
-        """The last one by what leaders of lower terms said; None if none is known."""
+        """Return the last entry committed by leaders of lower terms; None if none is known."""
         at = bisect_left(self._terms, term)
         return self._last[at - 1] if at else None

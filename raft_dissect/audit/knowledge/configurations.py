@@ -1,4 +1,4 @@
-"""The configurations that were seen, and who votes according to them."""
+"""The configurations in the capture, and their voters."""
 
 from __future__ import annotations
 
@@ -17,23 +17,23 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_CONFIGURATIONS = 256
-"""Configurations that are remembered; those that were learned first are forgotten first."""
+"""Configurations retained; the oldest are evicted first."""
 
 
 class Configured(NamedTuple):
-    """A configuration, in an entry or in a snapshot."""
+    """A configuration from a log entry or a snapshot."""
 
     conf_index: int
-    """Of the entry that holds it."""
+    """The index of its log entry."""
     term: int | None
-    """Of that entry; None when it was seen in a snapshot only."""
+    """The term of its log entry; None if it was seen only in a snapshot."""
     servers: tuple[wire.ConfigurationServer, ...]
     leader: int | None
-    """Who sent it first."""
+    """The leader that first sent it."""
     leader_term: int | None
     place: Place
     in_snapshot: bool
-    """Whether a snapshot brought it, so that it is committed."""
+    """Whether it came in a snapshot, which implies that it is committed."""
 
     @property
     def voters(self) -> frozenset[int]:
@@ -41,7 +41,7 @@ class Configured(NamedTuple):
 
     @property
     def roles(self) -> dict[int, int]:
-        """Role of each server by its id, as the wire table numbers them."""
+        """Each server's role by id, numbered as on the wire."""
         return {server.id: server.role for server in self.servers}
 
 
@@ -50,9 +50,9 @@ class Configurations:
         self._seen: dict[tuple[int, int | None, tuple[wire.ConfigurationServer, ...]], Configured] = {}
         self._entries: dict[tuple[int, int], Configured] = {}  # by index and term
         self._voters = Voters()
-        self._since = Voters()  # the same since the last election: a leader is all that it then knows of itself
+        self._since = Voters()  # only the log since the last election, starting with the leader as sole voter
         self.elected_term = -1
-        """Of the last election that it was told."""
+        """The term of the last election passed to `elected`."""
         self.latest: Configured | None = None
         """The known configuration with the highest index."""
 
@@ -68,7 +68,7 @@ class Configurations:
             self._add(Configured(index, None, servers, step.sender, step.term, step.place, True))
 
     def passed(self, index: int, end: int, term: int) -> None:
-        """Entries behind an index were seen, none of which is a change."""
+        """Record entries `index` + 1 to `end` from the fast path, none of which is a membership change."""
         for voters in (self._voters, self._since):
             voters.entries(index, ((term, table.COMMAND, 0),) * (end - index))
 
@@ -97,23 +97,23 @@ class Configurations:
             self.latest = configured
 
     def voters(self, end: int) -> frozenset[int]:
-        """The ids of those that vote for a leader whose log reaches to an index; empty when they are not known."""
+        """Return the voters of a leader whose log ends at index `end`; empty if unknown."""
         return self._voters.at(end)
 
     def elected(self, leader: int, term: int, last: int) -> None:
-        """A server leads a term; its log ended at an index when it asked for votes."""
+        """Record that a leader won `term` with a log that ended at index `last`."""
         if term > self.elected_term:
             self.elected_term, self._since = term, Voters()
             self._since.snapshot(last, last, (wire.ConfigurationServer(leader, "", table.VOTER),))
 
     def unchanged(self, leader: int, term: int, end: int) -> bool:
-        """Whether the log of a leader is known from its election up to an index, and changes no configuration there."""
+        """Whether the leader's log is known from its election up to `end`, and has no membership change there."""
         return self.elected_term == term and self._since.at(end) == {leader}
 
     def entry(self, index: int, term: int) -> Configured | None:
         return self._entries.get((index, term))
 
     def before(self, index: int) -> Configured | None:
-        """The latest known configuration before an index; there may be others between them that were not seen."""
+        """Return the latest known configuration before `index`. A later one may not have been captured."""
         before = (seen for seen in self._seen.values() if seen.conf_index < index)
         return max(before, default=None, key=attrgetter("conf_index"))

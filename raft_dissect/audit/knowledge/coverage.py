@@ -1,4 +1,4 @@
-"""What the capture has of each connection: whether it was there from the start, what is missing, and up to when."""
+"""How completely each connection was captured. Rules need this to prove that a message was not sent."""
 
 from __future__ import annotations
 
@@ -18,16 +18,16 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place, Stream, StreamEnd
 
 _MAX_OVER = 64
-"""Connections of one server to another that are over and still remembered."""
+"""Closed connections retained per sender and receiver."""
 _MAX_UNKNOWN = 4096
-"""Connections that are remembered although it is not known between whom they are."""
+"""Connections retained while their sender or receiver is unidentified."""
 _BEFORE_ALL_NS = -(2**63)
 _SYNCHRONOUS = 2
-"""Messages that follow one another, after which it is certain that the next one begins where the last one ends."""
+"""Consecutive messages after which the message boundaries are trusted."""
 
 
 class Peak:
-    """The highest index that some messages of the latest term had."""
+    """The highest value of an index field in a connection's latest term."""
 
     __slots__ = ("index", "place", "term")
 
@@ -42,7 +42,7 @@ class Peak:
 
 
 class Coverage:
-    """One stream, as far as it was captured."""
+    """The captured part of one stream."""
 
     __slots__ = (
         "appended_ns",
@@ -79,50 +79,50 @@ class Coverage:
         self.sender: int | None = None
         self.receiver: int | None = None
         self.from_start = stream.handshake is not None
-        """Whether its handshake was captured, which says who sends, and that its first message is the first one."""
+        """Whether the handshake was captured, which identifies the sender and the first message."""
         self.next_offset = None if stream.handshake is None else stream.handshake.length
-        """Where in the stream the next message must begin; None when that is not known."""
+        """The stream offset at which the next message must start; None if unknown."""
         self.framed = 0 if stream.handshake is None else _SYNCHRONOUS
-        """Messages that followed one another without a break, up to the last; a handshake counts as enough."""
+        """The current run of consecutive messages. A handshake counts as a long enough run."""
         self.unbroken = stream.handshake is not None
-        """Whether all messages since its handshake followed one another."""
+        """Whether there has been no gap since the handshake."""
         self.first = place
         self.last = place
-        """The latest packet that completed a message: all that was sent before it is known, or `lost`."""
+        """The latest packet that completed a message. Everything before it was captured, or is covered by `lost`."""
         self.lost: Place | None = None
         """The last place at which messages may be missing."""
         self.resent: Place | None = None
-        """The last segment that TCP sent again."""
+        """The last TCP retransmission."""
         self.first_term: int | None = None
         self.highest_term = 0
-        """The highest term that its sender has shown on it; the terms of pre-votes are none."""
+        """The highest term sent on this stream, not counting pre-votes."""
         self.highest_place = place
         self.appended_ns = 0
-        """When its last AppendEntries was complete."""
+        """When the last AppendEntries was completed."""
         self.lowest_term: int | None = None
-        """The lowest term that its sender has shown on it, as the highest one."""
+        """The lowest term sent on this stream, not counting pre-votes."""
         self.lowest_place = place
         self.matched = Peak(place)
-        """Of last_log_index in AppendEntriesResult that accept."""
+        """The peak last_log_index in acknowledgements."""
         self.commit = Peak(place)
-        """Of leader_commit in AppendEntries; its term is that of the last one."""
+        """The peak leader_commit. Its term is that of the last AppendEntries."""
         self.ends = Peak(place)
-        """Of the index up to which AppendEntries brought entries, or that they would follow."""
+        """The peak of prev_log_index plus the entry count."""
         self.messages = 0
         self.asked: list[Asked | None] = []
-        """Its requests for votes, in their order; None where it is not known who asks what."""
+        """The vote requests in order; None for one that is truncated or has an unknown sender."""
         self.voted = 0
-        """Its results of such requests."""
+        """The number of vote responses."""
         self.end: Place | None = None
         self.reason: StreamEnd | None = None
 
     @property
     def is_framed(self) -> bool:
-        """Whether that was certain of its last message already."""
+        """Whether the boundary of the last message was already trusted."""
         return self.framed > _SYNCHRONOUS
 
     def shows(self, term: int, place: Place) -> None:
-        """Its last message has a term that its sender has reached."""
+        """Record the term of the latest message, which must not be a pre-vote."""
         if self.messages == 1:
             self.first_term = term
         if term > self.highest_term or self.messages == 1:
@@ -131,7 +131,7 @@ class Coverage:
             self.lowest_term, self.lowest_place = term, place
 
     def synchronous(self, offset: int | None) -> bool:
-        """Whether a message must begin at this offset of the stream, so that other bytes there are nobody's mistake."""
+        """Whether a message must start at this stream offset, so that invalid bytes there are the sender's fault."""
         return self.framed >= _SYNCHRONOUS and (offset is None or offset == self.next_offset)
 
 
@@ -144,16 +144,16 @@ class ClusterCoverage:
     def __init__(self) -> None:
         self._lines: dict[int, Coverage] = {}
         self._between: dict[int, dict[int, list[Coverage]]] = {}  # by sender and receiver
-        self._unknown: dict[int, Coverage] = {}  # those of which an end is not known
-        self._forgotten_ns: dict[tuple[int, int], int] = {}  # when the last one between two servers was over
-        self._forgotten_unknown_ns = _BEFORE_ALL_NS  # when the last one was over of which an end was not known
+        self._unknown: dict[int, Coverage] = {}  # those with an unidentified sender or receiver
+        self._forgotten_ns: dict[tuple[int, int], int] = {}  # by server pair: when its last evicted connection closed
+        self._forgotten_unknown_ns = _BEFORE_ALL_NS  # when the last evicted unidentified connection closed
         self.changes = 0
-        """Counts how often the connections between some two servers became others."""
+        """Incremented whenever the set of connections between two servers changes."""
         self.unordered_ns = 0
-        """By how much the times of messages of one connection fall at most."""
+        """The largest backward step of timestamps within one connection."""
 
     def line(self, stream: Stream, place: Place, sender: int | None, receiver: int | None) -> Coverage:
-        """What is known of a stream, on which something was seen at a place."""
+        """Get or create the coverage of a stream, and update its sender and receiver."""
         line = self._lines.get(stream.number)
         if line is None:
             line = self._lines[stream.number] = self._unknown[stream.number] = Coverage(stream, place)
@@ -176,7 +176,7 @@ class ClusterCoverage:
                 self._forget((sender, receiver), lines)
 
     def _forget(self, pair: tuple[int, int], lines: list[Coverage]) -> None:
-        """Forget the oldest one that is over."""
+        """Evict the oldest closed connection."""
         for line in lines:
             if line.end is not None:
                 lines.remove(line)
@@ -185,7 +185,7 @@ class ClusterCoverage:
                 return
 
     def _forget_unknown(self) -> None:
-        """Forget the oldest one that is over, or else that the oldest one may be between two servers."""
+        """Evict the oldest closed unidentified connection. If all are open, stop tracking the oldest."""
         number, line = next(
             ((number, line) for number, line in self._unknown.items() if line.end is not None),
             next(iter(self._unknown.items())),
@@ -204,11 +204,11 @@ class ClusterCoverage:
         return self._lines.get(stream.number)
 
     def between(self, sender: int, receiver: int) -> list[Coverage]:
-        """The connections of one server to another, those that are over included."""
+        """Return the connections from `sender` to `receiver`, including closed ones."""
         return self._between.get(sender, _NONE).get(receiver, [])
 
     def of(self, sender: int) -> list[Coverage]:
-        """The connections of one server to all others, those that are over included."""
+        """Return the connections from `sender` to all servers, including closed ones."""
         return [line for lines in self._between.get(sender, _NONE).values() for line in lines]
 
     def said(self, line: Coverage, step: Step) -> None:
@@ -236,34 +236,34 @@ class ClusterCoverage:
             line.matched.rise(step.term, step.fields.get("last_log_index", -1), place)
 
     def _begins_elsewhere(self, line: Coverage, step: Step) -> None:
-        """A message does not begin where the one before it ended, or one of the two places is not known."""
+        """Handle a message that does not start where the previous one ended, or whose offsets are unknown."""
         if _passes_over(line, step):
             self.unheard(line, step.place)
         _frames(line, step)
 
     def lost(self, line: Coverage, place: Place) -> None:
-        """Messages may be missing before a place."""
+        """Record that messages may be missing before `place`, and that the framing is lost."""
         self.unheard(line, place)
         line.framed, line.unbroken = 0, False
 
     def resent(self, stream: Stream, place: Place) -> None:
-        """TCP sent a segment of a stream again."""
+        """Record a TCP retransmission."""
         line = self._lines.get(stream.number)
         if line is not None:
             line.resent = place
 
     def unheard(self, line: Coverage, place: Place) -> None:
-        """A message could not be learned from."""
+        """Record a message that was missed or could not be used."""
         line.lost = place if line.lost is None else max(line.lost, place)
 
     def lost_everywhere(self, place: Place) -> None:
-        """The capture itself is damaged."""
+        """Record damage to the capture itself, which affects every open connection."""
         for line in self._lines.values():
             if line.end is None:
                 self.lost(line, place)
 
     def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:
-        """A connection ended, or nothing more of it is in the capture."""
+        """Record the end of a connection, or of its capture."""
         if reason == "limit":
             self.lost(line, place)
         if reason != "capture_end":
@@ -272,9 +272,9 @@ class ClusterCoverage:
                 self._lines.pop(line.number, None)
 
     def misses(self, sender: int, receiver: int, began_ns: int, until: Place) -> Reason | None:
-        """Why it is not known all that a server sent to another from a time to some place; None if it is.
+        """Return why messages from `sender` to `receiver` in this period may be missing, or None if none is.
 
-        A connection must have been there all the while: where there was none, another one may not be in the capture.
+        A connection must be open at the end of the period. Otherwise another one may have escaped the capture.
         """
         if self.forgets(sender, receiver, began_ns):
             return "forgotten"
@@ -285,7 +285,7 @@ class ClusterCoverage:
         return next((reason for reason in reasons if reason is not None), None)
 
     def misses_any(self, senders: Iterable[int], receiver: int, since: Place, until: Place) -> Reason | None:
-        """Why some of these servers may have sent another one more than is known, from `GRACE_NS` before `since` on."""
+        """Like `misses`, for several senders and starting `GRACE_NS` before `since`."""
         reasons = (self.misses(sender, receiver, since.time_ns - GRACE_NS, until) for sender in senders)
         return next((reason for reason in reasons if reason is not None), None)
 
@@ -298,10 +298,10 @@ class ClusterCoverage:
                     self._lines.pop(line.number, None)
 
     def hides(self, terms: ShownTerms, sender: int, receiver: int, term: int, until: Place) -> Reason | None:
-        """Why it is not known all that a server sent to another in a term, before some place; None if it is.
+        """Return why messages from `sender` to `receiver` in `term` before `until` may be missing, or None.
 
-        That needs to have seen the server in a lower term, or standing for this one; every connection from there on
-        without a loss; and on each something later, which proves that nothing is missing at its end.
+        Completeness requires three things: the sender was seen in a lower term or as this term's candidate; no
+        connection has had a gap since; and each has a later packet, which proves that its tail is not missing.
         """
         if not self.between(sender, receiver):
             return "other_direction"
@@ -314,9 +314,9 @@ class ClusterCoverage:
         return self._hidden(sender, receiver, began_ns, until, term)
 
     def hides_answers(self, terms: ShownTerms, sender: int, leader: int, term: int, until: Place) -> Reason | None:
-        """Why it is not known all that a server answered a leader in a term, before some place.
+        """Return why responses to `leader` in `term` before `until` may be missing, or None.
 
-        All of it comes after the leader stood for the term.
+        All such responses follow the leader's candidacy for that term.
         """
         stood = terms.first(leader, term) if terms.stood(leader, term) and not terms.forgotten(leader, term) else None
         if stood is None:
@@ -324,11 +324,11 @@ class ClusterCoverage:
         return self.hides_since(sender, leader, stood, until)
 
     def hides_since(self, sender: int, receiver: int, since: Place, until: Place) -> Reason | None:
-        """Why it is not known all that a server sent to another between two places; None if it is."""
+        """Return why messages from `sender` to `receiver` between two places may be missing, or None."""
         return self._hidden(sender, receiver, since.time_ns, until, None)
 
     def apart(self, one: int, other: int, since: Place) -> bool:
-        """Whether two servers, whose connections were captured before, had none any more from some place on."""
+        """Whether two servers had captured connections in both directions, which all closed before `since`."""
         for pair in ((one, other), (other, one)):
             lines = self.between(*pair)
             if not lines or any(line.end is None or line.end >= since for line in lines):
@@ -348,18 +348,18 @@ class ClusterCoverage:
             reason = _hides(line, term, began_ns, until)
             if reason is not None:
                 return reason
-        # A server says all that it has for another on one connection, which then is the one that is known.
+        # A server uses one connection per peer, so one that stayed open rules out others.
         if any(line.first.time_ns <= began_ns and (line.end is None or line.end >= until) for line in alive):
             return "unknown_server" if self._forgotten_unknown_ns >= began_ns else None
         return "unknown_server" if self._may_be_others(sender, receiver, began_ns) else None
 
     def forgets(self, sender: int, receiver: int, began_ns: int = _BEFORE_ALL_NS) -> bool:
-        """Whether a connection of one server to another is forgotten, that was there after a time."""
+        """Whether a connection from `sender` to `receiver` that was open after `began_ns` has been evicted."""
         until_ns = self._forgotten_ns.get((sender, receiver))
         return until_ns is not None and until_ns >= began_ns
 
     def _may_be_others(self, sender: int, receiver: int, began_ns: int) -> bool:
-        """Whether some connection may be one between two servers although that is not known."""
+        """Whether an unidentified connection could be one from `sender` to `receiver`."""
         return self._forgotten_unknown_ns >= began_ns or any(
             line.sender in (None, sender)
             and line.receiver in (None, receiver)
@@ -369,7 +369,7 @@ class ClusterCoverage:
 
 
 def _passes_over(line: Coverage, step: Step) -> bool:
-    """Whether messages may be missing around this one: what a snaplen cuts off is no gap of the stream."""
+    """Whether messages around this one may be missing. Snaplen truncation does not show as a gap in the stream."""
     message = step.message
     if message.offset is None:
         return message.partial

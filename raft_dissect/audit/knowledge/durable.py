@@ -1,4 +1,4 @@
-"""What each server is known to have on disk of what is committed: it can never lose this again."""
+"""The committed entries that each server is known to have persisted, and so must never lose."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 VERIFYING = layouts_of(Versions(COWSQL, "v0.20.0"))
-"""Layouts of the releases that acknowledge no more than a leader has sent (protocol document section 7.5)."""
+"""Layouts of the releases that acknowledge only entries that the leader has sent."""
 
 
 class Acknowledged(NamedTuple):
-    """Up to where a server acknowledged the log of a leader."""
+    """The highest index that a server acknowledged in one term."""
 
     log_index: int
     place: Place
@@ -27,23 +27,23 @@ class Acknowledged(NamedTuple):
 
 
 class Durable:
-    """The entries that servers acknowledged, as far as these are known to be committed.
+    """The committed entries that each server acknowledged.
 
-    An acknowledgement of a term was given before anything that the same server does in a later one, and whatever a
-    leader of the same term or of one before said to be committed stays in all logs that have it. So terms alone say
-    what a server must have: the order of packets does not matter. Of a server whose term has fallen they say nothing.
+    An acknowledgement precedes everything that the same server does in a later term, and an entry committed in that
+    term or earlier stays in every log that has it. Terms alone therefore determine what a server must have, and packet
+    order does not matter. Nothing is inferred about a server whose term has decreased.
     """
 
     def __init__(self, log: ClusterLog) -> None:
         self._log = log
         self._acknowledged: dict[int, dict[int, Acknowledged]] = {}  # by server and term
-        self._fallen: dict[int, None] = {}  # servers that have shown a lower term after a higher one
+        self._fallen: dict[int, None] = {}  # servers whose term has decreased
 
     def message(self, step: Step) -> None:
-        """Learn from a result, before its connection does.
+        """Process a response, before the connection's state is updated.
 
-        Releases that acknowledge all that they have on disk may have entries there that the leader has not. What grows
-        from one acknowledgement to the next in the same term came from this leader.
+        Releases that acknowledge their whole log may have entries that the leader lacks. Only an increase between two
+        acknowledgements in one term proves that the entries came from this leader.
         """
         fields = step.fields
         if step.real and step.sender is not None and step.term is not None and step.term < step.line.highest_term:
@@ -63,7 +63,7 @@ class Durable:
         self._accepts(step.sender, step.term, Acknowledged(last, step.place, step.sure))
 
     def passed(self, step: Step, last: int, place: Place) -> None:
-        """Results behind one that was told have acknowledged more, up to an index at a place."""
+        """Record that responses on the fast path acknowledged up to index `last`."""
         if step.sender is not None and step.term is not None and step.sender not in self._fallen:
             self._accepts(step.sender, step.term, Acknowledged(last, place, step.sure))
 
@@ -74,18 +74,18 @@ class Durable:
             put_highest(terms, term, acknowledged)
 
     def acknowledged(self, server: int, term: int) -> Acknowledged | None:
-        """Up to where a server is known to have acknowledged the log of the leader of a term."""
+        """Return the server's highest acknowledgement in `term`, if known."""
         return self._acknowledged.get(server, {}).get(term)
 
     def has(self, server: int, term: int) -> tuple[Committed, Acknowledged] | None:
-        """The last committed entry that a server is known to have before it reached a term; None if none is known."""
+        """Return the last committed entry that the server had before `term`, and its acknowledgement, if known."""
         best: tuple[Committed, Acknowledged] | None = None
         for reached, acknowledged in reversed(self._acknowledged.get(server, {}).items()):
             if reached >= term:
                 continue
             committed = self._log.committed_before(reached + 1)
             if committed is None or (best is not None and committed.log_index < best[0].log_index):
-                break  # leaders of earlier terms have called even less committed
+                break  # earlier terms committed even less
             if committed.log_index > acknowledged.log_index:
                 committed = self._log.committed(acknowledged.log_index)
             if committed is None or committed.leader_term > reached:

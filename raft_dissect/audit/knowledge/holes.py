@@ -1,4 +1,4 @@
-"""When messages are missing from the capture, and on which connections."""
+"""The periods in which the capture is missing messages, and their connections."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _end_of = itemgetter(1)
 
 class Holes:
     def __init__(self) -> None:
-        self._holes: list[tuple[int, int, Coverage]] = []  # from when to when, in the order of their ends
+        self._holes: list[tuple[int, int, Coverage]] = []  # start and end in nanoseconds, sorted by end
         self._too_many = False
         self._longest_ns = 0
 
     def add(self, line: Coverage, diagnostic: Diagnostic) -> None:
-        """Learn from what is missing or wrong on a connection."""
+        """Record a diagnostic if it means that messages were lost."""
         if not loses_messages(diagnostic) and diagnostic.kind != "unfinished":
             return
         if len(self._holes) >= _MAX_HOLES:
@@ -34,11 +34,11 @@ class Holes:
         self._longest_ns = max(self._longest_ns, diagnostic.place.time_ns - begin.time_ns)
 
     def hide(self, first_ns: int, last_ns: int, line: Coverage | None = None) -> bool:
-        """Whether messages of some time are missing, of one connection or of any."""
+        """Whether messages are missing in this period, on the given connection or on any."""
         return self._too_many or any(line in (None, of) for of in self._between(first_ns, last_ns))
 
     def hide_of(self, first_ns: int, last_ns: int, sender: int | None) -> bool:
-        """Whether messages of some time are missing that a server may have sent."""
+        """Whether messages that `sender` may have sent are missing in this period."""
         return self._too_many or any(of.sender in (None, sender) for of in self._between(first_ns, last_ns))
 
     def _between(self, first_ns: int, last_ns: int) -> list[Coverage]:

@@ -1,4 +1,4 @@
-# The types of what indexes.py defines, for its compiled form.
+# Cython types for indexes.py.
 
 import cython
 

@@ -1,4 +1,4 @@
-"""Which log indexes were named, and where first: the latest ones, one by one or as runs."""
+"""Bounded histories of the log indexes in requests, with the packet that first carried each."""
 
 from __future__ import annotations
 
@@ -15,21 +15,21 @@ _MAX_INDEXES = 1024
 _MAX_RUNS = 64
 _MAX_SPANS = 1024
 _NO_RUNS: list[Span] = []
-"""Those of all who named no runs, as most pairs of servers; nothing is put into it."""
+"""Shared by all instances without runs, to save memory. Never appended to."""
 
 
 class Indexes:
-    """The latest indexes that somebody named; those that were not named for the longest time are forgotten first."""
+    """Recently sent indexes. The least recently sent are evicted first."""
 
     __slots__ = ("_highest", "_named", "_runs", "forgets")
 
     def __init__(self) -> None:
         self._named: list[Named] = []
         self._highest = 0
-        """An index behind this one is new: only for others it takes a search to know that."""
+        """Higher indexes are certainly new, and need no search."""
         self._runs = _NO_RUNS
         self.forgets = False
-        """Whether there were more than are remembered."""
+        """Whether any index has been evicted."""
 
     def put(self, named: Named) -> None:
         if named.log_index > self._highest:
@@ -44,7 +44,7 @@ class Indexes:
             self.forgets = True
 
     def _take(self, index: int) -> Named | None:
-        """Take out an index that may have been named; mostly it is the last one."""
+        """Remove and return an index, if present. The search starts at the end, where it usually is."""
         named = self._named
         for at in range(len(named) - 1, -1, -1):
             known = named[at]
@@ -65,14 +65,14 @@ class Indexes:
         put_last(self._runs, run, _MAX_RUNS)
 
     def place(self, index: int) -> Place | None:
-        """The first place that is remembered of an index, or one before it; None if there is none."""
+        """Return the first retained place of an index, or a lower bound for it; None if there is none."""
         places = [run.place for run in self._runs if run.first <= index <= run.last]
         places += [named.place for named in self._named if named.log_index == index]
         return min(places, default=None)
 
 
 class Ends:
-    """The indexes that a leader's requests end at, in their order: they rise, and now and then an older one comes."""
+    """The last index of each of a leader's requests, in order. They usually increase, but retries go back."""
 
     __slots__ = ("_forgets", "_spans")
 
@@ -86,7 +86,7 @@ class Ends:
             put_last(spans, Span(index, index, place), _MAX_SPANS)
 
     def put_run(self, first: int, last: int, place: Place) -> None:
-        """All indexes from one to another were named one after the other, behind a place."""
+        """Record consecutive requests that ended at `first` to `last`, all sent after `place`."""
         put_last(self._spans, Span(first, last, place), _MAX_SPANS)
 
     def forget(self) -> None:
@@ -94,21 +94,21 @@ class Ends:
         self._forgets = True
 
     def _reached(self, index: int) -> int | None:
-        """Which span was the first one to reach an index; None if that is not known."""
+        """Return the position of the first span that reached `index`; None if unknown."""
         found = next((number for number, span in enumerate(self._spans) if span.last >= index), None)
         return None if not found and (self._forgets or len(self._spans) == _MAX_SPANS) else found
 
     def reached(self, index: int) -> Place | None:
-        """Where an index or one behind it was named first, or some place before; None if that is not known."""
+        """Return where `index` was first reached, or a lower bound for that; None if unknown."""
         found = self._reached(index)
         return None if found is None else self._spans[found].place
 
     def before(self, index: int) -> list[Place]:
-        """Where the latest indexes were named that are before another one."""
+        """Return the places of the retained requests that ended below `index`."""
         return [span.place for span in self._spans if span.last < index]
 
     def comes_again(self, index: int, higher: int) -> bool | None:
-        """Whether an index was named after a higher one was reached; None if that is not known."""
+        """Whether a request ended at `index` after `higher` was reached; None if unknown."""
         reached = self._reached(higher)
         if reached is None:
             return None

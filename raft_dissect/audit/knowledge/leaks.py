@@ -1,4 +1,4 @@
-"""What a server sends of its memory in bytes that have no meaning, added up."""
+"""Totals of the uninitialized memory that a server sends in unused bytes."""
 
 from __future__ import annotations
 
@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 LeakKind = Literal["trailer", "entry", "configuration", "reserved", "handshake"]
-"""Of `wire.Unused`, and what stands behind the address in a handshake."""
+"""The kinds of `wire.Unused`, plus the padding after a handshake's address."""
 _WHERE: dict[str, str] = {
     "trailer": "at the end of headers",
     "entry": "in entry headers",
@@ -22,7 +22,7 @@ _WHERE: dict[str, str] = {
 
 
 class Leaks:
-    """The unused bytes of one server that were not zero."""
+    """The nonzero unused bytes from one server."""
 
     def __init__(self, place: Place) -> None:
         self.first = place
@@ -33,17 +33,17 @@ class Leaks:
         self._addresses = False
 
     def add(self, kind: LeakKind, data: bytes, place: Place, times: int = 1) -> None:
-        """Take the unused bytes of one kind of a message, or of so many up to a place."""
+        """Add the unused bytes of one kind from `times` messages, the last of them at `place`."""
         self.first, self.last = min(self.first, place), max(self.last, place)
         self._sizes[kind] += (len(data) - data.count(0)) * times
         self._messages[kind] += times
-        if kind != "entry":  # the bytes of different entries do not belong together
+        if kind != "entry":  # bytes from different entry headers are not contiguous
             self._text = self._text or looks_like_text(data)
             self._addresses = self._addresses or looks_like_pointer(data)
 
     @property
     def telling(self) -> bool:
-        """Whether it looks as if something could be learned from them."""
+        """Whether the bytes look like text or pointers, and so could be sensitive."""
         return self._text or self._addresses
 
     @property

@@ -1,4 +1,4 @@
-# The types of what log.py defines, for its compiled form. Whatever becomes a column is below 2**63.
+# Cython types for log.py. All column values are below 2**63.
 
 import cython
 

@@ -1,4 +1,4 @@
-"""The entries that leaders sent, by index and term, and which of them are known to be committed."""
+"""The entries that leaders sent, by index and term, and which of them are committed."""
 
 from __future__ import annotations
 
@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 COMPILED = not __file__.endswith(".py")
 _FIRST_ROOM = 256
 _MOST_ROOM = 65_536
-"""Entries that are remembered: of those whose indexes differ by a multiple of it the later one is."""
+"""The maximum ring size. Of two indexes that share a slot, the higher one is kept."""
 _MOST_REPLACED = 1024
-"""Entries that are remembered of which another one has the same index."""
+"""Overwritten entries retained."""
 LARGEST = 2**62
-"""Indexes and terms from here on are no log's, and are not remembered."""
+"""Indexes and terms this large cannot be real, and are not recorded."""
 _UNKNOWN = -1
 
 
@@ -30,14 +30,14 @@ class LogEntry(NamedTuple):
     log_index: int
     term: int
     type: int | None
-    """None when only its term is known, from what stands before other entries."""
+    """None if only the term is known, from a prev_log_term."""
     size: int | None
     digest: int | None
-    """Of its data; None when that was not looked at."""
+    """The CRC-32 of the entry's data; None if it was not hashed."""
     leader: int
-    """Who sent it first."""
+    """The leader that first sent it."""
     leader_term: int
-    """In which term."""
+    """That leader's term."""
     place: Place
 
 
@@ -46,7 +46,7 @@ def _column(room: int, value: int = 0, code: str = "q") -> list[int]:
 
 
 class _Entries:
-    """What is known of one entry for each place of a ring, as columns."""
+    """A ring buffer of entries, stored as columns."""
 
     __slots__ = ("digest", "file", "frame", "index", "kind", "leader", "leader_term", "room", "term", "time_ns")
 
@@ -55,9 +55,9 @@ class _Entries:
         self.index = _column(room, _UNKNOWN)
         self.term = _column(room)
         self.kind = _column(room)
-        """Type and size: the latter in the lower 32 bits; -1 when they are not known."""
+        """The type in the upper and the size in the lower 32 bits; -1 if unknown."""
         self.digest = _column(room)
-        """-1 when it is not known."""
+        """The CRC-32 of the data; -1 if unknown."""
         self.leader = _column(room, 0, "Q")  # ids have 64 bits
         self.leader_term = _column(room)
         self.time_ns = _column(room)
@@ -90,18 +90,18 @@ class _Entries:
 
 
 class ClusterLog:
-    """The log of a cluster, with those entries that were sent and never committed."""
+    """The cluster's log, including entries that were sent but never committed."""
 
     def __init__(self) -> None:
         self._sent = _Entries(_FIRST_ROOM)
         self._committed = _Entries(_FIRST_ROOM)
         self._replaced: dict[tuple[int, int], LogEntry] = {}
         self.forgotten = 0
-        """Entries up to this index may have been forgotten."""
+        """Sent entries up to this index may have been evicted."""
         self.committed_forgotten = 0
-        """The same of committed ones."""
+        """Committed entries up to this index may have been evicted."""
         self.highest_committed = 0
-        """The highest index that is known to be committed, of an entry whose term is known; 0 when none is."""
+        """The highest committed index whose term is known; 0 if there is none."""
         self._last = LastCommitted()
 
     def entry(self, index: int, term: int) -> LogEntry | None:
@@ -111,7 +111,7 @@ class ClusterLog:
         return self._replaced.get((index, term))
 
     def term(self, index: int) -> int | None:
-        """The term of the entry that was sent last for an index; None if none is known."""
+        """Return the term of the entry last sent at `index`; None if unknown."""
         slot = index % self._sent.room
         return self._sent.term[slot] if self._sent.index[slot] == index else None
 
@@ -123,16 +123,16 @@ class ClusterLog:
         return Committed(index, ring.term[slot], ring.leader[slot], ring.leader_term[slot], place)
 
     def committed_term(self, index: int) -> int | None:
-        """The term of the entry that is known to be committed at an index."""
+        """Return the term of the committed entry at `index`; None if unknown."""
         ring, slot = self._committed, index % self._committed.room
         return ring.term[slot] if ring.index[slot] == index else None
 
     def committed_before(self, term: int) -> Committed | None:
-        """The last entry that is known to be committed by what leaders of lower terms said."""
+        """Return the last entry committed by leaders of lower terms; None if none is known."""
         return self._last.before(term)
 
     def learn(self, entry: LogEntry) -> None:
-        """An entry was sent; of what was known of the same before only what was not known is replaced."""
+        """Record a sent entry. If it is already known, only its unknown fields are filled in."""
         if entry.log_index >= LARGEST or entry.term >= LARGEST or entry.leader_term >= LARGEST:
             return
         slot = self._slot(entry.log_index)
@@ -184,9 +184,9 @@ class ClusterLog:
         leader_term: int,
         place: Place,
     ) -> tuple[int, int] | None:
-        """How many entries were committed before a message with them, and how many were sent, both as they are in it.
+        """Count the message's entries that match a committed entry, and those that match an earlier copy.
 
-        None if one of them was another one, or may be forgotten. `entries` are as in `learn_run`.
+        Return None if any entry differs or may have been evicted. `entries` is as for `learn_run`.
         """
         if first <= max(self.forgotten, self.committed_forgotten):
             return None
@@ -225,7 +225,7 @@ class ClusterLog:
         leader_term: int,
         place: Place,
     ) -> None:
-        """Entries were sent that follow each other from an index on, each given with the CRC-32 of its data."""
+        """Record consecutive entries starting at index `first`, each given with the CRC-32 of its data."""
         time_ns, frame, file = place
         for index, ((term, type_, size), digest) in enumerate(entries, first):
             kind, known = type_ << 32 | size, _UNKNOWN if digest is None else digest
@@ -246,7 +246,7 @@ class ClusterLog:
         frame: int,
         file: int,
     ) -> bool:
-        """Learn an entry behind all others from what its columns hold; false if it is no such entry."""
+        """Store an entry given as column values. Return False if it needs `learn`, to grow the ring or to overwrite."""
         ring = self._sent
         slot = index % ring.room
         known = ring.index[slot]
@@ -265,7 +265,7 @@ class ClusterLog:
         return True
 
     def holds(self, index: int, term: int, kind: int, digest: int) -> bool:
-        """Whether an entry is known, and is the same."""
+        """Whether an identical entry is already stored."""
         ring = self._sent
         slot = index % ring.room
         return (
@@ -276,7 +276,7 @@ class ClusterLog:
         )
 
     def commit_run(self, first: int, last: int, term: int, leader: int, leader_term: int, place: Place) -> None:
-        """The entries from one index to another, which are of one term, are known to be committed."""
+        """Mark entries `first` to `last`, all of one term, as committed."""
         index = self.mark(first, last - 1, term, leader, leader_term, place[0], place[1], place[2])
         while index <= last:
             self.commit(Committed(index, term, leader, leader_term, place))
@@ -285,7 +285,7 @@ class ClusterLog:
     def mark(
         self, first: int, last: int, term: int, leader: int, leader_term: int, time_ns: int, frame: int, file: int
     ) -> int:
-        """The same without looking which is the last of all; give the first of which that is not known now."""
+        """Like `commit_run`, but without updating the last committed entry. Return the first index not marked."""
         ring = self._committed
         index = first
         while index <= last:
@@ -307,7 +307,7 @@ class ClusterLog:
         return index
 
     def commit(self, committed: Committed) -> None:
-        """An entry is known to be committed; the earliest leader's term that says so counts."""
+        """Mark an entry as committed. The earliest leader term that commits it is kept."""
         index = committed.log_index
         if index >= LARGEST or committed.term >= LARGEST or committed.leader_term >= LARGEST:
             return
@@ -330,7 +330,7 @@ class ClusterLog:
 
 
 def _grown(ring: _Entries) -> _Entries:
-    """The same entries with four times the room."""
+    """Return a copy of the ring with four times the capacity."""
     grown = _Entries(ring.room * 4)
     for slot in range(ring.room):
         if ring.index[slot] >= 0:

@@ -1,4 +1,4 @@
-"""Where a leader's log ended when it wrote AppendEntries: these bring all of it, unless flow control holds back."""
+"""Infers where a leader's log ends: AppendEntries carries all remaining entries, unless flow control limits it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
 
 WINDOW = 32
-"""Entries that cowsql/raft v0.20.0 and later have on their way to one follower at most."""
+"""The most entries that cowsql/raft v0.20.0 and later have in flight to one follower."""
 
 
 class LogEnds:
@@ -26,13 +26,13 @@ class LogEnds:
         self._order = order
 
     def known(self, leader: int, term: int) -> int:
-        """The highest index that a leader is known to have in a term, by what it sent, or by its request for votes."""
+        """Return the leader's highest known index in `term`, from its requests as leader or as candidate."""
         reign, round_ = self._reigns.of(leader, term), self._votes.round(leader, term)
         last = None if round_ is None else round_.last
         return max(-1 if reign is None else reign.end, -1 if last is None else last[1])
 
     def end(self, step: Step) -> int | None:
-        """The last index of the leader's log when it wrote AppendEntries; None where they need not reach to it."""
+        """Return the leader's last index when it sent this AppendEntries; None if the request may stop short of it."""
         ends = step.ends
         if ends is None or step.type != table.APPEND_ENTRIES or step.sender is None or step.term is None:
             return None
@@ -42,12 +42,12 @@ class LogEnds:
         return ends if self._sends_all(step) or self._fits(step, ends) else None
 
     def is_beyond(self, step: Step) -> bool:
-        """Whether the commit index in AppendEntries is beyond the end of the leader's log for sure."""
+        """Whether the commit index of this AppendEntries is certainly beyond the leader's log."""
         ends = step.ends
         return ends is not None and step.fields["leader_commit"] > ends and self.end(step) is not None
 
     def is_known(self, step: Step) -> bool:
-        """Whether the leader is known to have what it says in AppendEntries to be committed."""
+        """Whether the leader is known to have the entry at this AppendEntries' commit index."""
         ends, leader, term = step.ends, step.sender, step.term
         if ends is None or leader is None or term is None or step.commit <= ends:
             return True
@@ -58,10 +58,10 @@ class LogEnds:
         return bool(step.layouts) and not step.layouts & VERIFYING
 
     def _fits(self, step: Step, ends: int) -> bool:
-        """Whether flow control had no reason to hold entries back, by what the leader had read for sure.
+        """Whether flow control cannot have withheld entries, given the acknowledgements that the leader had read.
 
-        That is what was seen before its last message on the same connection. While it cannot reach a follower it sends
-        heartbeats that bring nothing.
+        Those are the ones captured before its previous message on this connection. Heartbeats prove nothing, because a
+        leader sends them without entries while a follower is unreachable.
         """
         line = step.line
         if not step.fields["n_entries"] or step.sender is None or step.receiver is None or line.ends.term != step.term:

@@ -1,5 +1,5 @@
-# The types of what named.py defines, for its compiled form: each takes a third of what a place and its numbers take.
-# A field of 64 bits that is only kept fits into an integer without a sign. The last index of a span may be a sum.
+# Cython types for sightings.py. A compiled record needs a third of the memory of a `Place` and its integers.
+# A stored 64-bit field fits an unsigned integer. A span's last index can be a sum, which may not.
 
 import cython
 

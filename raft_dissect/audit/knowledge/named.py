@@ -1,4 +1,4 @@
-"""Log indexes with the packet that named them: there are more of these than of anything else in an audit."""
+"""Compact records of a log index and the packet that carried it: the most numerous objects in an audit."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from raft_dissect.values import Place
 
 
 class Seen:
-    """Where something was seen. Derived classes set that themselves: a call would take longer than all they do."""
+    """The packet in which something was seen. Subclasses set these fields directly, because `super()` is slow."""
 
     __slots__ = ("file", "frame", "time_ns")
 
@@ -19,7 +19,7 @@ class Seen:
 
 
 class Named(Seen):
-    """An index that somebody named."""
+    """A log index in a message."""
 
     __slots__ = ("log_index",)
 
@@ -29,7 +29,7 @@ class Named(Seen):
 
 
 class Told(Named):
-    """An index that one server told another in a term."""
+    """A log index in a message, with the message's term."""
 
     __slots__ = ("term",)
 
@@ -49,11 +49,11 @@ class Acknowledged(Told):
         self.log_index = log_index
         self.term = term
         self.since_ns = since_ns
-        """When it was not acknowledged yet; that is the time of the message itself, unless that was passed over."""
+        """The earliest possible time of the acknowledgement: its own time, unless it took the fast path."""
 
 
 class Span(Seen):
-    """All indexes from one to another, named behind a packet or in it."""
+    """A range of indexes that were sent in or after one packet."""
 
     __slots__ = ("first", "last")
 

@@ -1,4 +1,4 @@
-"""What one server cannot have known when it spoke to another: what that one said was seen too late."""
+"""Causal order across connections: which messages a server cannot have received before it sent another."""
 
 from __future__ import annotations
 
@@ -9,45 +9,44 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 SLACK_NS = 100_000_000
-"""How much later than the packets of one connection those of another may be captured, without any sign of it."""
+"""The undetectable skew allowed between the capture times of two connections."""
 _LATE_NS = 1_000_000_000
-"""How late packets may have been captured in a capture that shows some to be late."""
+"""The skew assumed if the capture has timestamps out of order."""
 
 
 class Order:
-    """Orders the messages that two servers send each other on connections of their own.
+    """Orders the messages that two servers exchange on their separate connections.
 
-    Whatever passes a capture point on its way to a server after something that this server sent cannot have been known
-    to it then, wherever that point is. So what is seen later justifies nothing. Where several points captured the two
-    directions, their clocks may differ, so a margin is left.
+    If a message to a server passes the capture point after one from that server, the server cannot have received it
+    first, wherever that point is. The two directions may be captured with different clocks, so a margin is added.
     """
 
     def __init__(self, lines: ClusterCoverage) -> None:
         self._lines = lines
 
     def latest_ns(self, said: Place, speaker: int, other: int, slack_ns: int = SLACK_NS) -> int | None:
-        """Until when something that `other` sent must be seen if `speaker` may have known it when it said something.
+        """Return the latest capture time of a message from `other` that `sender` may have had when it sent `sent_at`.
 
-        In nanoseconds since the epoch; None when that cannot be told.
+        In nanoseconds since the epoch; None if unknown.
         """
         margin_ns = self._margin_ns(speaker, other)
         return None if margin_ns is None else said.time_ns + margin_ns + slack_ns
 
     def known_ns(self, said_ns: int, speaker: int, other: int) -> int | None:
-        """Until when something that `other` sent must be seen if `speaker` surely knew it when it said something."""
+        """Return the latest capture time of a message from `other` that `sender` certainly had at `sent_ns`."""
         margin_ns = self._margin_ns(speaker, other)
         return None if margin_ns is None else said_ns - margin_ns
 
     def is_too_late(self, heard: Place, said: Place, speaker: int, other: int, slack_ns: int = SLACK_NS) -> bool:
-        """Whether `speaker` said something to `other` for sure before it had heard something else from it."""
+        """Whether `sender` certainly sent the message at `sent_at` before receiving the one at `received_at`."""
         latest_ns = self.latest_ns(said, speaker, other, slack_ns)
         return latest_ns is not None and heard.time_ns > latest_ns
 
     def _margin_ns(self, speaker: int, other: int) -> int | None:
-        """How much later than a message another one back must be seen to be later for sure; None if it is unknown.
+        """Return the minimum delay that proves that a message in the reverse direction came later; None if unknown.
 
-        Where the two directions are captured with different clocks, round trips of TCP are as much longer for the one
-        whose clock is behind. Where packets are captured late, times fall on connections.
+        A clock offset between the two directions shows up in the TCP round-trip time. Packets that were captured late
+        show up as decreasing timestamps.
         """
         spreads = [
             line.stream.round_trips.spread()

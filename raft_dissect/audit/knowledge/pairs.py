@@ -1,4 +1,4 @@
-"""What one server asked of another as a leader, in whatever term, and what it was answered."""
+"""The requests and responses between each leader and follower, across all terms."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_RECENT = 256
-"""Latest acknowledgements and commit indexes of one pair that are remembered one by one."""
+"""Recent acknowledgements and commit indexes retained per pair."""
 
 
 class MissingEntry(NamedTuple):
-    """A follower lacked an entry of its leader."""
+    """A rejection, which shows that the follower lacked an entry."""
 
     log_index: int
     place: Place
 
 
 class Pair:
-    """A leader and one follower. An answer counts whether or not the request was seen."""
+    """A leader and one follower. Responses are recorded even if their request was not captured."""
 
     __slots__ = (
         "acked_last",
@@ -45,49 +45,49 @@ class Pair:
 
     def __init__(self) -> None:
         self.asked = Indexes()
-        """The latest values of prev_log_index and of snapshots' last_index."""
+        """Recent values of prev_log_index, and of last_index in snapshots."""
         self.brought = Indexes()
-        """The same of prev_log_index before entries alone."""
+        """Recent values of prev_log_index in requests with entries."""
         self.from_nothing: int | None = None
-        """The lowest term in which prev_log_index was 0: whoever refuses that says the same as who acknowledges."""
+        """The lowest term with a prev_log_index of 0, whose rejection looks like an acknowledgement."""
         self.lowest_term: int | None = None
-        """Of all requests."""
+        """The lowest term of any request."""
         self.acks: dict[int, int] = {}
-        """The highest index that was acknowledged, by term."""
+        """The highest acknowledged index, by term."""
         self.forgotten_acks = -1
-        """The highest term of which that is forgotten."""
+        """The highest term evicted from `acks`."""
         self.acked_last: list[Acknowledged] = []
         self.commits: list[Told] = []
-        """The latest commit indexes, where they grew."""
+        """Recent increases of the commit index."""
         self.refusals: dict[int, MissingEntry] = {}
-        """The refusal of the lowest index, by term."""
+        """The rejection with the lowest index, by term."""
         self.vague_request: Place | None = None
-        """The last request of which fields are missing."""
+        """The last request with truncated fields."""
         self.vague_answer: Place | None = None
 
     def acked(self, term: int) -> int:
-        """The highest index that was acknowledged in a term; -1 if none was."""
+        """Return the highest index acknowledged in `term`; -1 if none."""
         return self.acks.get(term, -1)
 
     def asks_run(self, previous: Span, *, brings: bool) -> None:
-        """The leader sent AppendEntries with all these values of prev_log_index."""
+        """Record a run of AppendEntries with these values of prev_log_index."""
         self.asked.put_run(previous)
         if brings:
             self.brought.put_run(previous)
 
     @property
     def forgotten(self) -> bool:
-        """Whether there were more requests than are remembered."""
+        """Whether any request has been evicted."""
         return self.asked.forgets or self.brought.forgets
 
     def commits_run(self, term: int, commit: int, place: Place) -> None:
-        """The leader said in one or several messages what is committed, in the last one up to `commit`."""
+        """Record the commit index of a message, or of the last one in a run."""
         last = self.commits[-1] if self.commits else None
         if last is None or (term, commit) > (last.term, last.log_index):
             put_last(self.commits, Told(term, commit, place), _MAX_RECENT)
 
     def accepts(self, term: int, last: int, place: Place) -> None:
-        """The follower acknowledged in several messages that were not told one by one, in the last one up to `last`."""
+        """Record a run of acknowledgements from the fast path, ending with index `last`."""
         since_ns = self.acked_last[-1].time_ns if self.acked_last else place.time_ns
         self._accepts(Acknowledged(term, last, place, since_ns))
 
@@ -133,13 +133,13 @@ class Pair:
             put_highest(self.refusals, term, MissingEntry(index, place))
 
     def told(self, term: int, index: int) -> Place | None:
-        """Where the leader first told the follower that an index is committed, as far as that is remembered."""
+        """Return the first retained request whose commit index covers `index`."""
         return next((each.place for each in self.commits if each.term == term and each.log_index >= index), None)
 
     def acked_by(self, term: int, index: int, until_ns: int | None) -> bool:
-        """Whether the follower may have acknowledged an index up to a time; None stands for any time.
+        """Whether the follower may have acknowledged `index` by `until_ns`, or at any time if that is None.
 
-        It has not where it acknowledged less after that, or the index only `SLACK_NS` later.
+        It cannot have if it acknowledged a lower index after that time, or `index` more than `SLACK_NS` later.
         """
         acked = self.acked_last
         first = next((each for each in acked if each.term == term and each.log_index >= index), None)
@@ -148,10 +148,10 @@ class Pair:
         return first.since_ns <= until_ns + SLACK_NS and not self.lacked(term, index, until_ns)
 
     def lacked(self, term: int, index: int, since_ns: int) -> bool:
-        """Whether the follower acknowledged less than an index after a time, and did not acknowledge it before that."""
+        """Whether the follower acknowledged a lower index after `since_ns`, without having acknowledged `index`."""
         for each in self.acked_last:
             if each.term != term or not each.log_index:
-                continue  # 0 is the answer to a snapshot that is there already
+                continue  # 0 is the response to a snapshot that the follower already has
             if each.log_index >= index:
                 return False
             if each.time_ns > since_ns:

@@ -1,4 +1,4 @@
-"""How often one end opens connections to another, and how those ended: finds out when it is more often than it may."""
+"""Detects reconnect storms, and records how their connections ended."""
 
 from __future__ import annotations
 
@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 RETRY_NS = 1_000_000_000
-"""All releases wait so long after a connection failed (protocol document, section 1.1)."""
+"""The delay of all releases before they retry a failed connection."""
 MOST = 5
-"""Connections within `WITHIN_NS` that are too many: one that failed, the next at once, and two retries are four."""
+"""Connections within `WITHIN_NS` that make a storm. A failure, an immediate retry and two timed ones are four."""
 WITHIN_NS = 2 * RETRY_NS
 _MAX_KEPT = 1000
-"""Connections of one storm of which it is known how they ended; later ones are only counted."""
+"""Connections per storm whose outcome is retained; later ones are only counted."""
 
 
 class Attempt:
@@ -29,14 +29,14 @@ class Attempt:
     def __init__(self, place: Place, outcome: str = "open") -> None:
         self.place = place
         self.outcome = outcome
-        """`refused`, `ended`, or `open` as long as it is neither."""
+        """`refused`, `ended`, or `open` until one of those happens."""
         self.messages = 0
         self.last = ""
-        """The name of the last message on it."""
+        """The type name of its last message."""
 
 
 class Storm:
-    """Connections that follow one another too fast."""
+    """A series of connections opened in quick succession."""
 
     def __init__(self, attempts: Sequence[Attempt]) -> None:
         self.attempts = list(attempts)
@@ -59,7 +59,7 @@ class Storm:
 
     @property
     def cause(self) -> Cause:
-        """What most of its connections have in common."""
+        """The most common outcome of its connections."""
         outcomes = Counter(attempt.outcome for attempt in self.attempts if attempt.outcome != "open")
         outcome = outcomes.most_common(1)[0][0] if outcomes else "open"
         alike = [attempt for attempt in self.attempts if attempt.outcome == outcome]
@@ -69,15 +69,15 @@ class Storm:
 
 
 class Cause(NamedTuple):
-    """Why connections are opened again and again."""
+    """How the connections of a storm typically ended."""
 
     outcome: str
-    """How most of them ended."""
+    """The most common `Attempt.outcome`."""
     times: int
     messages: int
-    """The most that one of those carried."""
+    """The most messages on any connection with that outcome."""
     last: str
-    """The message that was most often the last one; empty if there was none."""
+    """The most common type of last message; empty if there was none."""
 
 
 class _Pair:
@@ -89,13 +89,13 @@ class _Pair:
 
 
 class Reconnects:
-    """Counts the connections of each pair of ends."""
+    """Counts the connections for each source and destination."""
 
     def __init__(self) -> None:
         self._pairs: dict[Hashable, _Pair] = {}
 
     def attempt(self, key: Hashable, attempt: Attempt) -> Storm | None:
-        """Take the next connection; give the storm that begins with it."""
+        """Record a connection, and return the storm that it starts, if any."""
         pair = kept(self._pairs, key, _Pair)
         put_last(pair.latest, attempt, MOST)
         if pair.storm is not None:

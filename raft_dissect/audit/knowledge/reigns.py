@@ -1,4 +1,4 @@
-"""What each leader has shown in each term: how far its log reaches, its commit index, what it sent to whom."""
+"""What each leader revealed in each term: its log, its commit index, and what it sent to each follower."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _RECENT = 16
-"""Leaders of which it is remembered which indexes they named; those that began first are forgotten first."""
+"""Leader terms that retain their request history; the oldest lose it first."""
 _MAX_LEADERS = 64
-"""Leaders of one term that are remembered; two are too many already."""
+"""Leaders retained per term. Even two are a violation."""
 
 
 class Sent:
@@ -31,29 +31,29 @@ class Sent:
     def __init__(self, place: Place) -> None:
         self.first = place
         self.end = -1
-        """The highest index that they brought, or that they would follow."""
+        """The highest prev_log_index plus entry count."""
         self.end_place: Place | None = None
         self.previous = Indexes()
-        """The latest values of prev_log_index."""
+        """Recent values of prev_log_index."""
         self.ends = Ends()
-        """The latest indexes of the last entries that they brought, or that they would follow."""
+        """Recent values of prev_log_index plus entry count."""
         self.snapshot = -1
-        """The highest last_index of snapshots."""
+        """The highest last_index of any snapshot."""
         self.matched = -1
-        """The highest last_log_index with which the follower acknowledged."""
+        """The highest index that the follower acknowledged."""
         self.acknowledged: Place | None = None
-        """The packet that did."""
+        """The packet with that acknowledgement."""
         self.heard: Place | None = None
-        """The follower's last result in this term."""
+        """The follower's last response in this term."""
 
     @property
     def highest(self) -> int:
-        """The highest index that the follower can have from this leader; -1 if none is known."""
+        """The highest index that the follower can have received from this leader; -1 if none is known."""
         return self.end if self.end > self.snapshot else self.snapshot
 
 
 class ShownReign:
-    """What one server showed as leader of one term."""
+    """One server's time as the leader of one term."""
 
     __slots__ = (
         "commit",
@@ -80,25 +80,25 @@ class ShownReign:
         """Its first message as leader."""
         self.last = place
         self.sure = False
-        """Whether a message proves it whose sender is known for sure."""
+        """Whether any of its messages has a certainly identified sender."""
         self.end = -1
-        """The highest index that it is known to have in its log."""
+        """The highest index known to be in its log."""
         self.end_place: Place | None = None
         self.commit = -1
         """Its highest leader_commit."""
         self.committed = -1
-        """Up to here its entries were told to the log as committed."""
+        """Its entries up to this index have been marked as committed in `ClusterLog`."""
         self.sent: dict[int, Sent] = {}
         """By follower."""
         self.terms = Runs()
-        """The terms of the entries that it is known to have in its log."""
+        """The terms of the entries known to be in its log."""
         self.low: int | None = None
-        """Its lowest leader_commit: what it knew to be committed when it began, or something behind that."""
+        """Its lowest leader_commit, an upper bound for the commit index that it inherited."""
         self.low_place = place
         self.old = -1
-        """The highest index of its log that is known to have the term of an earlier leader."""
+        """The highest index in its log known to have an earlier term."""
         self.own: int | None = None
-        """The lowest one that is known to have its own."""
+        """The lowest index in its log known to have its own term."""
 
     def forget_indexes(self) -> None:
         for sent in self.sent.values():
@@ -106,13 +106,13 @@ class ShownReign:
             sent.ends.forget()
 
     def allows(self, first: int, last: int, term: int) -> bool:
-        """Whether entries of one term are on the right side of all that its log is known to have of its own term."""
+        """Whether these entries keep the log in order, with earlier terms before the leader's own."""
         if term == self.term:
             return first >= self.old
         return self.own is None or last <= self.own
 
     def has(self, first: int, last: int, term: int) -> None:
-        """Its log has the entries from one index to another, which are of one term."""
+        """Record entries `first` to `last`, all of one term, as part of its log."""
         self.terms.put_run(first, last, term)
         if term < self.term:
             self.old = max(self.old, last)
@@ -132,7 +132,7 @@ class Reigns:
         return self._reigns.get(term, _NONE).get(leader)
 
     def recall(self, step: Step) -> None:
-        """Tell a message that leaders send, or the answer to one, what is known of its reign before it."""
+        """Attach the leader's state so far to a leader message or to its response."""
         answers = step.type == table.APPEND_ENTRIES_RESULT
         leader, follower = (step.receiver, step.sender) if answers else (step.sender, step.receiver)
         if leader is not None and step.term is not None:
@@ -141,16 +141,16 @@ class Reigns:
             step.sent = step.reign.sent.get(follower)
 
     def in_term(self, term: int) -> Iterator[ShownReign]:
-        """All leaders of a term: more than one violates Election Safety."""
+        """Return all leaders of a term. More than one violates Election Safety."""
         return iter(self._reigns.get(term, _NONE).values())
 
     def first(self, term: int) -> ShownReign | None:
-        """The leader of a term that was seen first."""
+        """Return the first leader seen in a term."""
         return next(self.in_term(term), None)
 
     @property
     def end(self) -> int:
-        """The highest index that any leader of a remembered term had; -1 if none is known."""
+        """The highest index of any retained leader; -1 if none is known."""
         return max((reign.end for reigns in self._reigns.values() for reign in reigns.values()), default=-1)
 
     def sent(self, leader: int | None, follower: int | None, term: int | None) -> Sent | None:

@@ -1,4 +1,4 @@
-# The types of what runs.py defines, for its compiled form. Indexes and terms stay objects: they have 64 bits and more.
+# Cython types for runs.py. Indexes and terms stay Python integers, because they can exceed 63 bits.
 
 import cython
 

@@ -1,15 +1,15 @@
-"""The terms of a log's entries, as runs of indexes with the same term."""
+"""Run-length encoding of the terms in a log."""
 
 from __future__ import annotations
 
 from bisect import bisect_right
 
 _MOST_RUNS = 256
-"""Runs that are kept; of a log with more the oldest entries are forgotten."""
+"""Runs retained; those with the lowest indexes are evicted first."""
 
 
 class Runs:
-    """The terms that are known of the entries of one log, some of which may not be known."""
+    """Maps a log's indexes to their terms. Indexes can be unknown."""
 
     def __init__(self) -> None:
         self._starts: list[int] = []
@@ -17,7 +17,7 @@ class Runs:
         self._terms: list[int] = []
 
     def _at(self, index: int) -> int:
-        """The last run that does not begin behind an index, mostly the last of all; -1 if there is none."""
+        """Return the position of the last run that starts at or before `index`; -1 if there is none."""
         last = len(self._starts) - 1
         return last if last < 0 or self._starts[last] <= index else bisect_right(self._starts, index) - 1
 
@@ -26,7 +26,7 @@ class Runs:
         return self._terms[at] if at >= 0 and index <= self._ends[at] else None
 
     def missing(self, first: int, last: int, term: int) -> int:
-        """How many entries from one index to another are not known; -1 if one of them is known to have another term."""
+        """Count the unknown entries from `first` to `last`; -1 if any is known to have a different term."""
         missing = last - first + 1
         for begin, end, known in self.between(first, last):
             if known != term:
@@ -35,17 +35,17 @@ class Runs:
         return missing
 
     def fitting(self, first: int, last: int, term: int) -> list[tuple[int, int]]:
-        """From one index to another, all entries but those that are known to have another term than this one."""
+        """Return the ranges from `first` to `last` that are not known to have a term other than `term`."""
         if self.missing(first, last, term) >= 0:
             return [(first, last)]
         return [(index, index) for index in range(first, last + 1) if self.get(index) in (None, term)]
 
     def begun(self, term: int) -> int | None:
-        """Where the last run begins, if it has this term."""
+        """Return the first index of the last run, if that run has this term."""
         return self._starts[-1] if self._terms and self._terms[-1] == term else None
 
     def put(self, index: int, term: int) -> None:
-        """The entry at an index has a term, unless another one is known of it."""
+        """Set the term of an index, unless it already has one."""
         starts, ends, terms = self._starts, self._ends, self._terms
         at = self._at(index)
         if at >= 0 and index <= ends[at]:
@@ -64,7 +64,7 @@ class Runs:
             del starts[0], ends[0], terms[0]
 
     def put_run(self, first: int, last: int, term: int) -> None:
-        """The entries from one index to another have a term, unless another one is known of them."""
+        """Set the term of indexes `first` to `last`, except for those that already have one."""
         if self._ends and self._ends[-1] == first - 1 and self._terms[-1] == term:
             self._ends[-1] = last
             return
@@ -72,7 +72,7 @@ class Runs:
             self.put(index, term)
 
     def between(self, first: int, last: int) -> list[tuple[int, int, int]]:
-        """What is known from one index to another: first and last index of each run, and its term."""
+        """Return (first index, last index, term) for each known run from `first` to `last`."""
         at = max(self._at(first), 0)
         found = []
         while at < len(self._starts) and self._starts[at] <= last:

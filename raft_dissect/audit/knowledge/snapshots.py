@@ -1,4 +1,4 @@
-"""The snapshots that leaders sent, and what their followers answered: an answer is an ordinary AppendEntriesResult."""
+"""Matches snapshots with their responses, which are ordinary AppendEntriesResult messages."""
 
 from __future__ import annotations
 
@@ -14,16 +14,16 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_PENDING = 64
-"""Snapshots of one leader to one follower that wait for an answer; the oldest are given up first."""
+"""Unanswered snapshots retained per leader and follower; the oldest are evicted first."""
 
 _MAX_PAIRS = 4096
-"""Pairs of a leader and a follower that are remembered; those that were learned first are forgotten first."""
+"""Pairs of leader and follower retained; the oldest are evicted first."""
 
 Answer = Literal["installed", "refused"]
 
 
 class SentSnapshot:
-    """One snapshot on its way from a leader to a follower."""
+    """One snapshot from a leader to a follower."""
 
     def __init__(self, step: Step) -> None:
         self.fields = step.fields
@@ -32,20 +32,20 @@ class SentSnapshot:
         self.place = step.place
         """The packet that completed it."""
         self.whole = step.message.missing == 0
-        """Whether all of it was captured, so that it is known when it was complete."""
+        """Whether it was captured in full, so that its completion time is known."""
         self.line: Coverage = step.line
         self.appends: Place | None = None
-        """The leader's first AppendEntries behind it on the same connection."""
+        """The leader's next AppendEntries on the same connection."""
         self.answered: Place | None = None
         self.answer: Answer | None = None
-        """`installed` also when the follower had it already."""
+        """`installed` also covers a follower that already had the snapshot."""
         self.answer_line: Coverage | None = None
         self.asked_votes: Place | None = None
-        """The follower's first vote request before it answered."""
+        """The follower's first vote request before its response."""
 
     @property
     def last_index(self) -> int:
-        """The last entry that it holds; -1 when that was not captured."""
+        """The last index that it covers; -1 if that field was truncated."""
         return self.fields.get("last_index", -1)
 
     @property
@@ -54,18 +54,18 @@ class SentSnapshot:
 
 
 class Snapshots:
-    """All snapshots that are of interest still: those without an answer, and the last one of each pair of servers."""
+    """The unanswered snapshots, and the last snapshot between each pair of servers."""
 
     def __init__(self) -> None:
         self._pending: dict[tuple[int, int], list[SentSnapshot]] = {}
         self._last: dict[tuple[int, int], SentSnapshot] = {}
-        self._leaders: dict[int, set[int]] = {}  # who sent one to a follower
-        self._unfollowed: dict[tuple[int, int], list[SentSnapshot]] = {}  # those with nothing behind them
+        self._leaders: dict[int, set[int]] = {}  # by follower: the leaders that sent it a snapshot
+        self._unfollowed: dict[tuple[int, int], list[SentSnapshot]] = {}  # those with no later AppendEntries yet
         self.any = False
-        """Whether there was one: until then other messages tell nothing of them."""
+        """Whether any snapshot was seen. Until then, other messages need not be passed in."""
 
     def pending(self, leader: int, follower: int) -> list[SentSnapshot]:
-        """Those without an answer, the first ones first."""
+        """Return the unanswered snapshots, oldest first."""
         return self._pending.get((leader, follower), [])
 
     def unanswered(self) -> Iterator[tuple[int, int, SentSnapshot]]:
@@ -122,9 +122,9 @@ class Snapshots:
 
 
 def answers(step: Step, transfer: SentSnapshot) -> Answer | None:
-    """What a result says about a snapshot; None if it may be about something else.
+    """Return what a response says about a snapshot; None if it may belong to another request.
 
-    A follower that installs one drops copies of it without an answer, so that one result is about all of them.
+    A follower silently drops duplicates while it installs a snapshot, so one response covers all copies.
     """
     rejected, last = step.fields.get("rejected"), step.fields.get("last_log_index")
     if rejected is None or last is None or step.term is None or step.term < transfer.term:

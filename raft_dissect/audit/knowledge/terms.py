@@ -1,4 +1,4 @@
-"""Which terms each server has shown, and where first: by any message of its own that carries its current term."""
+"""The terms that each server has sent as its current term, and where each first appeared."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ class ShownTerms:
     def __init__(self) -> None:
         self._shown: dict[int, dict[int, Place]] = {}
         self._stood: dict[int, dict[int, None]] = {}
-        self._forgotten: dict[int, int] = {}  # the highest one of each server
+        self._forgotten: dict[int, int] = {}  # by server: the highest evicted term
         self._lowest: dict[int, int] = {}
         self._highest: dict[int, int] = {}
         self.highest = 0
-        """The highest term that any server has shown; 0 when none has."""
+        """The highest term of any server; 0 if none is known."""
 
     def shown(self, server: int, term: int, place: Place) -> None:
         terms = self._shown.get(server)
@@ -37,28 +37,28 @@ class ShownTerms:
             self.highest = max(self.highest, term)
 
     def stands(self, server: int, term: int) -> None:
-        """A server asks for votes in a term, no pre-votes."""
+        """Record that a server requested real votes in a term."""
         put_highest(self._stood.setdefault(server, {}), term, None)
 
     def stood(self, server: int, term: int) -> bool:
         return term in self._stood.get(server, ())
 
     def first(self, server: int, term: int) -> Place | None:
-        """The first packet in which a server shows that it has reached a term, by that term or a later one."""
+        """Return the first packet in which the server sent this term or a higher one."""
         shown = self._shown.get(server, {})
         return min((place for known, place in shown.items() if known >= term), default=None)
 
     def forgotten(self, server: int, term: int) -> bool:
-        """Whether it is not remembered where a server first showed that it had reached a term."""
+        """Whether the server's first packet in this term may have been evicted."""
         return term <= self._forgotten.get(server, -1)
 
     def current(self, server: int) -> int:
-        """The highest term that a server has shown; 0 when it has shown none."""
+        """Return the server's highest term; 0 if none is known."""
         return self._highest.get(server, 0)
 
     def began(self, server: int, term: int) -> bool:
-        """Whether all of a server's time in a term is known to be in the capture.
+        """Whether the server entered this term during the capture.
 
-        It is when the server has shown a lower term in it, or has asked for votes in this one: a leader does so before.
+        It did if it was seen in a lower term, or as a candidate in this one.
         """
         return self.stood(server, term) or self._lowest.get(server, term) < term

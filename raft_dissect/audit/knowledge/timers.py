@@ -1,4 +1,4 @@
-"""How long the timers of a deployment are, as far as its packets show: nobody says it on the wire."""
+"""Infers heartbeat intervals and election timeouts from packet times, since they are not on the wire."""
 
 from __future__ import annotations
 
@@ -11,42 +11,42 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
 
 _FEW = 5
-"""Heartbeats from which on their interval is known."""
+"""Samples needed for a median."""
 SHORTEST_NS = 1_000_000
-"""AppendEntries that follow each other sooner are no heartbeats: they were queued, or answer a rejection."""
+"""AppendEntries closer together than this are not heartbeats: they were queued, or follow a rejection."""
 _MAX_LEADERS = 1024
 
 TIMEOUT_TOLD = (
     "The election timeout is assumed to be ten heartbeat intervals, which no release exceeds by default. If the "
     "interval is unknown, the timeout is estimated from how long followers waited before campaigning."
 )
-"""What rules say of it."""
+"""Shared text for the rules that use the election timeout."""
 
 
 class Intervals:
-    """How long a leader waits from one AppendEntries to the next on the same connection, if not too shortly."""
+    """The intervals between a leader's consecutive AppendEntries on one connection, from `SHORTEST_NS` up."""
 
     def __init__(self) -> None:
         self.idle = Histogram()
-        """Up to AppendEntries without entries."""
+        """Intervals that end with a heartbeat."""
         self.busy = Histogram()
-        """Up to those with entries."""
+        """Intervals that end with entries."""
         self._idle = _Median(self.idle)
         self._busy = _Median(self.busy)
 
     @property
     def heartbeat_ns(self) -> int | None:
-        """The median of the first; None while there are few."""
+        """The median idle interval; None with too few samples."""
         return self._idle.now()
 
     @property
     def pace_ns(self) -> int | None:
-        """The same or, if that is not known, the median of the second."""
+        """The median idle interval or, if that is unknown, the median busy one."""
         return self._idle.now() or self._busy.now()
 
 
 class _Median:
-    """The median of intervals, which is worked out again only when there are more: in a storm it is often asked for."""
+    """A cached median, recomputed only after new samples. Election storms query it often."""
 
     __slots__ = ("_intervals", "_median", "_samples")
 
@@ -66,17 +66,17 @@ class _Median:
 class Timers:
     """The heartbeat intervals of all leaders.
 
-    A leader sends AppendEntries without entries when it has sent none for a heartbeat interval, and within twice that
-    time. The interval is the median of the times from AppendEntries to such a heartbeat, on one connection and in one
-    term. Where clients keep a leader so busy that it sends no heartbeats, the interval stays unknown.
+    A leader sends an empty AppendEntries after one to two intervals without a request. The estimate is the median time
+    from any AppendEntries to such a heartbeat, within one connection and term. It stays unknown for a leader that is
+    too busy to send heartbeats.
     """
 
     def __init__(self) -> None:
         self._intervals: dict[int, Intervals] = {}  # by leader
-        self._shared: set[int] = set()  # leaders whose messages somebody else takes note of
+        self._shared: set[int] = set()  # leaders whose intervals another `Timers` records
 
     def message(self, step: Step) -> None:
-        """Learn from AppendEntries, before `line` learns of it."""
+        """Record the interval before an AppendEntries. Call this before the connection's state is updated."""
         line, entries = step.line, step.fields.get("n_entries")
         if step.sender is None or entries is None or line.commit.term != step.term or step.sender in self._shared:
             return
@@ -88,19 +88,19 @@ class Timers:
             (known.busy if entries else known.idle).add(elapsed)
 
     def of(self, leader: int) -> Intervals | None:
-        """What is known of a leader, to be added to; None if there are too many leaders."""
+        """Get or create a leader's intervals; None if there are too many leaders."""
         known = self._intervals.get(leader)
         if known is None and len(self._intervals) < _MAX_LEADERS:
             known = self._intervals[leader] = Intervals()
         return known
 
     def share(self, leader: int, intervals: Intervals) -> None:
-        """Have the same intervals of a leader as others, who take note of the messages that are told."""
+        """Use intervals that another `Timers` records for this leader."""
         self._intervals[leader] = intervals
         self._shared.add(leader)
 
     def heartbeat_ns(self, leader: int | None = None) -> int | None:
-        """The heartbeat interval of a leader, or else the longest of any; None when no leader shows it."""
+        """Return the leader's heartbeat interval, or else the longest of any leader; None if none is known."""
         known = None if leader is None else self._intervals.get(leader)
         own = None if known is None else known.heartbeat_ns
         if own is not None:
@@ -109,9 +109,9 @@ class Timers:
         return max((interval for interval in found if interval is not None), default=None)
 
     def pace_ns(self, leader: int) -> int | None:
-        """The heartbeat interval of a leader or, if it is too busy to show one, the shorter time between messages.
+        """Return the leader's heartbeat interval or, if it is too busy for heartbeats, its median message interval.
 
-        None when neither it nor any other leader shows one.
+        Falls back to the shortest pace of any leader; None if none is known.
         """
         own = self._own_pace(leader)
         return self.shortest_ns() if own is None else own
@@ -121,11 +121,11 @@ class Timers:
         return None if known is None else known.pace_ns
 
     def shortest_ns(self) -> int | None:
-        """The shortest pace of all leaders; None when no leader shows one."""
+        """Return the shortest pace of any leader; None if none is known."""
         paces = [pace for known in self._intervals.values() if (pace := known.pace_ns) is not None]
         return min(paces) if paces else None
 
     def election_ns(self, leader: int | None = None) -> int | None:
-        """The upper bound of the election timeout so far; None when no leader shows its heartbeat interval."""
+        """Return an upper bound for the election timeout; None if no heartbeat interval is known."""
         heartbeat = self.heartbeat_ns(leader)
         return None if heartbeat is None else MOST_HEARTBEATS * heartbeat

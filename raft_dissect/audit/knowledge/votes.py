@@ -1,4 +1,4 @@
-"""Who asked whom for a vote, and which answers grant one: requests matched with results, on two connections."""
+"""Matches vote requests with their responses, which travel on a different connection."""
 
 from __future__ import annotations
 
@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 K = TypeVar("K")
 V = TypeVar("V")
 _MAX_CANDIDATES = 256
-"""Candidates of one term that are remembered, as pre-vote or for real, and as many voters."""
+"""Rounds, and voters, retained per term."""
 _MAX_ASKED = 128
-"""Voters of one round, and grants of one voter in one term."""
+"""Requests retained per round, and grants per voter and term."""
 _MAX_LATE = 16
 _MAX_REQUESTS = 512
-"""Requests of one connection that can be counted; of a connection with more the answers cannot be told apart."""
+"""Requests retained per connection. Beyond that, responses can no longer be matched by position."""
 
 
 class Asked:
@@ -37,14 +37,14 @@ class Asked:
         self.pre_vote = bool(fields.get("pre_vote"))
         self.disrupt = bool(fields.get("disrupt_leader"))
         self.last = (fields["last_log_term"], fields["last_log_index"]) if "last_log_term" in fields else None
-        """(term, index) of the candidate's last entry; None when it was not captured."""
+        """(term, index) of the candidate's last entry; None if it was truncated."""
         self.place: Place = step.place
         self.sure: bool = step.sure and fields.get("candidate_id") == candidate
-        """Whether the candidate is known by a handshake or a configuration, and the message names itself so."""
+        """Whether the sender is certainly identified, and candidate_id matches it."""
 
     @property
     def voter(self) -> int | None:
-        """Who is asked; that may turn out later, since the first requests come before the voter's own handshake."""
+        """The recipient. It may be identified only later, since the first requests precede the voter's handshake."""
         return self.line.receiver
 
 
@@ -60,19 +60,19 @@ class VoteAnswer:
         self.term = term
         self.granted = bool(fields["vote_granted"])
         self.pre_vote = bool(fields["pre_vote"]) if "pre_vote" in fields else None
-        """None when the message does not say it: no release before v0.11.3 does."""
+        """None if the message has no pre-vote flag, as in all releases before v0.11.3."""
         self.line: Coverage = step.line
         self.number: int = step.line.voted
-        """Counts the results of its connection from 0."""
+        """Its position among the vote responses on its connection, from 0."""
         self.place: Place = step.place
         self.sure: bool = step.sure
-        """Whether the voter is known by a handshake or a configuration."""
+        """Whether the voter is certainly identified."""
         self.layouts: frozenset[str] = step.layouts
-        """Of which one is the voter's own."""
+        """The voter's possible wire formats."""
 
 
 class Round:
-    """What one candidate asked in one term, as pre-vote or for real."""
+    """One candidate's vote requests, or pre-vote requests, in one term."""
 
     def __init__(self, asked: Asked) -> None:
         self.candidate = asked.candidate
@@ -80,9 +80,9 @@ class Round:
         self.pre_vote = asked.pre_vote
         self.first = asked.place
         self.asked: dict[int, Asked] = {}
-        """By the number of the stream; a pre-vote may be repeated in a term, and the last one counts."""
+        """By stream number. A repeated pre-vote replaces the earlier one."""
         self.last = asked.last
-        """The highest (term, index) that the candidate named in these as its last entry."""
+        """The highest (term, index) given as the last entry in these requests."""
 
     def add(self, asked: Asked) -> None:
         if asked.place < self.first:
@@ -106,13 +106,13 @@ class Votes:
         self._lines = lines
         self._order = order
         self._rounds: dict[int, dict[tuple[int, bool], Round]] = {}  # by term, and candidate and pre-vote
-        self._forgotten = -1  # the highest term of which one of these two is forgotten
+        self._forgotten = -1  # the highest term evicted from `_rounds` or `_granted`
         self._granted: dict[int, dict[int, list[VoteAnswer]]] = {}  # by term and voter
         self._pre_granted: dict[tuple[int, int], int] = {}  # by voter and candidate: the lowest term
-        self._pre_asked: dict[int, Asked] = {}  # by number of the stream: the last pre-vote
+        self._pre_asked: dict[int, Asked] = {}  # by stream number: the last pre-vote
         self._unflagged: dict[tuple[int, int], Place] = {}  # by voter and candidate
         self._pre_voters: dict[int, None] = {}
-        self._numbers: dict[Step, int] = {}  # of results to servers that are not known yet, on their connections
+        self._numbers: dict[Step, int] = {}  # positions of responses whose receiver is unidentified
 
     def message(self, step: Step) -> None:
         if step.type == table.REQUEST_VOTE:
@@ -133,7 +133,7 @@ class Votes:
                 self._grant(answer)
 
     def message_late(self, step: Step) -> None:
-        """Learn from a result to a server that was not known then, and is now."""
+        """Process a response whose receiver has since been identified."""
         number = self._numbers.pop(step, None)
         answer = None if number is None else answer_of(step)
         if answer is not None and answer.granted and number is not None:
@@ -173,15 +173,15 @@ class Votes:
         return None
 
     def asked_in(self, candidate: int, term: int) -> list[Asked]:
-        """What a candidate asked for real in a term, one request for each connection."""
+        """Return the candidate's real vote requests in a term, one per connection."""
         round_ = self.round(candidate, term)
         return [] if round_ is None else list(round_.asked.values())
 
     def electorate(self, candidate: int, term: int) -> frozenset[int]:
-        """A candidate and all whom it asked for real votes in a term; empty if these are fewer than two.
+        """Return the candidate and the recipients of its real vote requests; empty with fewer than two recipients.
 
-        It asks the voters of its own configuration, so there are no fewer of them. Some requests may not be in the
-        capture, so this is good for a suspicion, and for no proof.
+        These are a subset of the voters in its configuration. Some requests may not have been captured, so this
+        supports a suspect but not a violation.
         """
         others = set()
         for asked in self.asked_in(candidate, term):
@@ -191,7 +191,7 @@ class Votes:
         return frozenset({candidate, *others}) if len(others) > 1 else frozenset()
 
     def forgotten(self, term: int) -> bool:
-        """Whether it is not remembered who asked for votes in a term, or who granted them."""
+        """Whether the requests or grants of this term may have been evicted."""
         return term <= self._forgotten
 
     def _of_term(self, known: dict[int, dict[K, V]], term: int) -> dict[K, V]:
@@ -206,37 +206,37 @@ class Votes:
         return max((asked for asked in found if asked is not None), default=None, key=lambda asked: asked.place)
 
     def asked_unread(self, candidate: int, voter: int) -> bool:
-        """Whether a candidate asked a voter for a vote in a request of which too little was captured."""
+        """Whether any vote request from the candidate to the voter was truncated."""
         return any(None in line.asked for line in self._lines.between(candidate, voter))
 
     def pre_granted(self, voter: int, candidate: int, term: int) -> bool:
-        """Whether a voter granted a candidate what it calls a pre-vote, up to a term: some releases name their own."""
+        """Whether the voter granted a flagged pre-vote in `term` or earlier. Some releases send their own term."""
         lowest = self._pre_granted.get((voter, candidate))
         return lowest is not None and lowest <= term
 
     @property
     def any_pre_votes(self) -> bool:
-        """Whether somebody asked for pre-votes, which is a setting of the whole cluster."""
+        """Whether any server requested a pre-vote. Pre-vote is a cluster-wide setting."""
         return bool(self._pre_voters)
 
     def unflagged(self, voter: int, candidate: int) -> bool:
-        """Whether a voter grants something to a candidate without saying whether it is a pre-vote."""
+        """Whether the voter sent the candidate a grant without a pre-vote flag."""
         return (voter, candidate) in self._unflagged
 
     def granted(self, voter: int, term: int) -> list[VoteAnswer]:
-        """The answers that grant a real vote of a term, as far as it is certain that they do."""
+        """Return the voter's responses that certainly grant a real vote in `term`."""
         granted = self._granted.get(term, _NO_GRANTS).get(voter, ())
         return [answer for answer in granted if answer.pre_vote is False or self.is_pre_vote(answer) is False]
 
     def grants(self, candidate: int, voter: int, term: int) -> VoteAnswer | None:
-        """An answer that may grant a candidate a real vote in a term; None when there is none."""
+        """Return a response that may grant the candidate a real vote in `term`; None if there is none."""
         for answer in self._granted.get(term, _NO_GRANTS).get(voter, ()):
             if answer.candidate == candidate and (answer.pre_vote is False or not self.is_pre_vote(answer)):
                 return answer
         return None
 
     def is_pre_vote(self, answer: VoteAnswer) -> bool | None:
-        """Whether an answer is one to a pre-vote; None when it cannot be told."""
+        """Whether a response belongs to a pre-vote; None if that is ambiguous."""
         if answer.pre_vote is not None:
             return answer.pre_vote
         if not self._lost(answer) and answer.candidate not in self._pre_voters:
@@ -245,16 +245,15 @@ class Votes:
         return kinds.pop() if len(kinds) == 1 else None
 
     def request(self, answer: VoteAnswer) -> Asked | None:
-        """The request that an answer belongs to by its place in the order; None when that is not certain."""
+        """Return the request that a response belongs to, by position; None if that is ambiguous."""
         meant = self._meant(answer)
         return meant[0] if len(meant) == 1 else None
 
     def _meant(self, answer: VoteAnswer) -> list[Asked]:
-        """The requests that an answer may belong to, by its place in the order; none when that is not known.
+        """Return the requests that a response may belong to, by position; empty if unknown.
 
-        A server answers requests in their order, on whatever connections these are. So where each way has
-        one connection, which is in the capture from its beginning, they belong together one by one. With others some
-        requests may have been lost, and a later one may be meant, as far as it was there.
+        A server responds in request order. With one fully captured connection in each direction, the match is one to
+        one. With more, requests may have been lost, so any later request that had already been sent is a candidate.
         """
         asking = sorted(self._lines.between(answer.candidate, answer.voter), key=_first)
         answering = sorted(self._lines.between(answer.voter, answer.candidate), key=_first)
@@ -270,13 +269,13 @@ class Votes:
         return [asked for asked in known if self._may_answer(answer, asked)]
 
     def _may_answer(self, answer: VoteAnswer, asked: Asked) -> bool:
-        """Whether an answer can belong to a request: a real vote is granted in the term in which it is asked for."""
+        """Whether a response can belong to a request. A real vote is granted in its request's term."""
         if self._order.is_too_late(asked.place, answer.place, answer.voter, answer.candidate):
             return False
         return asked.pre_vote or not answer.granted or asked.term == answer.term
 
     def _lost(self, answer: VoteAnswer) -> bool:
-        """Whether something may be missing between the two servers."""
+        """Whether messages between the two servers may be missing."""
         asking = self._lines.between(answer.candidate, answer.voter)
         answering = self._lines.between(answer.voter, answer.candidate)
         forgets = self._lines.forgets
@@ -290,14 +289,14 @@ def _first(line: Coverage) -> Place:
 
 
 def asked_by(step: Step) -> Asked | None:
-    """What a request asks; None when it is not known who asks, or what was captured does not say."""
+    """Parse a vote request; None if its sender is unknown or it is truncated."""
     if step.sender is None or step.term is None or not (step.whole or "pre_vote" in step.fields):
         return None
     return Asked(step, step.sender, step.term)
 
 
 def answer_of(step: Step) -> VoteAnswer | None:
-    """What a result says, before it is learned from; None when it is not known from whom to whom, or not all."""
+    """Parse a vote response, before it is recorded; None if either server is unknown or it is truncated."""
     if step.sender is None or step.receiver is None or step.term is None or "vote_granted" not in step.fields:
         return None
     return VoteAnswer(step, step.sender, step.receiver, step.term)

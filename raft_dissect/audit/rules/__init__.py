@@ -1,1 +1,1 @@
-"""The rules, one module for each group: what they demand, and how that is seen."""
+"""The audit's rules, one module per rule group: their declarations and the code that checks them."""

@@ -1,4 +1,4 @@
-"""REPL: how followers answer their leaders."""
+"""REPL rules on followers' responses to AppendEntries."""
 
 from __future__ import annotations
 
@@ -91,23 +91,23 @@ ANSWERED = Rule(
     fault="No response to AppendEntries",
 )
 _COWSQL = 2
-"""The version in the preamble of results and votes of cowsql/raft v0.20.0 and later."""
+"""The preamble version of responses and votes in cowsql/raft v0.20.0 and later."""
 
 _ADDRESSES = 2**40
-"""Indexes from here on look like addresses of memory."""
+"""Indexes this large look like memory addresses."""
 
 
 class _Talk:
-    """What a follower has still to answer, of the latest term of a leader."""
+    """A follower's outstanding request in a leader's latest term."""
 
     __slots__ = ("asked", "term", "waiting")
 
     def __init__(self, term: int) -> None:
         self.term = term
         self.waiting: Step | None = None
-        """The first request behind the last result."""
+        """The first request since the last response."""
         self.asked = False
-        """Whether it will be looked at later."""
+        """Whether a deferred check is scheduled."""
 
 
 class AnswerRules(Group):
@@ -122,16 +122,16 @@ class AnswerRules(Group):
         elif step.term is not None:
             self._result(step, step.receiver, step.sender, step.term)
 
-    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # what every group is asked
+    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # the hook's signature
         return GRACE_NS
 
-    def passed(self, step: Step, times: int) -> None:  # noqa: ARG002  # what every group is told
+    def passed(self, step: Step, times: int) -> None:  # noqa: ARG002  # the hook's signature
         talk = self._talks.get((step.receiver or 0, step.sender or 0))
         if step.type == table.APPEND_ENTRIES_RESULT and talk is not None:
             talk.waiting = None
 
     def append_entries(self, step: Step) -> None:
-        """It waits for an answer, as InstallSnapshot does."""
+        """Start waiting for a response. Also handles InstallSnapshot."""
         leader, follower, term = step.sender, step.receiver, step.term
         if leader is None or follower is None:
             self.judge.skip(ANSWERED, "unknown_server")
@@ -195,7 +195,7 @@ class AnswerRules(Group):
         )
 
     def _stale_hint(self, step: Step, follower: int, last: int) -> None:
-        """Judge the end of a log as the refusal of an earlier term's request names it; cowsql names 0 there."""
+        """Check last_log_index in the rejection of a stale request; cowsql sends 0 there."""
         known = None if step.term is None else self.knowledge.durable.has(follower, step.term)
         if known is not None and last < known[0].log_index:
             why, place = f"although it had acknowledged index {known[0].log_index}", known[1].place
@@ -215,7 +215,7 @@ class AnswerRules(Group):
         )
 
     def _not_asked(self, step: Step, leader: int, follower: int, rejected: int) -> None:
-        """Judge the refusal of an index that the leader was not known to have named."""
+        """Deferred check of a rejected index that the leader was not known to have sent."""
         pair = self.knowledge.pairs.of(leader, follower)
         asked = None if pair is None else pair.asked.place(rejected)
         if asked is not None and not self._is_later(asked, step):
@@ -241,13 +241,13 @@ class AnswerRules(Group):
         self.judge.find(rule, step.place, message, step.subject(rejected), evidence=(brought,), about=step.term)
 
     def _is_later(self, request: Place, step: Step) -> bool:
-        """Whether a request was sent for sure only after a result to the same server."""
+        """Whether `request` was certainly sent after the response `step`."""
         assert step.sender is not None
         assert step.receiver is not None
         return self.knowledge.order.is_too_late(request, step.place, step.sender, step.receiver, 0)
 
     def _hides_requests(self, step: Step, pair: Pair | None, leader: int, follower: int) -> Reason | None:
-        """Why it is not known what a leader has sent to a follower before a result."""
+        """Return why requests before the response `step` may be missing, or None if all were captured."""
         assert step.term is not None
         if pair is None or pair.lowest_term is None:
             return "other_direction"
@@ -265,14 +265,14 @@ class AnswerRules(Group):
             self.judge.later(partial(self._unchecked, step, leader, follower, term, last), step.place)
 
     def _unchecked(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
-        """Judge an acknowledgement of more than was known to be sent."""
+        """Deferred check of an acknowledgement beyond what the leader was known to have sent."""
         sent, pair = self.knowledge.reigns.sent(leader, follower, term), self.knowledge.pairs.of(leader, follower)
         end = -1 if sent is None else sent.highest
         if sent is not None and last <= end:
             self._acknowledges_early(step, sent, leader, follower, term, last)
             return
         if sent is None or pair is None:
-            # It answers a request of an earlier term, or one that the capture lacks.
+            # The response belongs to an earlier term's request, or to one that was not captured.
             self.judge.skip(CHECKED, "other_direction")
             return
         reign, reason = self.knowledge.reigns.of(leader, term), self._hides_sent(step, pair, leader, follower, last)
@@ -292,10 +292,10 @@ class AnswerRules(Group):
         )
 
     def _acknowledges_early(self, step: Step, sent: Sent, leader: int, follower: int, term: int, last: int) -> None:
-        """Judge an acknowledgement of what was seen to be sent only later."""
+        """Check an acknowledgement that was captured before the entry that it covers."""
         reign, pair = self.knowledge.reigns.of(leader, term), self.knowledge.pairs.of(leader, follower)
         order, first = self.knowledge.order, sent.ends.reached(last)
-        # An entry of an earlier leader may have been there before.
+        # The follower may already have had an earlier leader's entry.
         own = reign is not None and reign.terms.get(last) == term
         late = first is not None and order.is_too_late(first, step.place, follower, leader)
         if reign is None or pair is None or first is None or not own or not late or last <= sent.snapshot:
@@ -313,11 +313,11 @@ class AnswerRules(Group):
             sure=certain and step.sure and reign.sure,
             evidence=(first,),
             about=term,
-            cause=NO_DEFECT,  # B1 is about entries that the follower had before
+            cause=NO_DEFECT,  # B1 only covers entries that the follower already had
         )
 
     def _goes_on_before(self, step: Step, sent: Sent, last: int) -> bool:
-        """Whether a leader's requests behind an acknowledgement end before it, as if there were no such entry."""
+        """Whether requests sent after the acknowledgement still end below index `last`."""
         order = self.knowledge.order
         return any(
             order.is_too_late(place, step.place, step.sender or 0, step.receiver or 0)
@@ -325,7 +325,7 @@ class AnswerRules(Group):
         )
 
     def _hides_sent(self, step: Step, pair: Pair, leader: int, follower: int, last: int) -> Reason | None:
-        """Why it is not known what a follower has got of its leader that it lacked before."""
+        """Return why the follower may have received entries that are not in the capture, or None."""
         assert step.term is not None
         if pair.from_nothing is not None and pair.from_nothing < step.term:
             return "unknown_release"
@@ -337,25 +337,25 @@ class AnswerRules(Group):
         if reason is None or refusal is None or refusal.log_index > last or refusal.place > step.place:
             return reason
         asked = pair.asked.place(refusal.log_index)
-        # What it has refused it has got behind that request, if at all.
+        # The follower can only have received the rejected index after that request.
         return reason if asked is None else lines.hides_since(leader, follower, asked, step.place)
 
-    # A result that does not come
+    # Missing responses
 
     def _wait(self, talk: _Talk, leader: int, follower: int) -> None:
-        """Look later whether what waits now is answered; of each talk one question waits at a time."""
+        """Schedule a check of the outstanding request, unless one is already scheduled for this follower."""
         if talk.waiting is not None and not talk.asked:
             talk.asked = True
             check = partial(self._silent, talk, talk.waiting, leader, follower)
             self.judge.remind(check, talk.waiting.place, 2 * GRACE_NS)
 
     def _was_silent(self, step: Step, asked: Step, leader: int, follower: int) -> bool:
-        """Judge how long a request has waited for the result that is here now."""
+        """Report the response `step` if it came too late, and return whether it did."""
         elapsed_ns = step.place.time_ns - asked.place.time_ns
         if elapsed_ns <= GRACE_NS or self.knowledge.snapshots.pending(leader, follower) or step.term != asked.term:
             return False
         if asked.line.end is not None or step.line.first >= asked.place:
-            return False  # one of the two connections was not there all the while
+            return False  # one of the two connections was not open throughout
         if any(line.lost is not None and line.lost >= asked.place for line in (step.line, asked.line)):
             return False
         received = asked.line.resent is None or asked.line.resent < asked.place
@@ -384,7 +384,7 @@ class AnswerRules(Group):
         )
 
     def _silent(self, talk: _Talk, step: Step, leader: int, follower: int) -> None:
-        """Judge a request if no result has come since."""
+        """Deferred check: report the request `step` if it still has no response."""
         talk.asked = False
         if talk.waiting is not step:
             self._wait(talk, leader, follower)
@@ -404,7 +404,7 @@ class AnswerRules(Group):
 
 
 def _has_own(step: Step, reign: ShownReign, pair: Pair, last: int) -> bool:
-    """Whether a follower has acknowledged an entry of its leader's own before: behind that it has none of others."""
+    """Whether the follower already acknowledged an entry of this term, after which it has no older entries."""
     return reign.own is not None and any(
         each.term == step.term and reign.own <= each.log_index < last and each.place < step.place
         for each in pair.acked_last

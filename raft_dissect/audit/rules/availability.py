@@ -1,4 +1,4 @@
-"""LIVE: what the whole capture tells of it: leaders, elections, commits, lags, quorums. No rule is an error."""
+"""LIVE rules that need the whole capture: leaders, elections, commit latency, lag and quorum. None is an error."""
 
 from __future__ import annotations
 
@@ -173,9 +173,9 @@ _GROWN = 64
 _QUARTERS = 4
 _FEW_REQUESTS = 3
 _MANY = 100
-"""Times without a leader that are told of with their causes; the later ones are one finding."""
+"""Leaderless periods that are reported with their causes; later ones are folded into one finding."""
 _HEARTBEAT_BYTES = 64
-"""AppendEntries without entries."""
+"""Size of an AppendEntries without entries."""
 
 
 class AvailabilityRules(Group):
@@ -224,7 +224,7 @@ class AvailabilityRules(Group):
         self._again_and_again(found[_MANY:])
 
     def _again_and_again(self, times: Sequence[Leaderless]) -> None:
-        """Further times without a leader are one finding that repeats."""
+        """Fold the remaining leaderless periods into one repeated finding."""
         longest = max((one.seconds for one in times), default=0.0)
         text = f"The cluster had no leader {counted(len(times), 'more time')}, for up to {duration(longest)} each."
         for interval in times:
@@ -238,7 +238,7 @@ class AvailabilityRules(Group):
             )
 
     def _without(self, facts: ClusterFacts, interval: Leaderless, before: Leadership | None) -> None:
-        """Nobody led for some time, after the reign `before`, if that is known."""
+        """Report a leaderless period; `before` is the preceding leadership, if known."""
         place = interval.last if interval.last.frame else interval.first
         self.judge.find(
             LEADER,
@@ -335,7 +335,7 @@ class AvailabilityRules(Group):
                 self._cut(facts, snapshot)
 
     def _cut(self, facts: ClusterFacts, snapshot: Snapshot) -> None:
-        """See whether a follower is sent anything when it is back after its snapshot was cut off."""
+        """Check that replication resumes when a follower reconnects after an interrupted snapshot."""
         pair = snapshot.leader, snapshot.follower
         path = next((one for one in facts.paths if (one.sender, one.receiver) == pair), None)
         sent = next((one for one in facts.replication if (one.leader, one.follower) == pair), None)
@@ -383,7 +383,7 @@ class AvailabilityRules(Group):
             )
 
     def _silence(self, facts: ClusterFacts, silence: Silence, timeout: float | None) -> None:
-        """Judge a follower that stopped responding."""
+        """Check a follower that stopped responding."""
         if timeout is None:
             self.judge.skip(SILENT, "unknown_timers")
         elif silence.seconds <= timeout:
@@ -538,7 +538,7 @@ class AvailabilityRules(Group):
 
 
 def _unseen(facts: ClusterFacts, timeout: float | None) -> Reason | None:
-    """Why it cannot be said when nobody led; None if it can."""
+    """Return why leaderless periods cannot be determined, or None if they can."""
     if not shows_leaders(facts):
         return "other_direction"
     if timeout is None or not facts.leaders:
@@ -547,7 +547,7 @@ def _unseen(facts: ClusterFacts, timeout: float | None) -> Reason | None:
 
 
 def _rivals(elections: Sequence[Election]) -> list[ServerName]:
-    """The candidates of a term who took votes from each other: by voting for themselves, or else all of them."""
+    """Return the candidates that split a term's votes: those that refused each other, or else all of them."""
     candidates = dict.fromkeys(one.candidate for one in elections)
     split = [one for one in elections if one.outcome == "split"]
     taken = {refusal.voter for one in split for refusal in one.refused if refusal.reason == "already_voted"}
@@ -557,7 +557,7 @@ def _rivals(elections: Sequence[Election]) -> list[ServerName]:
 
 
 def _of_one(facts: ClusterFacts) -> bool:
-    """Whether all packets are those from and to one server of three or more: others may hear another leader."""
+    """Whether the capture shows only one server's traffic out of three or more, and so may miss a leader."""
     return len(facts.servers) > 2 and bool(ends_of_all((*facts.traffic, *facts.paths)))
 
 
@@ -581,7 +581,7 @@ def _span(facts: ClusterFacts, silence: Silence) -> tuple[int, int]:
 
 
 def _stormy(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
-    """Those of the rounds that belong to three terms, or three pre-votes of one candidate, close to each other."""
+    """Yield the failed rounds in windows with three terms, or with three pre-votes from one candidate."""
     window = STORM_TIMEOUTS * timeout
     close: list[Election] = []
     storm: dict[int, Election] = {}
@@ -595,7 +595,7 @@ def _stormy(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
 
 
 def _quarters(pair: ReplicationFact) -> Iterator[int]:
-    """The most that a follower was behind in each quarter of the time that is known of it."""
+    """Yield the follower's peak lag in each quarter of the period in which it was observed."""
     if not pair.lag:
         return
     first, last = pair.lag[0].place.time_ns, pair.lag[-1].place.time_ns + 1

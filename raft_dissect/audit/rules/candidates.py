@@ -1,4 +1,4 @@
-"""EL: who asks for votes: a voter, after pre-votes, and everybody for the same."""
+"""EL rules on candidates: they are voters, pre-vote first, and send every voter the same request."""
 
 from __future__ import annotations
 
@@ -78,16 +78,16 @@ VOTERS = Rule(
     fault="Non-voter involved in an election",
 )
 _DIRECT = layouts_of(Versions(CANONICAL, "v0.11.3"), Versions(DQLITE), Versions(COWSQL))
-"""Layouts of releases that ask for no pre-votes after TimeoutNow."""
+"""Layouts of the releases that skip the pre-vote after TimeoutNow."""
 _MAX_TOLD = 64
-"""TimeoutNow messages to one server that are remembered."""
+"""TimeoutNow messages retained per receiver."""
 
 
 class CandidateRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._told: dict[int, deque[tuple[int, Place]]] = {}  # by receiver: terms of TimeoutNow
+        self._told: dict[int, deque[tuple[int, Place]]] = {}  # TimeoutNow terms, by receiver
 
     def timeout_now(self, step: Step) -> None:
         if step.known and step.term is not None:
@@ -128,7 +128,7 @@ class CandidateRules(Group):
             )
 
     def _stands(self, asked: Asked) -> None:
-        """A candidate has asked for real votes; all that belongs to it is known by now."""
+        """Deferred check of a real vote request, once its pre-votes have been captured."""
         if not asked.disrupt and self.knowledge.votes.any_pre_votes:
             self._pre_vote_first(asked)
 
@@ -155,9 +155,9 @@ class CandidateRules(Group):
         self._may_not_ask(PRE_VOTE_FIRST, asked, why)
 
     def _skips_pre_vote(self, real: Asked) -> bool:
-        """Whether a candidate certainly asked a voter for no pre-vote since it last answered its leader.
+        """Whether the candidate certainly sent this voter no pre-vote since last responding to its leader.
 
-        Each round goes to all voters, so one of them tells. Their connection must have been open all the while.
+        A round goes to all voters, so one voter is enough. The connection to it must have been open throughout.
         """
         candidate, voter, term = real.candidate, real.voter, real.term
         if voter is None or self.knowledge.votes.asked(candidate, voter, term, pre_vote=True) is not None:
@@ -175,16 +175,16 @@ class CandidateRules(Group):
         self.judge.find(rule, asked.place, text, subject, sure=sure and asked.sure, about=asked.term)
 
     def _pre_granted(self, voter: int, asked: Asked) -> bool:
-        """Whether a voter may have granted the pre-vote before a request, as far as it is known."""
+        """Whether the voter may have granted a pre-vote before this request."""
         votes = self.knowledge.votes
         if votes.pre_granted(voter, asked.candidate, asked.term):
             return True
         pre = votes.asked(asked.candidate, voter, asked.term, pre_vote=True)
-        # A result without a flag cannot be told from others: the voter has the benefit of the doubt.
+        # A response without the pre-vote flag is ambiguous, so assume that it was a grant.
         return pre is not None and votes.unflagged(voter, asked.candidate)
 
     def _followed(self, server: int, term: int) -> ShownReign | None:
-        """The leader of a term whom a server has answered in that term."""
+        """Return the leadership of `term` if the server responded to that leader, else None."""
         reign = self.knowledge.reigns.first(term)
         sent = None if reign is None else reign.sent.get(server)
         return reign if sent is not None and sent.heard is not None else None

@@ -1,4 +1,4 @@
-"""CM: what leaders call committed is."""
+"""CM rules: a leader's commit index is justified."""
 
 from __future__ import annotations
 
@@ -113,15 +113,15 @@ FORWARD = Rule(
     fault="New leader's commit index lags behind its predecessor's",
 )
 _COWSQL = 2
-"""The version of a result that has features of 16 bits."""
+"""The response version that has a 16-bit features field."""
 
 
 _Tail = tuple[int, int, int, "Place"]
-"""What a follower acknowledged last to the leader of the highest term: leader, term, index and place."""
+"""A follower's last acknowledgement in its highest term: leader, term, index and place."""
 
 
 class _Commit(NamedTuple):
-    """A leader's commit index in its term, where it grew."""
+    """The commit index in one AppendEntries."""
 
     leader: int
     follower: int
@@ -135,11 +135,11 @@ class CommitRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._claimed: dict[int, _Commit] = {}  # by stream: the last one beyond the log as it was known then
-        self._releases: dict[int, tuple[int, int | None]] = {}  # by server: version and features of its last result
+        self._claimed: dict[int, _Commit] = {}  # by stream: the last commit index beyond the known log
+        self._releases: dict[int, tuple[int, int | None]] = {}  # by server: its last response's version, features
         self._tails: dict[int, _Tail] = {}
         self._highest: tuple[int, int, int, Place] | None = None  # commit index, leader, term
-        self._behind: tuple[int, int] = -1, -1  # the latest reign that was found to begin lower
+        self._behind: tuple[int, int] = -1, -1  # the latest leader and term that began with a lower commit index
 
     def patience_ns(self, step: Step) -> int | None:
         return None if step.line.number in self._claimed else NEVER_NS
@@ -192,18 +192,18 @@ class CommitRules(Group):
             self._highest = index, leader, term, step.place
 
     def _is_modern(self, server: int) -> bool:
-        """Whether its release counts entries of its own term alone."""
+        """Whether the server's release counts replicas only for entries of its own term."""
         return self._releases.get(server, (0, None))[1] is not None
 
     def _is_capped(self, server: int) -> bool:
-        """Whether its release takes no commit index beyond what it was sent."""
+        """Whether the server's release caps its commit index at the last entry that it was sent."""
         version, features = self._releases.get(server, (0, None))
         return version >= _COWSQL and bool((features or 0) & 1)
 
     # CM-01
 
     def _refute(self, step: Step, leader: int, term: int) -> None:
-        """See whether a leader's log ends before what it has called committed on the same connection."""
+        """Check whether this request ends the leader's log below a commit index sent earlier on the connection."""
         claimed = self._claimed.get(step.line.number)
         end = None if claimed is None or claimed.term != term else self.knowledge.log_ends.end(step)
         if claimed is None or end is None:
@@ -217,7 +217,7 @@ class CommitRules(Group):
             self._find(IN_LOG, claimed, message, step.place, sure=claimed.sure)
 
     def _beyond(self, commit: _Commit, stream: int) -> None:
-        """Judge a commit index that was beyond the leader's log as far as it was known."""
+        """Deferred check of a commit index that was beyond the leader's known log."""
         if self._claimed.get(stream) is commit:
             del self._claimed[stream]
         reign = self.knowledge.reigns.of(commit.leader, commit.term)
@@ -253,7 +253,7 @@ class CommitRules(Group):
     def _find(
         self, rule: Rule, commit: _Commit, message: str, evidence: Place | None, *, sure: bool, note: bool = False
     ) -> None:
-        follower = commit.follower if rule is EXPOSED else None  # the others are about the leader alone
+        follower = commit.follower if rule is EXPOSED else None  # the other rules concern only the leader
         self.judge.find(
             rule,
             commit.place,
@@ -268,7 +268,7 @@ class CommitRules(Group):
     # CM-02, CM-03, CM-04
 
     def _advance(self, commit: _Commit, *, final: bool, low: tuple[int, Place] | None = None) -> None:
-        """Judge a commit index that is higher than another one of the same leader in the same term, or its first."""
+        """Check an increase of the commit index. `final` means that the check was already deferred once."""
         reign = self.knowledge.reigns.of(commit.leader, commit.term)
         if reign is None:
             if final:
@@ -300,7 +300,7 @@ class CommitRules(Group):
             self.judge.later(lambda: self._advance(commit, final=True), commit.place)
 
     def _majority(self, commit: _Commit, reign: ShownReign, *, final: bool) -> None:
-        """Judge an entry of the leader's own term that it calls committed."""
+        """Check that a majority acknowledged a committed entry of the leader's own term."""
         voters = self._voters(commit.log_index, reign)
         if not voters:
             self._majority_of_asked(commit, reign, final=final)
@@ -320,7 +320,7 @@ class CommitRules(Group):
             self._majority(commit, reign, final=True)
 
     def _voters(self, index: int, reign: ShownReign) -> list[frozenset[int]]:
-        """The sets of voters that a leader may have counted for an entry, as far as its log is known."""
+        """Return each set of voters that the leader may have used to commit `index`; empty if unknown."""
         configurations = self.knowledge.configurations
         first, last = configurations.voters(index), configurations.voters(reign.end)
         if not first or not last:
@@ -331,9 +331,9 @@ class CommitRules(Group):
         return [*dict.fromkeys((first, last, *between))]
 
     def _majority_of_asked(self, commit: _Commit, reign: ShownReign, *, final: bool) -> None:
-        """The same where no configuration was seen: there are no fewer voters than the leader asked when it stood.
+        """Check the majority without a configuration, using the recipients of the leader's vote requests.
 
-        There may be more, so everybody counts who has the entry.
+        There may be more voters than those, so every server that has the entry is counted.
         """
         asked = self.knowledge.votes.electorate(commit.leader, commit.term)
         if not asked or not self.knowledge.configurations.unchanged(commit.leader, commit.term, reign.end):
@@ -373,7 +373,7 @@ class CommitRules(Group):
         return sum(self._acked(commit, id_) for id_ in ids) >= majority(len(ids))
 
     def _minority(self, commit: _Commit, reign: ShownReign, voters: list[frozenset[int]]) -> None:
-        """Judge what no majority was known to have acknowledged when it was called committed."""
+        """Deferred check of an entry that had no known majority when it was committed."""
         have: frozenset[int] = frozenset()
         hidden: list[Reason] = []
         for ids in voters:
@@ -398,7 +398,7 @@ class CommitRules(Group):
         self._find(MAJORITY, commit, message, reign.end_place, sure=commit.sure and reign.sure and known)
 
     def _hides_answers(self, commit: _Commit, voter: int) -> Reason | None:
-        """Why it is not known whether a voter acknowledged an entry, which it can only since the leader has sent it."""
+        """Return why the voter's acknowledgement of this entry may be missing from the capture, or None."""
         reason = self._hides_term(commit, voter)
         sent = None if reason is None else self.knowledge.reigns.sent(commit.leader, voter, commit.term)
         first = None if sent is None else sent.ends.reached(commit.log_index)
@@ -407,7 +407,7 @@ class CommitRules(Group):
         return self.knowledge.lines.hides_since(voter, commit.leader, first, commit.place)
 
     def _hides_term(self, commit: _Commit, voter: int) -> Reason | None:
-        """Why it is not known all that a voter has answered the leader in its term."""
+        """Return why some of the voter's responses in this term may be missing from the capture, or None."""
         pair = self.knowledge.pairs.of(commit.leader, voter)
         if pair is not None and pair.vague_answer is not None:
             return "cut_short"

@@ -1,4 +1,4 @@
-"""ENC: every server can read what others send it."""
+"""ENC-13: every server can decode what its peers send."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""ENC: the bytes of each message are what some release writes, and what every release can read."""
+"""ENC rules: each message is encoded as some release writes it, and every release can decode it."""
 
 from __future__ import annotations
 
@@ -171,15 +171,15 @@ SNAPSHOT = Rule(
 )
 _BARRIER_SIZE = 8
 _HEAD = 40
-"""Bytes before the entries of AppendEntries, and before the configuration of InstallSnapshot."""
+"""Header bytes before the entries of AppendEntries, and before the configuration of InstallSnapshot."""
 _TRAILER = 8
 _MAX_SHAPES = 4096
-"""Preambles that are known to be as some release writes them."""
+"""Size of the cache of valid preambles."""
 _VARIABLE = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT)
 
 
 def _limited(form: table.Form) -> list[tuple[str, int, int, int]]:
-    """Name, first byte, byte after the last and greatest value of the fields that have one."""
+    """Return (name, start offset, end offset, maximum) for each field whose values are limited."""
     limited = []
     offset = 0
     for field in form.fields:
@@ -198,24 +198,24 @@ _LIMITED = {
     if message.number not in _VARIABLE
     for form in message.forms
 }
-"""By type, version and length of the headers that releases write."""
+"""The limited fields of each fixed-size header, by message type, version and header length."""
 _OF_PREAMBLES = TYPE, LENGTH, VERSION
 _RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
-"""Types of entries, and the bytes of their data beyond a multiple of 8."""
+"""The valid combinations of entry type and entry size modulo 8."""
 
 
 class EncodingRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._shapes: dict[wire.Preamble, int] = {}  # those that are right, each with the bits of too great values
-        self._carriers: dict[int, tuple[Place, int, int]] = {}  # of each stream, its last message if it had a payload
-        self._doubtful: set[int] = set()  # streams whose last message has an error, so that its end is not certain
+        self._shapes: dict[wire.Preamble, int] = {}  # valid preambles, each with its mask of invalid header bits
+        self._carriers: dict[int, tuple[Place, int, int]] = {}  # by stream: its last message, if that had a payload
+        self._doubtful: set[int] = set()  # streams whose last message is invalid, so its end is uncertain
 
     def patience_ns(self, step: Step) -> int | None:
         return NEVER_NS if step.line.is_framed else None
 
-    # What is told
+    # Hooks
 
     def message(self, step: Step) -> None:
         message = step.message
@@ -242,7 +242,7 @@ class EncodingRules(Group):
         else:
             self.judge.hold(FLAGS)
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # what every group is told
+    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
         self._carriers.pop(line.number, None)
         self._doubtful.discard(line.number)
 
@@ -494,7 +494,7 @@ class EncodingRules(Group):
         else:
             self.judge.hold(CONFIGURATION)
 
-    # All others
+    # Other message types
 
     def _words(self, step: Step) -> None:
         preamble = step.message.preamble
@@ -526,7 +526,7 @@ class EncodingRules(Group):
         severity: Severity | None = None,
         about: object = None,
     ) -> None:
-        """Tell that a server sends something to another, and what is wrong with it."""
+        """Report that the sender sent `what` to the receiver; `after` completes the sentence."""
         if (severity or rule.severity) == "error":
             self._doubtful.add(step.message.stream.number)
         self.judge.find(
@@ -541,13 +541,13 @@ class EncodingRules(Group):
 
 
 def _above(type_: int, version: int, length: int) -> int:
-    """The bits of a header, as one integer, which are set only where one of its values is too great."""
+    """Return a mask of the header bits that are set only if a field exceeds its maximum."""
     limited = _LIMITED.get((type_, version, length), ())
     return sum((1 << 8 * end) - (most + 1 << 8 * start) for _, start, end, most in limited)
 
 
 def _is_length(type_: int, length: int) -> bool:
-    """Whether some release writes headers of this length for this type; whatever their version."""
+    """Whether some release writes this header length for this type, in any version."""
     if type_ in _VARIABLE:
         return wire.is_plausible(type_, 0, length)
     return any((number, size) == (type_, length) for number, _, size in _LIMITED)
@@ -566,7 +566,7 @@ def _words(numbers: set[int]) -> str:
 
 
 def _broken_rule(malformed: Malformed, preamble: wire.Preamble) -> Rule:
-    """The rule that bytes break which are no message."""
+    """Return the rule that malformed bytes violate."""
     if preamble.type not in table.MESSAGE_NAMES:
         return TYPE
     if malformed.part == "preamble" or not _is_length(preamble.type, preamble.header_length):
@@ -575,12 +575,12 @@ def _broken_rule(malformed: Malformed, preamble: wire.Preamble) -> Rule:
 
 
 def _is_sane(preamble: wire.Preamble) -> bool:
-    """Whether all of a preamble but its type could be right."""
+    """Whether the preamble is plausible apart from its type."""
     return preamble.reserved_zero and 0 < preamble.header_length <= table.MOST_HEADER and not preamble.header_length % 8
 
 
 def _wrong_servers(servers: Sequence[wire.ConfigurationServer]) -> str | None:
-    """Why servers refuse a configuration of these."""
+    """Return why a configuration of these servers is invalid, as the end of a sentence, or None."""
     if not servers:
         return ", which has no servers"
     for name, counts in (("id", Counter(s.id for s in servers)), ("address", Counter(s.address for s in servers))):

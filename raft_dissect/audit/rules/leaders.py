@@ -1,4 +1,4 @@
-"""EL: who leads: one server in each term, which a majority has elected, and which has all that is committed."""
+"""EL rules on leaders: one per term, elected by a majority, with all committed entries."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ STEPS = Rule(
     fault="Implausible term jump",
 )
 _SERVERS = 16
-"""As many servers may stand for election in turn, beside those that were seen."""
+"""Allowance for unseen servers that take turns as candidates."""
 
 
 class LeaderRules(Group):
@@ -81,7 +81,7 @@ class LeaderRules(Group):
 
     def begin(self) -> None:
         self._leaders: dict[int, int] = {}  # by term
-        self._shown: dict[int, tuple[int, Place]] = {}  # by server: its highest term, and where first
+        self._shown: dict[int, tuple[int, Place]] = {}  # by server: its highest term, and where it first appeared
         self._highest = 0
 
     def message(self, step: Step) -> None:
@@ -117,7 +117,7 @@ class LeaderRules(Group):
         )
 
     def append_entries(self, step: Step) -> None:
-        """Its sender leads, as that of other messages of leaders."""
+        """Record the sender as leader of its term. Also handles InstallSnapshot and TimeoutNow."""
         if step.sender is None or step.term is None:
             self.judge.skip(ONE_LEADER, "unknown_server" if step.sender is None else "cut_short")
             return
@@ -186,7 +186,7 @@ class LeaderRules(Group):
         )
 
     def _is_late(self, grant: VoteAnswer) -> bool:
-        """Whether a vote came only after the leader had sent that voter its first message as leader."""
+        """Whether the vote was granted only after the leader's first message to that voter."""
         leader, voter = grant.candidate, grant.voter
         sent = self.knowledge.reigns.sent(leader, voter, grant.term)
         if sent is None or grant.place <= sent.first:

@@ -1,4 +1,4 @@
-"""ENC: bytes of a message that mean nothing are zero, and not what the server had in memory."""
+"""ENC-07: unused bytes are zero, not uninitialized memory."""
 
 from __future__ import annotations
 
@@ -71,7 +71,7 @@ class LeakRules(Group):
         if handshake is not None and handshake.stale:
             self._leaked(line.sender, line.stream, "handshake", handshake.stale, place)
 
-    def end(self, facts: ClusterFacts) -> None:  # noqa: ARG002  # what every group is told
+    def end(self, facts: ClusterFacts) -> None:  # noqa: ARG002  # the hook's signature
         for server, leaks in self._leaks.items():
             self.judge.find(
                 UNUSED,

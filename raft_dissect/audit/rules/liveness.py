@@ -1,4 +1,4 @@
-"""LIVE: what messages tell of how the cluster gets on: heartbeats, votes in vain, leaders without followers."""
+"""LIVE rules checked per message: heartbeats, ignored pre-votes, leaders without a quorum, capture clocks."""
 
 from __future__ import annotations
 
@@ -85,24 +85,24 @@ _MAX_GAPS = 8
 _INTERVALS = 3
 _BUSY = 10
 _BUSY_NS = 500_000_000
-"""The longest interval of heartbeats that is taken for a leader's that is too busy to send any."""
+"""The minimum heartbeat interval assumed for a leader that is too busy to send heartbeats."""
 _ROUNDS = 3
 _CHECK_NS = 50_000_000
-"""How often a leader's majority is looked for: less often than heartbeats come."""
+"""How often a leader's quorum is checked, at most."""
 
 
 class _Gap(NamedTuple):
-    """A time between two AppendEntries on one connection, in nanoseconds."""
+    """The interval between two AppendEntries on one connection."""
 
     elapsed_ns: int
     place: Place
-    """Where it ends."""
+    """The message that ends the interval."""
     line: Coverage
     term: int
 
 
 class _Gaps:
-    """The longest times between two AppendEntries of one leader to one follower."""
+    """The longest intervals between AppendEntries from one leader to one follower."""
 
     def __init__(self) -> None:
         self.appends = 0
@@ -117,26 +117,26 @@ class _Gaps:
 
 
 class _Alone:
-    """What a leader sent when no majority had answered it for two election timeouts."""
+    """Tracks whether a leader keeps sending after two election timeouts without a responsive majority."""
 
     def __init__(self) -> None:
         self.checked = -1
-        """When it was looked for, in units of `_CHECK_NS`."""
+        """Time of the last check, in units of `_CHECK_NS`."""
         self.silent = False
-        """Whether it had not answered for one election timeout then."""
+        """Whether the majority had been silent for one election timeout at that check."""
         self.since_ns = -1
         self.first: Place | None = None
         self.found = False
 
 
 class _Ballots:
-    """Pre-votes that were granted to one candidate by one voter, and that it cannot count."""
+    """The pre-votes from one voter that one candidate discards as stale."""
 
     def __init__(self) -> None:
         self.term = 0
-        """Of the latest request."""
+        """The term of the latest request."""
         self.request: Place | None = None
-        """The latest request, if it is for a pre-vote and not answered."""
+        """The latest request, if it is an unanswered pre-vote."""
         self.requests = 0
         self.places: list[Place] = []
 
@@ -148,7 +148,7 @@ class LivenessRules(Group):
         self._gaps: dict[tuple[int, int], _Gaps] = {}
         self._alone: dict[tuple[int, int], _Alone] = {}  # by leader and term
         self._ballots: dict[tuple[int, int], _Ballots] = {}  # by candidate and voter
-        self._early: dict[tuple[int, int], tuple[int, int, Place]] = {}  # results by leader and follower
+        self._early: dict[tuple[int, int], tuple[int, int, Place]] = {}  # responses by leader and follower
 
     def patience_ns(self, step: Step) -> int | None:
         if step.type != table.APPEND_ENTRIES:
@@ -164,7 +164,7 @@ class LivenessRules(Group):
         if step.type == table.APPEND_ENTRIES and gaps is not None:
             gaps.appends += times
 
-    # What each message tells.
+    # Checks per message
 
     def append_entries(self, step: Step) -> None:
         leader, follower, term = step.sender, step.receiver, step.term
@@ -204,7 +204,7 @@ class LivenessRules(Group):
             self.judge.later(partial(self._goes_on, step, reign, since_ns, alone), step.place)
 
     def _majority_heard(self, reign: ShownReign) -> int | None:
-        """When a leader had last heard of a majority of the voters; None when that is not known."""
+        """Return when a majority of the voters had last responded, in nanoseconds; None if unknown."""
         voters = self.knowledge.configurations.voters(reign.end)
         needed = majority(len(voters)) - (reign.leader in voters)
         if not voters or needed <= 0:
@@ -233,7 +233,7 @@ class LivenessRules(Group):
         )
 
     def _unheard(self, reign: ShownReign, since_ns: int) -> Reason | None:
-        """Why the voters' answers to a leader since some time may not be in the capture; None if they are."""
+        """Return why voters' responses after `since_ns` may be missing from the capture, or None."""
         for voter in self.knowledge.configurations.voters(reign.end) - {reign.leader}:
             lines = self.knowledge.lines.between(voter, reign.leader)
             if not lines:
@@ -258,7 +258,7 @@ class LivenessRules(Group):
             self.judge.hold(CLOCKS)
 
     def _late_request(self, step: Step, early: tuple[int, int, Place]) -> None:
-        """AppendEntries after a result that acknowledges more than was known to be sent."""
+        """Check an AppendEntries that was captured after its own acknowledgement."""
         term, index, place = early
         if term != step.term or step.ends is None or not step.whole:
             return
@@ -325,7 +325,7 @@ class LivenessRules(Group):
         )
         del ballots.places[:-_ROUNDS]
 
-    # What the whole capture tells.
+    # Checks at the end of the capture
 
     def end(self, facts: ClusterFacts) -> None:
         self._regular(facts)
@@ -372,7 +372,7 @@ class LivenessRules(Group):
 
 
 def _sent_again(facts: ClusterFacts, leader: int, follower: int, first_ns: int, last_ns: int) -> bool:
-    """Whether TCP sent segments from one server to another again in some time."""
+    """Whether there were TCP retransmissions from leader to follower in this period."""
     return any(
         event.kind == "retransmissions" and event.place.time_ns <= last_ns and event.last.time_ns >= first_ns
         for path in facts.paths

@@ -1,4 +1,4 @@
-"""LM: the logs that leaders send agree with each other and with themselves."""
+"""LM rules: the logs that leaders send are consistent with themselves and with each other."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ class LogMatchingRules(Group):
             self._another(step, index, term, known, committed)
 
     def _another(self, step: Step, index: int, term: int, known: int, committed: Committed | None) -> None:
-        """A leader names another term for an entry than is known, by what it has sent or by what is committed."""
+        """Report a prev_log_term that contradicts an entry sent earlier, or a committed one."""
         where, place, sure = "it sent that entry with term", None, True
         if committed is not None:
             where, place = "the committed entry has term", committed.place
@@ -189,7 +189,7 @@ class LogMatchingRules(Group):
         )
 
     def _own(self, step: Step, reign: ShownReign, index: int, term: int) -> None:
-        """Compare an index that the leader has not named before with the others of its log."""
+        """Check a newly seen index against the rest of the leader's log (LM-05)."""
         if reign.own is None and reign.old < 0:
             return
         if term == step.term and index < reign.old:
@@ -202,7 +202,7 @@ class LogMatchingRules(Group):
             self.judge.hold(OWN)
 
     def _go_on(self, step: Step, leader: int, reign: ShownReign | None) -> bool:
-        """Whether all entries are new, or as they were sent before, which is counted; else each must be looked at."""
+        """Pass all entries at once if each is new or unchanged. Return False if they need individual checks."""
         assert step.term is not None
         new = 0 if reign is None else _new(step, reign)
         if new is None:
@@ -225,7 +225,7 @@ class LogMatchingRules(Group):
     ) -> None:
         known = None if reign is None else reign.terms.get(index)
         if known is not None and known != entry.term:
-            return  # MON-03 says so
+            return  # reported by MON-03
         if self._replaces(step, index, entry.term):
             return
         if known is None and reign is not None:
@@ -279,7 +279,7 @@ class LogMatchingRules(Group):
 
 
 def _new(step: Step, reign: ShownReign) -> int | None:
-    """How many entries a leader has not sent before; None if some contradict what is known of its log."""
+    """Count the entries that the leader has not sent before; None if any contradicts its known log."""
     new = 0
     for first, last, term in step.runs:
         missing = reign.terms.missing(first, last, term)
@@ -290,7 +290,7 @@ def _new(step: Step, reign: ShownReign) -> int | None:
 
 
 def _difference(known: LogEntry, entry: wire.EntryHeader, digest: int | None) -> tuple[str, str] | None:
-    """What an entry was, and what it is now; None if that is the same."""
+    """Describe the earlier and the current copy of an entry where they differ; None if they are equal."""
     if known.type != entry.type:
         return f"type {_type_name(known.type)}", f"type {_type_name(entry.type)}"
     if known.size != entry.size:

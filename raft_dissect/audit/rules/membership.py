@@ -1,4 +1,4 @@
-"""MEM: the configuration changes by one server at a time, and who is no member any more keeps quiet."""
+"""MEM rules: membership changes one server at a time, and former voters neither lead nor campaign."""
 
 from __future__ import annotations
 
@@ -127,19 +127,19 @@ REACHABLE = Rule(
 )
 
 _MAX_SEARCHED = 4096
-"""Entries between two changes that are looked at."""
+"""Entries searched for the previous membership change."""
 _MAX_KNOWN = 1024
 _MAX_PAIRS = 10_000
 _LATE_NS = 1_500_000_000
 _TOGETHER_NS = 5_000_000_000
 _ROUND_NS = 50_000_000
-"""An election timeout is longer, so requests closer to each other are of one round."""
+"""Vote requests closer together than this are one round, since any election timeout is longer."""
 _GOES_ON = 3
 _ROLES = {table.STANDBY: "standby", table.VOTER: "voter", table.SPARE: "spare"}
 
 
 class _Change(NamedTuple):
-    """An entry with a configuration, as one message brings it."""
+    """A configuration entry in one AppendEntries."""
 
     step: Step
     leader: int
@@ -150,7 +150,7 @@ class _Change(NamedTuple):
 
 
 class _Brought(NamedTuple):
-    """A snapshot whose configuration has servers that others look for on their own machines."""
+    """A snapshot whose configuration has host-local addresses."""
 
     leader: int
     follower: int
@@ -160,7 +160,7 @@ class _Brought(NamedTuple):
 
 
 class _Left:
-    """A leader that has made itself no voter."""
+    """A leader that demoted or removed itself."""
 
     __slots__ = ("change", "counts", "found", "index")
 
@@ -168,12 +168,12 @@ class _Left:
         self.index = index
         self.change = change
         self.counts: dict[int, int] = {}
-        """AppendEntries that cover it, by connection."""
+        """The number of AppendEntries whose commit index covers the change, by connection."""
         self.found = False
 
 
 class _Asked(NamedTuple):
-    """The first vote request of a server that is no voter."""
+    """The first vote request from a non-voter."""
 
     conf_index: int
     term: int
@@ -182,7 +182,7 @@ class _Asked(NamedTuple):
 
 
 class _Acks:
-    """When one follower acknowledged what one leader sent in its term."""
+    """The period in which one follower acknowledged one leader in its term."""
 
     __slots__ = ("first_ns", "last", "last_ns", "sure")
 
@@ -227,10 +227,10 @@ class MembershipRules(Group):
         if step.sender is not None and step.term is not None:
             self._asks(step, step.sender, step.term)
 
-    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # what every group is asked
+    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # the hook's signature
         return None if self._left else NEVER_NS
 
-    # How a configuration follows another.
+    # Consecutive configurations
 
     def _changes(self, step: Step, leader: int, term: int) -> None:
         if not step.whole:
@@ -244,7 +244,7 @@ class MembershipRules(Group):
             index = previous + 1 + number
             if servers is None:
                 self.judge.skip_all("cut_short", COMMITTED_FIRST, ONE_AT_A_TIME, REACHABLE)
-                self._brought.clear()  # it may have other addresses
+                self._brought.clear()  # the truncated change may have other addresses
                 continue
             change = _Change(step, leader, term, index, entry.term, servers)
             if reign is None or reign.terms.get(index) is None:
@@ -258,7 +258,7 @@ class MembershipRules(Group):
                 self.judge.later(partial(self._follows, change), step.place)
 
     def _follows(self, change: _Change) -> None:
-        """Compare a change with the one before it, as far as the log between them is known some time later."""
+        """Deferred comparison of a change with the previous one, once the log between them is known."""
         reign = self.knowledge.reigns.of(change.leader, change.leader_term)
         if reign is None or reign.terms.get(change.log_index) != change.term:
             self.judge.skip_all("forgotten", COMMITTED_FIRST, ONE_AT_A_TIME)
@@ -272,7 +272,7 @@ class MembershipRules(Group):
             self._differs(change, before)
 
     def _before(self, reign: ShownReign, index: int) -> tuple[Configured | None, Reason | None]:
-        """The configuration before an index of a leader's log, or why it is not known."""
+        """Return the configuration before `index` in the leader's log, or the reason why it is unknown."""
         log = self.knowledge.log
         for earlier in range(index - 1, max(index - 1 - _MAX_SEARCHED, 0), -1):
             term = reign.terms.get(earlier)
@@ -343,7 +343,7 @@ class MembershipRules(Group):
     def _cannot_be_reached(
         self, step: Step, servers: tuple[wire.ConfigurationServer, ...]
     ) -> list[wire.ConfigurationServer]:
-        """Those servers of a configuration that others look for on their own machines."""
+        """Return the servers whose configured address is host-local in a multi-host cluster."""
         stream = step.line.stream
         on_one_machine = stream.source.host == stream.destination.host or is_loopback(stream.source.host)
         found = [] if on_one_machine else own_alone(servers)
@@ -352,7 +352,7 @@ class MembershipRules(Group):
         return found
 
     def _brought_by_snapshot(self) -> None:
-        """Judge the last configuration if a snapshot brought it, and the capture has all that the leader sent since."""
+        """Check the last configuration if it came in a snapshot and no later message from the leader is missing."""
         latest = self.knowledge.configurations.latest
         snapshot = None if latest is None else self._brought.get(latest.conf_index)
         if latest is None or snapshot is None:
@@ -376,7 +376,7 @@ class MembershipRules(Group):
     # Promotion.
 
     def _promoted(self, change: _Change) -> None:
-        """A change is seen for the first time: look who becomes a voter by it."""
+        """Check each server that a newly seen change promotes to voter."""
         before = self.knowledge.configurations.before(change.log_index)
         if before is None:
             return
@@ -430,7 +430,7 @@ class MembershipRules(Group):
         )
 
     def _unheard(self, server: int, leader: int) -> Reason | None:
-        """Why a server's results to a leader may not be in the capture; None if all that it ever said is."""
+        """Return why some of the server's responses to the leader may be missing from the capture, or None."""
         lines = self.knowledge.lines.between(server, leader)
         if not lines:
             return "other_direction"
@@ -440,7 +440,7 @@ class MembershipRules(Group):
             return "begun_midway"
         return "gap" if any(line.lost is not None for line in lines) else None
 
-    # Leaders that leave.
+    # Demoted and removed leaders
 
     def _leaves(self, change: _Change) -> None:
         key = change.leader, change.leader_term
@@ -473,7 +473,7 @@ class MembershipRules(Group):
             about=(term, left.index),
         )
 
-    # Servers that have left.
+    # Demoted and removed candidates
 
     def _asks(self, step: Step, server: int, term: int) -> None:
         configurations = self.knowledge.configurations
@@ -517,7 +517,7 @@ class MembershipRules(Group):
         known = self.knowledge.log.committed(configured.conf_index)
         return known is not None and known.term == configured.term
 
-    # Split clusters.
+    # Split brain
 
     def _result(self, step: Step, follower: int, term: int) -> None:
         if step.receiver is None or step.fields.get("rejected") != 0:
@@ -554,7 +554,7 @@ class MembershipRules(Group):
                 self.judge.skip(STEPS_DOWN, "capture_end")
 
     def _apart(self, one: tuple[int, int], other: tuple[int, int], begin: int, end: int) -> None:
-        """Judge two leaders that were both followed from one time to another."""
+        """Check two leaders that both had followers from `begin` to `end`, in nanoseconds."""
         both = self._acks[one], self._acks[other]
         middle = (begin + end) // 2
         groups = [
@@ -581,7 +581,7 @@ class MembershipRules(Group):
         )
 
     def _voters(self, leader: int, term: int) -> frozenset[int]:
-        """The voters of the last configuration that is known to be in a leader's log; empty if there is none."""
+        """Return the voters of the last known configuration in the leader's log; empty if there is none."""
         reign = self.knowledge.reigns.of(leader, term)
         if reign is None:
             return frozenset()
@@ -598,7 +598,7 @@ class MembershipRules(Group):
 def _differences(
     before: tuple[wire.ConfigurationServer, ...], after: tuple[wire.ConfigurationServer, ...]
 ) -> list[str]:
-    """In words, what changes from one configuration to another."""
+    """Describe each difference between two configurations."""
     old, new = {server.id: server for server in before}, {server.id: server for server in after}
     found = [f"server {id_} added as {_ROLES.get(new[id_].role, 'unknown')}" for id_ in new if id_ not in old]
     found += [f"server {id_} removed" for id_ in old if id_ not in new]

@@ -1,4 +1,4 @@
-"""MON: what one server says may only grow: its term, its commit index, its log."""
+"""MON rules: a server's term, commit index and log only grow."""
 
 from __future__ import annotations
 
@@ -110,17 +110,17 @@ LOSES_LEADERSHIP = Rule(
     fault="Server acted as leader in a stale term",
 )
 _ON_THEIR_WAY_NS = 1_000_000_000
-"""How long requests from before the capture may still be answered."""
+"""How long responses can still belong to requests from before the capture."""
 _COWSQL = 2
-"""The version in the preamble of results of cowsql/raft v0.20.0 and later."""
+"""The preamble version of responses in cowsql/raft v0.20.0 and later."""
 
 
 class MonotonicityRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._named: dict[int, Step] = {}  # by stream: a TimeoutNow with nothing behind it
-        self._stands_empty: dict[int, Place] = {}  # by candidate: the last time that it named no entry but the first
+        self._named: dict[int, Step] = {}  # by stream: a TimeoutNow not yet compared with a later request
+        self._stands_empty: dict[int, Place] = {}  # by candidate: its last vote request with at most one entry
         self._made_anew: dict[int, Place] = {}  # servers that came back in a lower term, with an empty log
 
     def made_anew(self, step: Step) -> None:
@@ -193,7 +193,7 @@ class MonotonicityRules(Group):
             self.judge.later(check, place)
 
     def _restarted(self, server: int, place: Place, term: int, shown: Place) -> None:
-        """Some time has passed since a server opened a connection: was it started anew, and what has it said since?"""
+        """Deferred check of a new connection: if the server restarted, its term must not have decreased."""
         if not self.knowledge.restarts.proven(server, place):
             return
         lines = [line for line in self.knowledge.lines.of(server) if line.from_start and line.first >= place]
@@ -219,7 +219,7 @@ class MonotonicityRules(Group):
         )
 
     def _has_log(self, asked: Asked) -> None:
-        """A server that asked for votes must have what it acknowledged, if that is committed."""
+        """Check that a candidate still has the committed entries that it acknowledged."""
         if asked.last is None:
             self.judge.skip(DURABLE, "cut_short")
             return
@@ -242,15 +242,15 @@ class MonotonicityRules(Group):
         )
 
     def _refuses(self, step: Step) -> None:
-        """The end of its log that a follower names to a leader is not before what it has acknowledged to it."""
+        """Check that a rejection's last_log_index covers the committed entries acknowledged in this term."""
         rejected, last, term = step.fields["rejected"], step.fields.get("last_log_index"), step.term
         sent = self.knowledge.reigns.sent(step.receiver, step.sender, term)
         if last is None or term is None or step.sender is None or sent is None:
             return
         if sent.snapshot >= 0 or sent.previous.place(rejected) is None:
-            return  # it refuses a request of an earlier term, or its log was replaced
+            return  # the request is from an earlier term, or a snapshot replaced the log
         if step.version >= _COWSQL and last == rejected - 1:
-            return  # that is named where the log goes on, too
+            return  # cowsql also reports this index when its log is longer
         known, committed = self.knowledge.durable.acknowledged(step.sender, term), None
         if known is not None:
             committed = self.knowledge.log.committed_before(term + 1)
@@ -260,7 +260,7 @@ class MonotonicityRules(Group):
         if self.judge.holds(DURABLE, last >= index):
             return
         if step.line.matched.term != term and step.line.first <= known.place:
-            return  # it is not certain which of the two was said first
+            return  # the order of the two responses is uncertain
         self.judge.find(
             DURABLE,
             step.place,
@@ -268,7 +268,7 @@ class MonotonicityRules(Group):
             f"{index} in the same term (frame {known.place.frame}).",
             step.subject(index),
             sure=step.sure and known.sure,
-            severity="warning" if last <= 1 else None,  # who has nothing at all got a new disk under the same id
+            severity="warning" if last <= 1 else None,  # an empty log means a new disk under the same id
             evidence=(known.place,),
             about=term,
         )
@@ -298,7 +298,7 @@ class MonotonicityRules(Group):
         whole = lines.hides(self.knowledge.terms, receiver, sender, term, step.place) is None
         reason = None if whole else lines.hides_since(receiver, sender, reached or step.place, step.place)
         if not whole and place.time_ns - sent.first.time_ns < _ON_THEIR_WAY_NS:
-            reason = "begun_midway"  # it may answer what was asked before the capture began
+            reason = "begun_midway"  # the request may predate the capture
         if reason is not None or again is None:
             self.judge.skip(MATCHED, reason or "forgotten")
             return
@@ -325,7 +325,7 @@ class MonotonicityRules(Group):
             self._fell(COMMIT, step, commit, before, what)
 
     def _falls(self, rule: Rule, step: Step, index: int | None, before: Peak) -> bool:
-        """Judge a leader's index, which may not be below the highest one of the same term and connection."""
+        """Whether `index` is below the peak for its term and connection. Counts a pass otherwise."""
         return index is not None and step.term == before.term and not self.judge.holds(rule, index >= before.index)
 
     def _fell(self, rule: Rule, step: Step, index: int | None, before: Peak, what: str) -> None:
@@ -334,7 +334,7 @@ class MonotonicityRules(Group):
 
     def _entries(self, step: Step) -> None:
         if not step.whole or not step.consistent or step.sender is None or step.term is None:
-            return  # LM-02 says so where terms are in no order
+            return  # LM-02 reports terms that are out of order
         reign = step.reign
         if reign is None:
             return
@@ -356,7 +356,7 @@ class MonotonicityRules(Group):
             )
 
     def _ends_before(self, step: Step) -> None:
-        """See whether a leader's log ends before the entry that it has named in TimeoutNow on the same connection."""
+        """Check that the leader's log does not end below the last index of its earlier TimeoutNow."""
         told = self._named[step.line.number]
         last, end = told.fields["last_log_index"], self.knowledge.log_ends.end(step)
         if end is None and told.term == step.term:

@@ -1,4 +1,4 @@
-"""REPL: what leaders send their followers, and what they make of the answers."""
+"""REPL rules on leaders: what they send to followers, and how they react to responses."""
 
 from __future__ import annotations
 
@@ -89,16 +89,16 @@ _RESENT = 5
 _STILL = 5
 _STILL_NS = 5 * SECOND_NS
 _PROMOTION_NS = 100 * 50 * SECOND_NS
-"""In so many rounds of so many seconds dqlite and cowsql let a server catch up before they promote it."""
+"""The catch-up time that dqlite and cowsql allow before a promotion: 100 rounds of 50 seconds."""
 _WINDOW = 32
 _MOST_BEYOND = 64
 _MOST_LINES = 64
 _COWSQL = 2
-"""The version in the preamble of results and votes of cowsql/raft v0.20.0 and later."""
+"""The preamble version of responses and votes in cowsql/raft v0.20.0 and later."""
 
 
 class _Talk:
-    """How a leader and one follower got on in the leader's latest term."""
+    """The replication state of one follower in a leader's latest term."""
 
     __slots__ = (
         "acknowledged",
@@ -117,25 +117,25 @@ class _Talk:
     def __init__(self, term: int) -> None:
         self.term = term
         self.installing: int | None = None
-        """The last index of the snapshot that is on its way."""
+        """The last index of the snapshot in flight."""
         self.refused = 0
-        """The index that was refused last, 0 when none was since the last success."""
+        """The last rejected index; 0 if nothing was rejected since the last acknowledgement."""
         self.refused_times = 0
         self.refused_first: Place | None = None
         self.refused_last: Place | None = None
         self.resent: tuple[int, int] = -1, 0
-        """prev_log_index and number of the entries that were sent last."""
+        """prev_log_index and entry count of the last request with entries."""
         self.resent_times = 0
         self.first: Place | None = None
-        """Where they were sent first."""
+        """Where those entries were first sent."""
         self.acknowledged = -1
-        """Up to where entries were acknowledged."""
+        """The highest acknowledged index."""
         self.beyond: list[_Beyond] = []
-        """Requests that went beyond the window and are still to be judged."""
+        """Requests that exceeded the window and await their deferred check."""
 
 
 class _Beyond:
-    """A request that went beyond the window as far as results were known."""
+    """A request that exceeded the in-flight window, judging by the responses captured so far."""
 
     __slots__ = ("acknowledged", "ends", "step")
 
@@ -143,11 +143,11 @@ class _Beyond:
         self.step = step
         self.ends = ends
         self.acknowledged = acknowledged
-        """Up to where entries were acknowledged when it was sent; results may come late."""
+        """The acknowledged index when the request was sent; updated by responses that are captured late."""
 
 
 class _Told:
-    """A leader that was told of a higher term."""
+    """A leader that received a response with a higher term."""
 
     __slots__ = ("by", "found", "led", "lines", "place", "term")
 
@@ -157,7 +157,7 @@ class _Told:
         self.by = by
         self.place = place
         self.lines: dict[Coverage, tuple[int, Place]] = {}
-        """How often it has sent AppendEntries since, and where first, by connection."""
+        """By connection: the number of AppendEntries sent since, and the first of them."""
         self.found = False
 
 
@@ -197,7 +197,7 @@ class ReplicationRules(Group):
             self._result(step, step.receiver, step.sender, step.term)
 
     def _versioned(self, step: Step) -> None:
-        """The version in the preamble of a message tells whether its sender's release has flow control."""
+        """Record from the preamble version whether the sender's release has flow control."""
         new = step.version >= _COWSQL
         if step.sender is not None and new != (step.sender in self._cowsql) and len(self._cowsql) < MOST:
             (self._cowsql.add if new else self._cowsql.discard)(step.sender)
@@ -213,7 +213,7 @@ class ReplicationRules(Group):
         return None if busy or step.receiver in self._spares or pair[0] in self._told else NEVER_NS
 
     def _talk(self, leader: int, follower: int, term: int) -> _Talk | None:
-        """The talk of a leader's latest term; None of one that is over."""
+        """Return the follower's state, or None if `term` is older than the leader's latest one."""
         talk = self._talks.get((leader, follower))
         if talk is None or talk.term < term:
             talk = _Talk(term)
@@ -223,7 +223,7 @@ class ReplicationRules(Group):
     # Requests
 
     def _request(self, step: Step) -> _Talk | None:
-        """Judge what concerns all requests, and give the talk that this one belongs to, if that is not over."""
+        """Run the checks common to all requests, and return the follower's state unless the term is stale."""
         leader, follower, term = step.sender, step.receiver, step.term
         if leader is None or follower is None or term is None:
             return None
@@ -296,7 +296,7 @@ class ReplicationRules(Group):
         return -1 if pair is None else pair.acked(term)
 
     def _too_many(self, talk: _Talk, beyond: _Beyond, leader: int, follower: int, term: int) -> None:
-        """Judge a request that went beyond the window as far as results were known then."""
+        """Deferred check of a request that exceeded the window."""
         talk.beyond.remove(beyond)
         step, ends, acknowledged = beyond.step, beyond.ends, beyond.acknowledged
         if self.judge.holds(WINDOW, ends - acknowledged <= _WINDOW):
@@ -353,12 +353,12 @@ class ReplicationRules(Group):
         )
 
     def _promotes(self) -> None:
-        """Another configuration is known; whoever is no spare in it was promoted."""
+        """Count a pass for each replicated spare that the new configuration no longer lists as a spare."""
         for key in [key for key in self._to_spares if key[2] not in self._spares]:
             del self._to_spares[key]
             self.judge.hold(SPARE)
 
-    # Results
+    # Responses
 
     def _result(self, step: Step, leader: int, follower: int, term: int) -> None:
         talk = self._talks.get((leader, follower))
@@ -396,7 +396,7 @@ class ReplicationRules(Group):
         if last > talk.resent[0]:
             talk.resent, talk.resent_times = (-1, 0), 0
 
-    # Leaders that do not stop
+    # Leaders that do not step down
 
     def _tells(self, step: Step, talk: _Talk, leader: int, follower: int, term: int) -> None:
         if len(self._told) >= MOST:

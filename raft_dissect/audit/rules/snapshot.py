@@ -1,4 +1,4 @@
-"""SN: snapshots say what the log says, and the same to everybody."""
+"""SN rules on content: snapshots agree with the log and with each other."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ SAME = Rule(
     fault="Different snapshots for the same index",
 )
 _MAX_KNOWN = 256
-"""Snapshots of which something is remembered; the first are forgotten first."""
+"""Snapshots retained; the oldest are evicted first."""
 
 
 class _Content(NamedTuple):
-    """What one leader sent as the snapshot up to an entry."""
+    """The size and checksum of one leader's snapshot up to one entry."""
 
     size: int | None
     digest: int | None
@@ -84,12 +84,12 @@ class SnapshotRules(Group):
         self._contradicts(step, f"with a configuration from the later index {index}", "conf_index")
 
     def _goes_on(self, step: Step, before: SentSnapshot | None) -> None:
-        """A leader's snapshots only move on, and an entry that changes the configuration makes one of it."""
+        """Check that snapshots only advance, and that one conf_index always has the same configuration."""
         last, index, servers = step.fields["last_index"], step.fields["conf_index"], step.message.configuration
         if before is not None and before.term == step.term and before.line is step.line and last < before.last_index:
             self._contradicts(step, f"after one up to index {before.last_index}", "older", before.place)
         if servers is None or len({server.id for server in servers}) < len(servers):
-            return  # ENC-10 says so
+            return  # reported by ENC-10
         known, place = self._configurations.get(index, (frozenset(servers), step.place))
         if known == frozenset(servers):
             put(self._configurations, index, (known, place), _MAX_KNOWN)
@@ -98,13 +98,13 @@ class SnapshotRules(Group):
         self._contradicts(step, how, "configuration", place)
 
     def _contradicts(self, step: Step, how: str, about: str, *evidence: Place) -> None:
-        """Tell what a snapshot says otherwise than the log."""
+        """Report a snapshot that contradicts the log."""
         last = step.fields["last_index"]
         text = f"Leader {step.sender} sent server {step.receiver} a snapshot up to index {last} {how}."
         self.judge.find(CONTENT, step.place, text, step.subject(last), sure=step.sure, evidence=evidence, about=about)
 
     def _content(self, step: Step, leader: int) -> None:
-        """Compare a snapshot with the log, as far as that is known some time later."""
+        """Deferred comparison of a snapshot with the log."""
         reign = self.knowledge.reigns.of(leader, step.term or 0)
         index, term = step.fields["last_index"], step.fields["last_term"]
         known = self._term_at(reign, index)
@@ -117,7 +117,7 @@ class SnapshotRules(Group):
         self._configuration(step, reign)
 
     def _term_at(self, reign: ShownReign | None, index: int) -> int | None:
-        """The term of a leader's entry, which is committed; None when it is not known."""
+        """Return the term of a committed index in the leader's log; None if unknown."""
         term = None if reign is None else reign.terms.get(index)
         if term is not None:
             return term
@@ -125,7 +125,7 @@ class SnapshotRules(Group):
         return None if committed is None else committed.term
 
     def _configuration(self, step: Step, reign: ShownReign | None) -> None:
-        """Compare the configuration of a snapshot with the changes that are known up to its end."""
+        """Compare a snapshot's configuration with the known membership changes up to its last index."""
         servers = step.message.configuration
         index, last = step.fields["conf_index"], step.fields["last_index"]
         if servers is None or index > last:

@@ -1,4 +1,4 @@
-"""SN: snapshots arrive, and are installed and answered while the cluster goes on."""
+"""SN rules on installation: snapshots arrive in full and are acknowledged, without disrupting the cluster."""
 
 from __future__ import annotations
 
@@ -75,7 +75,7 @@ INSTALLING = Rule(
 )
 _FEW_INTERVALS = 3
 _MAX_KNOWN = 256
-"""Pairs of servers of which it is remembered what waits for a result; the first are forgotten first."""
+"""Server pairs whose outstanding requests are tracked; the oldest are evicted first."""
 _ENDS = {"fin": "its connection was closed", "rst": "its connection was reset", "reused": "its connection was replaced"}
 
 
@@ -83,7 +83,7 @@ class SnapshotInstallingRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._waiting: dict[tuple[int, int], list[int]] = {}  # term, and AppendEntries without a result in it
+        self._waiting: dict[tuple[int, int], list[int]] = {}  # the term, and its number of unanswered AppendEntries
         self._cut: tuple[Coverage, Diagnostic] | None = None
 
     def patience_ns(self, step: Step) -> int | None:
@@ -143,7 +143,7 @@ class SnapshotInstallingRules(Group):
                 waiting[1] -= 1
 
     def _accepts(self, step: Step, pending: list[SentSnapshot], waiting: int) -> None:
-        """See whether a low result can only be about a snapshot."""
+        """Report an acknowledgement below the snapshot's last index, if it can belong to no other request."""
         index = step.fields["last_log_index"]
         if len(pending) != 1 or waiting or step.fields["rejected"] or not index:
             return
@@ -164,7 +164,7 @@ class SnapshotInstallingRules(Group):
         )
 
     def _over(self, transfer: SentSnapshot, leader: int, follower: int) -> None:
-        """A snapshot was answered some time ago."""
+        """Deferred checks of a snapshot that has its response."""
         if transfer.answered is None or transfer.answer_line is None:
             return
         if not transfer.whole:
@@ -175,7 +175,7 @@ class SnapshotInstallingRules(Group):
             self._campaign(transfer, transfer.answered, transfer.answer_line, leader, follower)
 
     def _silence(self, transfer: SentSnapshot, leader: int, follower: int, until: Place) -> None:
-        """See whether a leader sent nothing behind a snapshot, until it was answered or the leader was last heard."""
+        """Check for heartbeats between a snapshot and its response, or the leader's last message if that is earlier."""
         heartbeat = self.knowledge.timers.heartbeat_ns(leader)
         if heartbeat is None:
             self.judge.skip(HEARTBEATS, "unknown_timers")
@@ -233,7 +233,7 @@ class SnapshotInstallingRules(Group):
             )
 
     def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
-        """A message was cut off: the end of its connection is told next."""
+        """Remember an unfinished snapshot; `closed` is called for its connection next."""
         message = diagnostic.message
         if diagnostic.kind == "unfinished" and message is not None and message.type == table.INSTALL_SNAPSHOT:
             self._cut = line, diagnostic
@@ -262,7 +262,7 @@ class SnapshotInstallingRules(Group):
             )
 
     def end(self, facts: ClusterFacts) -> None:
-        """The capture is over: what was never answered is looked at as far as the leader was heard."""
+        """Check the heartbeats after snapshots that never got a response."""
         if facts.end is None:
             return
         for leader, follower, transfer in self.knowledge.snapshots.unanswered():

@@ -1,4 +1,4 @@
-"""SN: snapshots are not sent more often than they help."""
+"""SN rules on sending: leaders send no needless snapshots."""
 
 from __future__ import annotations
 
@@ -63,11 +63,11 @@ TRAILING = Rule(
 _TIMEOUT_NS = 30_000_000_000
 _SHORT_LOG = 128
 _MAX_KNOWN = 256
-"""Pairs of servers of which a refusal is remembered; the first are forgotten first."""
+"""Server pairs whose last rejection is retained; the oldest are evicted first."""
 
 
 class _Refusal(NamedTuple):
-    """The last AppendEntries that a follower refused."""
+    """A follower's last rejection of AppendEntries."""
 
     term: int
     last: int
@@ -130,7 +130,7 @@ class SnapshotSendingRules(Group):
             self.judge.hold(BLIND)
 
     def _repeated(self, step: Step, before: SentSnapshot, leader: int, follower: int, asked_for: bool) -> None:
-        """A snapshot was sent again; `asked_for` if the follower had refused what comes behind it, perhaps often."""
+        """Deferred check of a resent snapshot. `asked_for` means that the follower had rejected its last index."""
         if before.answered is not None and before.answered.time_ns <= step.message.first.time_ns:
             self.judge.hold(AGAIN)
             return
@@ -166,7 +166,7 @@ class SnapshotSendingRules(Group):
         )
 
     def _hidden(self, follower: int, leader: int, since_ns: int) -> Reason | None:
-        """Why a follower's answers since some time may not be in the capture; None if they are."""
+        """Return why the follower's responses after `since_ns` may be missing from the capture, or None."""
         if self.knowledge.lines.forgets(follower, leader, since_ns):
             return "forgotten"
         lines = [
@@ -181,7 +181,7 @@ class SnapshotSendingRules(Group):
         return None
 
     def _others_answer(self, leader: int, follower: int, step: Step, since_ns: int) -> bool:
-        """Whether an answer would be in the capture: those of others are, and what this one's TCP acknowledges."""
+        """Whether a response would have been captured: this follower's TCP ACKs and other followers' responses are."""
         reign = self.knowledge.reigns.of(leader, step.term or 0)
         acknowledges = step.line.stream.round_trips is not None
         return (

@@ -1,4 +1,4 @@
-"""LT: leadership transfers: TimeoutNow to one voter that has the whole log, and what follows from it."""
+"""LT rules on leadership transfers: TimeoutNow goes to one up-to-date voter, which starts an election."""
 
 from __future__ import annotations
 
@@ -85,11 +85,11 @@ ONE_TARGET = Rule(
     fault="Concurrent leadership transfers",
 )
 _MAX = 1024
-"""Transfers that are remembered."""
+"""Transfers retained."""
 _WAIT = 5
-"""Heartbeats behind TimeoutNow that must be in the capture: a target stands for election at once."""
+"""Heartbeat intervals after TimeoutNow that must be captured; a target campaigns immediately."""
 _PATIENCE = 30
-"""Heartbeats that a target has to stand for election."""
+"""Heartbeat intervals allowed for the target's vote request."""
 
 
 class Handover(NamedTuple):
@@ -102,11 +102,11 @@ class Handover(NamedTuple):
     """(term, index) of the leader's last entry."""
     place: Place
     since: int | None
-    """Nanoseconds since the message before it on its connection; None if it is the first."""
+    """Nanoseconds since the previous message on its connection; None if it is the first."""
     sure: bool
 
     def subject(self) -> Subject:
-        """The leader as whom a finding is about."""
+        """Return the subject of findings about this transfer."""
         return Subject(self.leader, self.target, self.term, None if self.last is None else self.last[1])
 
 
@@ -115,10 +115,10 @@ class TransferRules(Group):
 
     def begin(self) -> None:
         self._latest: dict[tuple[int, int], Handover] = {}  # by leader and term
-        self._on: dict[int, Handover] = {}  # by number of the stream
-        self._spoke: dict[Handover, tuple[Place, int]] = {}  # the first AppendEntries behind it with new entries
-        self._cut: dict[int, int] = {}  # by candidate: the term of the last request whose flags were not captured
-        self._stood: dict[int, dict[int, bool]] = {}  # by candidate: terms with disrupt_leader, and if for real
+        self._on: dict[int, Handover] = {}  # by stream number
+        self._spoke: dict[Handover, tuple[Place, int]] = {}  # the first later AppendEntries with new entries
+        self._cut: dict[int, int] = {}  # by candidate: the term of its last request with truncated flags
+        self._stood: dict[int, dict[int, bool]] = {}  # by candidate and term: whether disrupt_leader was in a real vote
 
     def request_vote(self, step: Step) -> None:
         if step.fields.get("disrupt_leader") or not step.whole:
@@ -167,7 +167,7 @@ class TransferRules(Group):
             self._sent_to(f"server {handover.target} {after}", ONE_TARGET, handover, other)
 
     def _sent_to(self, whom: str, rule: Rule, handover: Handover, other: Handover | None = None) -> None:
-        """Tell to whom a leader may not send TimeoutNow, perhaps because of another one."""
+        """Report a wrong transfer target; `other` is the conflicting transfer, if any."""
         text = f"Leader {handover.leader} sent TimeoutNow in term {handover.term} to {whom}."
         sure = handover.sure and (other is None or other.sure)
         evidence = () if other is None else (other.place,)
@@ -209,12 +209,12 @@ class TransferRules(Group):
             self.judge.hold(QUIET)
 
     def _matched(self, handover: Handover) -> int:
-        """Up to where the target has acknowledged the leader's log; -1 if it has not."""
+        """Return the highest index that the target acknowledged; -1 if none."""
         sent = self.knowledge.reigns.sent(handover.leader, handover.target, handover.term)
         return -1 if sent is None else sent.matched
 
     def _lacked(self, handover: Handover, index: int) -> bool:
-        """Whether the target has acknowledged less than an index after TimeoutNow, and not the index before."""
+        """Whether the target acknowledged a lower index after TimeoutNow, and had not acknowledged `index` before."""
         pair = self.knowledge.pairs.of(handover.leader, handover.target)
         until_ns = self.knowledge.order.latest_ns(handover.place, handover.leader, handover.target, 0)
         if pair is None or until_ns is None:

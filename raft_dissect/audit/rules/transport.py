@@ -1,4 +1,4 @@
-"""HS and TCP: how servers introduce themselves, who connects to whom and how often, and what the capture lacks."""
+"""HS and TCP rules: handshakes, connection patterns, and gaps in the capture."""
 
 from __future__ import annotations
 
@@ -143,10 +143,10 @@ COMPLETE = Rule(
 )
 _MAX_STORMS = 100
 _VERSIONED = ("RequestVote", "RequestVoteResult", "AppendEntriesResult")
-"""Messages that not every release can decode."""
+"""Message types that some releases cannot decode."""
 _SINGLE_NS = 1_000_000_000
 _BOTH = -1
-"""In place of the stream that carries Raft, where both do."""
+"""Replaces the stream number if both directions of a connection carry Raft."""
 
 
 class TransportRules(Group):
@@ -155,15 +155,15 @@ class TransportRules(Group):
     def begin(self) -> None:
         self._advertised: dict[int, tuple[str, Place]] = {}
         self._owners: dict[str, tuple[int, Place]] = {}
-        self._speaking: dict[int, int] = {}  # of each connection, the stream that carries Raft
+        self._speaking: dict[int, int] = {}  # by connection: the stream that carries Raft
         self._incomplete: set[int] = set()  # streams
         self._reconnects = Reconnects()
         self._open: dict[int, Attempt] = {}  # by stream
-        self._storms: list[tuple[Storm, int | None, Endpoint]] = []  # whose cause only the end can tell
-        self._listeners: dict[Endpoint, Coverage] = {}  # the latest connection to it
+        self._storms: list[tuple[Storm, int | None, Endpoint]] = []  # their cause is known only at the end
+        self._listeners: dict[Endpoint, Coverage] = {}  # the latest connection to each endpoint
         self._tenants: dict[str, set[int]] = {}
 
-    # What is told
+    # Hooks
 
     def opened(self, line: Coverage, place: Place) -> None:
         handshake = line.stream.handshake
@@ -215,7 +215,7 @@ class TransportRules(Group):
         if attempt is not None:
             attempt.messages += times
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # what every group is told
+    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
         stream = line.stream
         if self._speaking.pop(stream.number // 2, _BOTH) != _BOTH:
             if stream.round_trips is None:
@@ -273,7 +273,7 @@ class TransportRules(Group):
         before: tuple[str, Place] | None,
         owner: tuple[int, Place] | None,
     ) -> None:
-        """Judge what a server calls itself, once a configuration had its time to be seen."""
+        """Deferred check of an advertised address, which leaves time for a new configuration to appear."""
         known = self.knowledge.configurations
         if any(one.id == server and one.address == address for seen in known for one in seen.servers):
             self.judge.hold(ADDRESS)
@@ -298,7 +298,7 @@ class TransportRules(Group):
         self.judge.find(ADDRESS, place, text, Subject(server, line.receiver), evidence=evidence, about=address)
 
     def _member(self, line: Coverage, place: Place, before: Configured | None) -> None:
-        """Judge who connected; `before` was the latest configuration then."""
+        """Deferred check that the connecting server is a member; `before` is the configuration when it connected."""
         latest = self.knowledge.configurations.latest
         known = before or latest
         if latest is None or known is None:
@@ -336,7 +336,7 @@ class TransportRules(Group):
             self.judge.hold(SINGLE)
 
     def _goes_on(self, line: Coverage, place: Place, older: list[Coverage]) -> None:
-        """See whether older connections are still in use, although there is a newer one."""
+        """Check whether older connections are still in use after a newer one was opened."""
         used = [one for one in older if one.messages and one.last.time_ns > place.time_ns + _SINGLE_NS]
         if self.judge.holds(SINGLE, not used):
             return
@@ -358,7 +358,7 @@ class TransportRules(Group):
         self._attempted((line.sender, stream.destination), attempt, line.sender, stream)
 
     def _listener(self, destination: Endpoint) -> int | None:
-        """The server that listens somewhere, as far as it is known by now."""
+        """Return the id of the server that listens on an endpoint, if known."""
         line = self._listeners.get(destination)
         return None if line is None else line.receiver
 
@@ -381,7 +381,7 @@ class TransportRules(Group):
             self.judge.hold(RECONNECTS)
 
     def _watch(self, key: Hashable, storm: Storm, sender: int | None, destination: Endpoint) -> None:
-        """Come back until the storm is over, or the capture."""
+        """Reschedule a check until the storm or the capture ends, then report the storm."""
         due_ns = storm.last.time_ns + WITHIN_NS
 
         def look() -> None:
@@ -397,7 +397,7 @@ class TransportRules(Group):
         self.judge.later(look, storm.last, WITHIN_NS)
 
     def _tell(self, storm: Storm, sender: int | None, destination: Endpoint, unreadable: Collection[str] = ()) -> None:
-        """`unreadable` are the messages that the receiver's release cannot decode."""
+        """Report a storm. `unreadable` lists the message types that the receiver's release cannot decode."""
         cause = storm.cause
         refused = cause.outcome == "refused"
         receiver = self._listener(destination)
@@ -416,7 +416,7 @@ class TransportRules(Group):
             cause=NO_DEFECT if refused else "",
         )
 
-    # What the capture lacks
+    # Gaps in the capture
 
     def _missing(self, line: Coverage, diagnostic: Diagnostic) -> None:
         self._incomplete.add(line.number)

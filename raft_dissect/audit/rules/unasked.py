@@ -1,4 +1,4 @@
-"""EL, REPL: no server answers what it was not asked, nor twice."""
+"""EL-14 and REPL-11: servers send no more responses than they receive requests."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ RESULTS = Rule(
 )
 _MOST_KEPT = 1024
 _AT_ONCE = 64
-"""Requests that are forgotten together: each time all others are moved."""
+"""Requests evicted together, because each eviction shifts the whole list."""
 _REQUESTS = {
     table.APPEND_ENTRIES_RESULT: (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT),
     table.REQUEST_VOTE_RESULT: (table.REQUEST_VOTE,),
@@ -59,7 +59,7 @@ _TYPES = {*_REQUESTS, *(asked for types in _REQUESTS.values() for asked in types
 
 
 class _Said:
-    """How many requests or answers of one kind came on a connection so far."""
+    """The number of messages of one type on one connection."""
 
     __slots__ = ("count", "latest", "line")
 
@@ -67,23 +67,23 @@ class _Said:
         self.line = line
         self.count = 0
         self.latest: list[tuple[int, int]] | None = []
-        """When the last requests came, each with the number of those before it; None once the connection is over."""
+        """The time and ordinal of recent requests; None once the connection has closed."""
 
     def until(self, time_ns: int) -> int:
-        """How many came up to a time, or a few more."""
+        """Return an upper bound for the number of messages up to `time_ns`."""
         return next((before for when_ns, before in self.latest or () if when_ns > time_ns), self.count)
 
 
 class _Sent:
-    """How many messages of each type one server has sent another."""
+    """The number of messages of each type from one server to another."""
 
     __slots__ = ("changes", "counts", "lines")
 
     def __init__(self) -> None:
         self.lines: list[Coverage] = []
-        """The connections that they came on."""
+        """The connections included in `counts`."""
         self.changes = -1
-        """`ClusterCoverage.changes` when `lines` was last brought up to date."""
+        """`ClusterCoverage.changes` when `connections` was last updated."""
         self.counts = dict.fromkeys(_TYPES, 0)
 
 
@@ -93,10 +93,10 @@ class UnaskedRules(Group):
     def begin(self) -> None:
         self._said: dict[tuple[int, int], _Said] = {}  # by stream and message type
         self._sent: dict[tuple[int | None, int | None], _Sent] = {}  # by sender and receiver
-        self._allowed: dict[tuple[int, int, int], int] = {}  # by who answers whom, and type: known surplus
+        self._allowed: dict[tuple[int, int, int], int] = {}  # known surplus, by sender, receiver and type
 
     def append_entries(self, step: Step) -> None:
-        """It asks for an answer, as other requests do."""
+        """Count a request. Also handles InstallSnapshot and RequestVote."""
         said = self._says(step)
         if said.latest is not None:
             said.latest.append((step.place.time_ns, said.count - 1))
@@ -113,7 +113,7 @@ class UnaskedRules(Group):
         self._answers(step, VOTES)
 
     def _says(self, step: Step, times: int = 1) -> _Said:
-        """Count a message, or so many like it."""
+        """Count `times` messages like `step`."""
         key = step.line.number, step.type
         said = self._said.get(key)
         if said is None:
@@ -135,15 +135,15 @@ class UnaskedRules(Group):
     def passed(self, step: Step, times: int) -> None:
         self._says(step, times)
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # what every group is told
-        """Of what is over only the counts matter."""
+    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
+        """Drop the request times of a closed connection, and keep only its counts."""
         for type_ in _TYPES:
             said = self._said.get((line.number, type_))
             if said is not None:
                 said.latest = None
 
     def _count(self, lines: list[Coverage], types: tuple[int, ...], until_ns: int) -> int:
-        """How many messages of these types came on connections up to a time."""
+        """Count the messages of these types on these connections up to `until_ns`."""
         count = 0
         for line in lines:
             for type_ in types:
@@ -153,7 +153,7 @@ class UnaskedRules(Group):
         return count
 
     def _counts(self, sender: int, receiver: int) -> dict[int, int]:
-        """How many messages of each type one server has sent another by now."""
+        """Return the number of messages so far from `sender` to `receiver`, by type."""
         known, pair = self.knowledge.lines, (sender, receiver)
         sent = self._sent.get(pair) or kept(self._sent, pair, _Sent)
         if sent.changes != known.changes:

@@ -1,4 +1,4 @@
-"""EL: who gets votes: one candidate in each term, whose log has all that is committed."""
+"""EL rules on votes: one per term, and only for a candidate with all committed entries."""
 
 from __future__ import annotations
 
@@ -92,21 +92,21 @@ LOYAL = Rule(
     fault="Vote granted despite an active leader",
 )
 _MIRRORING = layouts_of(Versions(CANONICAL, "v0.14.0"), Versions(DQLITE), Versions(COWSQL))
-"""Layouts of releases that answer a pre-vote in the term that it asks for."""
+"""Layouts of the releases that respond to a pre-vote with the request's term."""
 _MAX_REPLIES = 64
-"""The latest results of one server that are remembered."""
+"""Recent responses retained per server."""
 Reply = tuple[int, int, int, "Place", "Coverage"]
-"""When a server answered a leader, whom, in which term, and on which connection."""
+"""One response to a leader: time in nanoseconds, leader, term, place and connection."""
 
 
 class VoteRules(Group):
     going_on = GOING_ON
 
     def begin(self) -> None:
-        self._replies: dict[int, list[Reply]] = {}  # these lists only grow, so that their length tells what was known
+        self._replies: dict[int, list[Reply]] = {}  # append-only, so a saved length identifies an earlier state
 
     def request_vote(self, step: Step) -> None:
-        """A candidate asks for real votes: all that belongs to it is known some time later."""
+        """Schedule the EL-03 check for the first real vote request of a round."""
         asked = step.asked
         if asked is None or not step.real:
             return
@@ -140,7 +140,7 @@ class VoteRules(Group):
             self.judge.later(partial(self._answered, answer, replies, len(replies)), answer.place)
 
     def _answered(self, answer: VoteAnswer, replies: list[Reply], before: int) -> None:
-        """Judge an answer; its voter had sent so many of these results before it."""
+        """Deferred check of a vote response. The first `before` items of `replies` precede it."""
         votes = self.knowledge.votes
         pre_vote = votes.is_pre_vote(answer) if answer.pre_vote is None else answer.pre_vote
         if pre_vote is None:
@@ -193,7 +193,7 @@ class VoteRules(Group):
             return
         other = others[0]
         if other.place > answer.place or (other.place == answer.place and other.candidate > candidate):
-            return  # the later one is judged
+            return  # reported at the later vote
         self.judge.find(
             ONE_VOTE,
             answer.place,
@@ -206,7 +206,7 @@ class VoteRules(Group):
         )
 
     def _up_to_date(self, answer: VoteAnswer, asked: Asked, known: tuple[Committed, Acknowledged] | None) -> None:
-        """Judge a vote by what its voter is known to have, and where it has acknowledged that."""
+        """Check the candidate's log against `known`, the last committed entry that the voter acknowledged."""
         if known is None:
             self.judge.skip(UP_TO_DATE, "begun_midway")
             return
@@ -253,7 +253,7 @@ class VoteRules(Group):
         self._may_not_grant(VOTERS, answer, why, known[1].place, sure=known[1].sure)
 
     def _mirrors(self, answer: VoteAnswer, pre_vote: bool) -> None:
-        """Judge an answer in a term in which its candidate is not known to have asked for it."""
+        """Check a response in a term for which no request from the candidate is known."""
         if self.knowledge.votes.forgotten(answer.term):
             self.judge.skip(ANSWERS, "forgotten")
         elif pre_vote:
@@ -264,7 +264,7 @@ class VoteRules(Group):
             self._may_not_grant(ANSWERS, answer, "which requested no vote in that term")
 
     def _may_have_asked(self, answer: VoteAnswer) -> Reason | None:
-        """Why a candidate may have asked for a vote in a term, though no such request is known."""
+        """Return why a vote request in this term may be missing from the capture, or None."""
         knowledge = self.knowledge
         if knowledge.terms.stood(answer.candidate, answer.term):
             return "gap"
@@ -283,11 +283,11 @@ class VoteRules(Group):
         if any(line.lost is not None for line in lines):
             return "gap"
         if not any(line.last > answer.place for line in lines):
-            return "capture_end"  # what is missing at the end of a connection does not show
+            return "capture_end"  # packets lost at the end of a connection leave no gap
         return None if all(line.from_start for line in lines) else "begun_midway"
 
     def _own_term(self, answer: VoteAnswer) -> None:
-        """A pre-vote is answered in a term in which it was not asked for."""
+        """Check a pre-vote response whose term matches no request."""
         votes = self.knowledge.votes
         asked = votes.request(answer) or votes.pre_asked(answer.candidate, answer.voter)
         elsewhere = votes.round(answer.candidate, answer.term, pre_vote=True) is not None
@@ -351,7 +351,7 @@ class VoteRules(Group):
         )
 
     def _stood(self, answer: VoteAnswer, since: int) -> bool:
-        """Whether a voter asked for votes itself since some term, and so forgot its leader."""
+        """Whether the voter campaigned after term `since`, which clears its current leader."""
         votes, voter = self.knowledge.votes, answer.voter
         terms = {since + 1, answer.term, answer.term - 1}
         return any(votes.round(voter, term, pre_vote=pre) is not None for term in terms for pre in (False, True))

@@ -1,4 +1,4 @@
-"""The rules as text: all of them in a list, or one with everything that is known of it."""
+"""The text of `audit --rules` and `audit --explain`."""
 
 from __future__ import annotations
 

@@ -1,4 +1,4 @@
-"""Puts findings in the order in which they matter: what went wrong first, with what only followed from it."""
+"""Groups findings under their root causes, most severe first."""
 
 from __future__ import annotations
 
@@ -14,17 +14,17 @@ if TYPE_CHECKING:
 
 
 class Chain(NamedTuple):
-    """Findings of one rule and level that nothing else explains, and those that they explain."""
+    """The root-cause findings of one rule and level, and their consequences."""
 
     rule: Rule
     level: Level
     findings: list[AuditFinding]
     consequences: list[AuditFinding]
-    """In the order of time."""
+    """In time order."""
 
 
 def chains(findings: Sequence[AuditFinding]) -> list[Chain]:
-    """The most severe first, and among them the earliest; consequences count with what explains them."""
+    """Return the chains by severity, then by time. A chain is as severe as its worst consequence."""
     first: dict[tuple[int, str], AuditFinding] = {}  # by cluster and rule
     for finding in sorted(findings, key=lambda finding: finding.place):
         first.setdefault((finding.cluster, finding.rule.id), finding)
@@ -43,7 +43,7 @@ def chains(findings: Sequence[AuditFinding]) -> list[Chain]:
 
 
 def _root(finding: AuditFinding, first: Mapping[tuple[int, str], AuditFinding]) -> AuditFinding:
-    """The first finding that explains another one, or that one itself."""
+    """Return the root cause of a finding, which may be the finding itself."""
     causes = (first.get((finding.cluster, id_)) for id_ in finding.rule.follows)
     earlier = [cause for cause in causes if cause is not None and cause.place <= finding.place]
     return _root(min(earlier, key=lambda cause: cause.place), first) if earlier else finding

@@ -1,6 +1,6 @@
-"""The audit as JUnit XML, which CI servers show: a test case for each rule, a test suite for each group of rules.
+"""The audit as JUnit XML for CI servers: one test case per rule, and one test suite per rule group.
 
-Source: the XML Schema that Jenkins' xunit plugin has for it, junit-10.xsd.
+Source: junit-10.xsd, the schema of Jenkins' xunit plugin.
 """
 
 from __future__ import annotations
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 
 def audit_junit(audited: Audited, clock: Clock, fail_on: FailOn) -> str:
-    """The whole audit as one XML document; a test case fails where `fail_on` lets the run fail."""
+    """Return the audit as an XML document. A test case fails if it has a finding at or above `fail_on`."""
     writer = _JUnitWriter(audited, clock, fail_on)
     root = Element("testsuites", name="raft-dissect audit")
     for name, tallies in groupby(audited.verdicts.tallies, key=lambda tally: group(tally.rule.id)):

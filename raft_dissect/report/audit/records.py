@@ -22,7 +22,7 @@ Record = dict[str, Any]
 
 
 class AuditRecords:
-    """Makes the records of `audit --json`; `files` are named in them when there are several."""
+    """Builds the records of `audit --json`. Records name their file only if there are several `files`."""
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
         self._files = files if len(files) > 1 else ()
@@ -74,7 +74,7 @@ class AuditRecords:
 
 
 def rule_record(rule: Rule, defects: Sequence[Defect]) -> Record:
-    """The record of a rule; `defects` are those that can explain its findings."""
+    """Return the record of a rule; `defects` are those that can explain its findings."""
     return {
         "rule": rule.id,
         "title": rule.title,

@@ -1,4 +1,4 @@
-"""The audit as a SARIF log, which code hosts and editors show.
+"""The audit as a SARIF log, for code hosts and editors.
 
 Source: Static Analysis Results Interchange Format (SARIF) Version 2.1.0 with Errata 01, an OASIS Standard.
 """
@@ -117,9 +117,9 @@ def _evaluations(tally: Tally) -> Record:
 
 
 class _Locator:
-    """Says where packets are: a frame of a file is a logical location, since lines mean nothing there.
+    """Builds the SARIF location of a packet. A frame is a logical location, since captures have no lines.
 
-    GitHub shows no result without a line, so its number stands there as well.
+    GitHub hides results without a line, so the frame number is also given as the line number.
     """
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
@@ -143,7 +143,7 @@ class _Locator:
 
 
 def _uri(file: str) -> str:
-    """A file name as a URI reference (RFC 3986); a colon in it would make what stands before it a scheme.
+    """Return a file name as a URI reference (RFC 3986), escaping colons so that they do not start a scheme.
 
     SARIF forbids `..` segments (section 3.10.2), so such a path becomes absolute. Symbolic links are resolved then,
     because `link/..` is the parent of the link's target.
@@ -154,5 +154,5 @@ def _uri(file: str) -> str:
 
 
 def _plain(text: str) -> str:
-    """A text in which nothing is a placeholder or a link (sections 3.11.5 and 3.11.6)."""
+    """Escape SARIF placeholders and links (sections 3.11.5 and 3.11.6)."""
     return text.replace("{", "{{").replace("}", "}}").replace("](", "\\](")

@@ -1,4 +1,4 @@
-"""The audit as text for a terminal, at its best from 80 columns on."""
+"""The audit as terminal text, laid out for 80 columns or more."""
 
 from __future__ import annotations
 
@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_FINDINGS = 5
-"""Findings of one rule and level that are shown one by one; the JSON output has all."""
+"""Findings shown per rule and level; the JSON output has all of them."""
 _MAX_EVIDENCE = 6
-"""Frames of one finding."""
+"""Evidence frames shown per finding."""
 _COLOURS: dict[Level, str] = {
     "violation": "red",
     "suspect": "yellow",
@@ -37,7 +37,7 @@ _COLOURS: dict[Level, str] = {
 }
 _LABEL = max(map(len, LEVELS)) + 4
 _NO_BREAK = "_"
-"""Stands for a blank at which no line ends; neither rules nor reasons have it."""
+"""A placeholder for a non-breaking space. It occurs in no rule id or reason."""
 _NEVER = "no applicable messages in the capture"
 
 
@@ -79,20 +79,20 @@ class FindingText:
     def __init__(
         self, clock: Clock, style: Style, width: int | None, several: bool, names: ServerNames | None = None
     ) -> None:
-        """With `several` files the number of a frame has that of its file before it."""
+        """With `several` files, each frame number is prefixed with its file number."""
         self._names = names or ServerNames()
         self._page = Page(clock, style, self._names, width, several)
         self._clusters = 1
 
     def findings(self, title: str, findings: Sequence[AuditFinding], clusters: int) -> Iterator[str]:
-        """Findings under a title, most severe first, those of one rule together, and what followed under them."""
+        """Yield a titled section: most severe first, grouped by rule, with consequences under their cause."""
         yield self._page.style.paint(title, "bold")
         for chain in chains(findings):
             yield from self._same(chain.rule, chain.level, chain.findings, clusters)
             yield from self._consequences(chain.consequences, clusters)
 
     def _consequences(self, findings: Sequence[AuditFinding], clusters: int) -> Iterator[str]:
-        """The first one of each rule."""
+        """Yield the first consequence of each rule."""
         by_rule: dict[Rule, list[AuditFinding]] = {}
         for finding in findings:
             by_rule.setdefault(finding.rule, []).append(finding)
@@ -117,7 +117,7 @@ class FindingText:
             yield from self._indented(text)
 
     def one(self, finding: AuditFinding) -> Iterator[str]:
-        """A finding by itself, as it is made; with its cluster as soon as there was one of another cluster."""
+        """Yield a single finding for streaming output. Its cluster is shown once there is more than one."""
         self.clusters(finding.cluster + 1)
         yield from self._head(finding.rule, level(finding))
         yield from self._finding(finding, self._clusters)
@@ -125,7 +125,7 @@ class FindingText:
             yield from self._indented(text)
 
     def clusters(self, number: int) -> None:
-        """There are so many clusters at least."""
+        """Note that there are at least `number` clusters."""
         self._clusters = max(self._clusters, number)
 
     def _head(self, rule: Rule, level_: Level) -> Iterator[str]:
@@ -150,7 +150,7 @@ class FindingText:
         return text
 
     def again(self, findings: Iterable[AuditFinding]) -> Iterator[str]:
-        """Which of the findings that were told already came again."""
+        """Yield the repeat count of each finding that recurred after it was printed."""
         for finding in findings:
             if finding.last is not None:
                 first = self._moment(finding.place)
@@ -196,7 +196,7 @@ def _failed(tally: Tally) -> str:
 
 
 def _unevaluated(title: str, tallies: Sequence[Tally], width: int | None) -> Iterator[str]:
-    """Rules by the reason that kept them most often from being evaluated."""
+    """Yield the rules grouped by their most frequent reason for being skipped."""
     if not tallies:
         return
     yield f"  {title}:"
@@ -210,7 +210,7 @@ def _unevaluated(title: str, tallies: Sequence[Tally], width: int | None) -> Ite
 
 
 def _items(before: str, between: str, items: Iterable[tuple[str, int]], width: int | None) -> Iterator[str]:
-    """Rules with how often; no line ends between the two."""
+    """Yield rule ids with their counts, never breaking a line between an id and its count."""
     told = between.join(f"{id_}{_NO_BREAK}{count:,}" if count else id_ for id_, count in items)
     for line in wrapped(before + told, width, "    ", "      "):
         yield line.replace(_NO_BREAK, " ")

@@ -30,25 +30,25 @@ Record = dict[str, Any]
 
 FOLLOWER, CANDIDATE, LEADER = "StateFollower", "StateCandidate", "StateLeader"
 _YOUNG = 4096
-"""Events of a cluster whose lines are kept: as long as `Clusters` may find that it is part of another one."""
+"""Events buffered per cluster, for as long as `Clusters` can still merge it into another one."""
 _AHEAD = 1000
-"""Events that are looked ahead, to know who is who: a receiver may speak later."""
+"""Messages of lookahead for identifying servers, since a receiver may only send later."""
 _MAX_SERVERS = 1024
-"""Servers of one cluster that are followed, and as many pairs; those that came first are forgotten first."""
+"""Servers, and pairs of servers, tracked per cluster; the oldest are evicted first."""
 _MAX_WAITING = 256
-"""Messages to one server that wait for a sign that it has them; when there are more, it is taken to have the oldest."""
+"""Messages per server that await evidence of receipt. Beyond this, the oldest is assumed received."""
 _MAX_CHANGES = 64
-"""Configurations that one server may have been sent and not acknowledged yet."""
+"""Unacknowledged configurations retained per server."""
 
 
 class StateTrace:
-    """Writes a line of JSON for each event of each server, while the capture is read."""
+    """Writes one JSON line per server event while the capture is read."""
 
     def __init__(self, file: TextIO, clock: Clock, files: Sequence[str]) -> None:
-        """`files` are named in the lines when there are several."""
+        """Records name their file only if there are several `files`."""
         self._file = file
         self.where = FactRecords(files, clock).place
-        """Gives the keys that say which packet a line is about."""
+        """Returns the keys that identify a record's packet."""
         self._numbered = 0
         self._clusters = Clusters(lambda: _Tracer(self))
 
@@ -60,7 +60,7 @@ class StateTrace:
             tracer.finish()
 
     def number(self) -> int:
-        """A number for the next cluster whose lines are written."""
+        """Return the number of the next cluster to be written."""
         self._numbered += 1
         return self._numbered - 1
 
@@ -70,16 +70,16 @@ class StateTrace:
 
 
 class _Sent(NamedTuple):
-    """A message that its receiver may not have taken yet."""
+    """A message that may not have been received yet."""
 
     name: str
     message: Record
     term: int
     sender: int
     commit: int
-    """Of AppendEntries."""
+    """The leader's commit index, for AppendEntries and snapshots."""
     changes: tuple[tuple[int, tuple[str, ...]], ...]
-    """The configurations in it: index, and ids of the voters."""
+    """Its configuration entries: the index and the voters' ids of each."""
 
 
 class _Replica:
@@ -96,21 +96,21 @@ class _Replica:
         self.role = FOLLOWER
         self.conf: tuple[str, ...] = ()
         self.known: set[str] = set()
-        """Which of the above are known; the others are 0 or empty."""
+        """The names of the known fields above; the others are 0 or empty."""
         self.waiting: deque[_Sent] = deque()
         self.commit_sent = 0
         """The highest commit index that it was sent."""
         self.changes: dict[int, tuple[str, ...]] = {}
-        """Configurations that it was sent and has not acknowledged, by index."""
+        """Its unacknowledged configurations, by index."""
 
     def knows(self, **values: Any) -> None:
-        """Something of its state is known from now on."""
+        """Set fields of the state, and mark them as known."""
         for name, value in values.items():
             setattr(self, name, value)
         self.known.update(values)
 
     def reaches(self, term: int) -> bool:
-        """Let it be in a term; whether it was not."""
+        """Advance to `term`, and return whether that is a new term."""
         if term <= self.term and "term" in self.known:
             return False
         new = self.term < term
@@ -134,7 +134,7 @@ class _Replica:
 
 
 class _Tracer:
-    """Follows the servers of one cluster."""
+    """Tracks the state of one cluster's servers."""
 
     def __init__(self, trace: StateTrace) -> None:
         self._trace = trace
@@ -218,7 +218,7 @@ class _Tracer:
         take(self, message, self._replica(sender), self._replica(receiver))
 
     def _is_pre_vote(self, message: Message, sender: int, receiver: int) -> bool:
-        """Whether it belongs to a pre-vote; results of old releases do not say so, but their request does."""
+        """Whether a message is part of a pre-vote. Old releases' responses have no flag, so their request is used."""
         if message.type == table.REQUEST_VOTE:
             pre_vote = bool(message.fields.get("pre_vote"))
             self._asked[sender, receiver] = pre_vote
@@ -275,7 +275,7 @@ class _Tracer:
         self._send("AppendEntriesRequest", "MsgApp", leader, follower, term, content, commit, changes)
 
     def _grows(self, leader: _Replica, message: Message) -> None:
-        """Let the leader's log have the entries that it sends."""
+        """Extend the leader's log with the entries that it sends."""
         previous = message.fields["prev_log_index"]
         if "log" not in leader.known or previous > leader.log:
             leader.knows(log=previous)
@@ -336,7 +336,7 @@ class _Tracer:
             self._applies(follower, follower.changes.pop(index))
 
     def _leads(self, leader: _Replica, term: int) -> None:
-        """A server sends what only the leader of a term does."""
+        """Record that a server sent a leader message in `term`."""
         leads = leader.term == term and leader.role == LEADER
         begins = not leads and term >= leader.term
         self._takes(leader, term - 1 if begins and leader.role != CANDIDATE else term)
@@ -375,10 +375,10 @@ class _Tracer:
         if len(receiver.waiting) > _MAX_WAITING:
             self._take(receiver, receiver.waiting.popleft(), None)
 
-    # What a server has received
+    # Inferred receipt of messages
 
     def _takes(self, replica: _Replica, term: int, answers: int | None = None) -> None:
-        """Before a server speaks: it has all messages to it up to a term, and the vote request that it answers."""
+        """Before a server sends, deliver its queued messages up to `term`, and any vote request from `answers`."""
         waiting, replica.waiting = replica.waiting, deque()
         for sent in waiting:
             answered = answers == sent.sender and sent.message["type"] == "MsgVote"
@@ -388,7 +388,7 @@ class _Tracer:
                 replica.waiting.append(sent)
 
     def _take(self, replica: _Replica, sent: _Sent, term: int | None) -> None:
-        """A server receives a message; it shows no higher term than `term` behind it."""
+        """Deliver one message, without raising the receiver's term above `term`."""
         self._emit(sent.name, replica, "inferred", sent.message)
         if (term is None or sent.term <= term) and replica.reaches(sent.term):
             self._emit("BecomeFollower", replica, "inferred")
@@ -413,7 +413,7 @@ _TAKES: dict[int, tuple[_Take, frozenset[str]]] = {
     table.APPEND_ENTRIES_RESULT: (_Tracer._result, frozenset(("term", "rejected", "last_log_index"))),
     table.INSTALL_SNAPSHOT: (_Tracer._snapshot, frozenset(("term", "last_index"))),
 }
-"""What takes a message, and the fields without which it tells too little; TimeoutNow has no event, as in etcd."""
+"""The handler and required fields of each message type. TimeoutNow has no event, as in etcd."""
 
 
 def _voters(servers: Sequence[wire.ConfigurationServer]) -> tuple[str, ...]:

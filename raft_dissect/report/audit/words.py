@@ -1,4 +1,4 @@
-"""What all formats of the audit have in common: the levels of findings, when a run fails, the names of the groups."""
+"""Definitions shared by all audit formats: finding levels, failure thresholds and group names."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit import AuditFinding, Rule, Tally, Verdicts
 
 Level = Literal["violation", "suspect", "warning", "note", "chat"]
-"""What a finding is: the verdict of a rule of level error, or else the finding's own severity."""
+"""A finding's verdict if its severity is `error`, and otherwise its severity."""
 LEVELS: tuple[Level, ...] = ("violation", "suspect", "warning", "note", "chat")
 """Most severe first."""
 
@@ -24,7 +24,7 @@ FAIL_ON: dict[FailOn, tuple[Level, ...]] = {
     "note": ("violation", "suspect", "warning", "note"),
     "never": (),
 }
-"""The levels of findings at which a run fails."""
+"""The finding levels that fail a run, for each value of `--fail-on`."""
 
 GROUPS: dict[str, str] = {
     "ENC": "Encoding",
@@ -40,11 +40,11 @@ GROUPS: dict[str, str] = {
     "LT": "Leadership transfer",
     "LIVE": "Timing and liveness",
 }
-"""What the letters before the number of a rule stand for."""
+"""The name of each rule group, by id prefix."""
 
 
 class Audited(NamedTuple):
-    """The result of an audit, with what was audited."""
+    """The result of an audit, with a summary of its input."""
 
     verdicts: Verdicts
     files: tuple[str, ...]
@@ -58,7 +58,7 @@ class Audited(NamedTuple):
 def level(finding: AuditFinding) -> Level:
     if finding.verdict != "observation":
         return finding.verdict
-    # A rule of level error may find something that is below it.
+    # A rule of severity error can also make observations.
     return finding.severity if finding.severity != "error" else "warning"
 
 
@@ -67,12 +67,12 @@ def fails(findings: Sequence[AuditFinding], fail_on: FailOn) -> bool:
 
 
 def group(rule_id: str) -> str:
-    """The letters of a rule's group."""
+    """Return the group prefix of a rule id."""
     return rule_id.partition("-")[0]
 
 
 def sentence(finding: AuditFinding, clusters: int = 1) -> str:
-    """What was found, in one line that is safe to show; where there are several clusters, with the cluster."""
+    """Return a finding's message, escaped for display, and prefixed with its cluster if there are several."""
     before = f"Cluster {finding.cluster + 1}: " if clusters > 1 else ""
     return visible(before + finding.message)
 
@@ -106,8 +106,8 @@ def evaluations(tally: Tally) -> int:
 
 
 def fingerprint(finding: AuditFinding) -> str:
-    """The same for the same finding in another run or another capture: neither frames nor times are in it."""
-    from hashlib import sha256  # here because it takes a while to import, and only some formats have it
+    """Return a hash that identifies a finding across runs and captures. It excludes frames and times."""
+    from hashlib import sha256  # slow to import, and only some formats need it
 
     what = (finding.rule.id, level(finding), finding.server, finding.peer, finding.term, finding.log_index)
     return sha256(repr(what).encode()).hexdigest()[:32]
