@@ -224,7 +224,9 @@ class _Page:
             element(
                 "p", element("span", finding.severity, class_="severity"), before + named(finding.text, finding.servers)
             ),
-            element("p", named(finding.advice, finding.servers), class_="advice") if finding.advice else None,
+            element("p", *_with_code(named(finding.advice, finding.servers)), class_="advice")
+            if finding.advice
+            else None,
             *(
                 element("p", f"Related: {named(effect.text, effect.servers)}", class_="advice")
                 for effect in finding.effects
@@ -289,13 +291,18 @@ class _Page:
         yield table(("item", "#count"), numbers, "Capture statistics")
 
 
+def _with_code(text: str) -> Iterator[Element | str]:
+    """Split a text at backticks, and make `code` elements of the commands between them."""
+    return (element("code", part) if number % 2 else part for number, part in enumerate(text.split("`")))
+
+
 def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     terms = [change.new for change in facts.term_changes]
     votes = sum(not election.pre_vote for election in facts.elections)
     return [
         _tile(len(facts.servers), "server"),
         (f"{min(terms)} to {max(terms)}" if terms and min(terms) < max(terms) else str(*terms[:1]) or NOTHING, "terms"),
-        _tile(len(facts.leaders), "leader term"),
+        _tile(len(facts.leaders), "leadership period"),
         _leaderless_tile(facts),
         _tile(votes, "election", f", and {counted(len(facts.elections) - votes, 'pre-vote')}"),
         _tile(len(facts.rejections), "rejection"),
@@ -307,7 +314,7 @@ def _decoded_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
 def _estimated_tiles(facts: ClusterFacts) -> list[tuple[str, str]]:
     return [
         _tile(len(facts.servers), "server", " seen"),
-        _tile(len(facts.leaders), "leader term", " (estimated)"),
+        _tile(len(facts.leaders), "leadership period", " (estimated)"),
         *([_leaderless_tile(facts)] if facts.leaderless else []),
         _tile(len({absence.server for absence in facts.absences}), "server", " with outages"),
         _tile(len(facts.link_faults), "link fault"),
