@@ -1,4 +1,4 @@
-"""The command line as a user meets it: exit codes, one clear line for what is wrong, and never a traceback."""
+"""The command line: exit codes, one-line errors, and no tracebacks."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ NOISE = "noise-canon-0.18.1.pcap"
 PNG = bytes.fromhex("89504e470d0a1a0a0000000d49484452")
 
 
-# What cannot be read
+# Unreadable input
 
 
 UNREADABLE: dict[str, tuple[bytes | None, str]] = {
@@ -53,7 +53,7 @@ UNREADABLE: dict[str, tuple[bytes | None, str]] = {
 
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("kind", UNREADABLE)
-def test_file_that_is_no_capture_is_named_with_the_reason(command: str, kind: str, tmp_path: Path) -> None:
+def test_a_file_that_is_not_a_capture_is_rejected_with_the_reason(command: str, kind: str, tmp_path: Path) -> None:
     content, word = UNREADABLE[kind]
     file = tmp_path / "file.pcap"
     if content is not None:
@@ -65,7 +65,7 @@ def test_file_that_is_no_capture_is_named_with_the_reason(command: str, kind: st
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_folder_is_no_capture(command: str, tmp_path: Path) -> None:
+def test_a_folder_is_rejected(command: str, tmp_path: Path) -> None:
     done = run(command, str(tmp_path))
     assert (done.code, done.out) == (3, "")
     assert "directory" in one_line(done.err)
@@ -81,7 +81,7 @@ def test_one_bad_file_of_several_is_named(command: str, tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_cut_capture_gives_what_is_there_and_says_what_is_wrong(command: str, tmp_path: Path) -> None:
+def test_a_truncated_capture_gives_partial_results_and_an_error(command: str, tmp_path: Path) -> None:
     file = tmp_path / "cut.pcap"
     file.write_bytes((PCAPS / FILE).read_bytes()[:100_000])
     done = run(command, "--json", str(file))
@@ -104,8 +104,8 @@ def test_cut_capture_gives_what_is_there_and_says_what_is_wrong(command: str, tm
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_damaged_capture_gives_what_came_before(command: str, tmp_path: Path) -> None:
-    """A record header in the middle is overwritten: no length of a packet can be believed from there on."""
+def test_a_damaged_capture_gives_the_results_before_the_damage(command: str, tmp_path: Path) -> None:
+    """A record header in the middle is overwritten, so no later packet length can be trusted."""
     data = bytearray((PCAPS / FILE).read_bytes())
     place = 24
     for _ in range(500):
@@ -119,7 +119,7 @@ def test_damaged_capture_gives_what_came_before(command: str, tmp_path: Path) ->
     assert len(done.lines) > 20
 
 
-# Where captures come from
+# Input sources
 
 
 def test_several_files_are_one_capture() -> None:
@@ -161,7 +161,7 @@ def test_closed_standard_input_is_an_error_in_one_line() -> None:
 
 @pytest.mark.parametrize("command", COMMANDS)
 @pytest.mark.parametrize("options", [[], ["--json"]] if EVERY else [[]])
-def test_reader_that_has_seen_enough_is_no_error(command: str, options: list[str]) -> None:
+def test_a_reader_that_exits_early_is_not_an_error(command: str, options: list[str]) -> None:
     with subprocess.Popen(
         [*COMMAND, command, *options, "s7-cowsql-0.22.1-nopv.pcap"],
         stdout=subprocess.PIPE,
@@ -177,7 +177,7 @@ def test_reader_that_has_seen_enough_is_no_error(command: str, options: list[str
     assert process.returncode == 0
 
 
-def test_reader_that_is_gone_from_the_start_is_no_error() -> None:
+def test_a_reader_that_has_already_exited_is_not_an_error() -> None:
     ours, theirs = os.pipe()
     os.close(ours)
     done = subprocess.run(
@@ -187,7 +187,7 @@ def test_reader_that_is_gone_from_the_start_is_no_error() -> None:
     assert (done.returncode, done.stderr) == (0, b"")
 
 
-def test_full_disk_is_said_in_one_line() -> None:
+def test_a_full_disk_is_reported_in_one_line() -> None:
     with open("/dev/full", "wb") as full:
         done = subprocess.run(
             [*COMMAND, "messages", FILE], stdout=full, stderr=subprocess.PIPE, cwd=PCAPS, env=environment(), check=False
@@ -225,14 +225,14 @@ WRONG = {
 }
 
 
-def test_a_file_alone_asks_for_its_report() -> None:
+def test_the_default_command_is_report() -> None:
     assert run(FILE) == run("report", FILE)
     assert run("--json", FILE) == run("report", "--json", FILE)
     assert run("missing.pcap").err == "raft-dissect: missing.pcap: there is no such file; check the name\n"
 
 
 @pytest.mark.parametrize("wrong", WRONG)
-def test_wrong_usage_is_exit_code_2_and_says_what_is_wrong(wrong: str) -> None:
+def test_a_usage_error_exits_with_2_and_a_message(wrong: str) -> None:
     done = run(*WRONG[wrong])
     assert (done.code, done.out) == (2, "")
     *usage, last = done.err.splitlines()
@@ -243,7 +243,7 @@ def test_wrong_usage_is_exit_code_2_and_says_what_is_wrong(wrong: str) -> None:
         assert WRONG[wrong][2].split(",")[-1] in last
 
 
-def test_what_a_command_does_not_know_is_answered_with_what_it_knows() -> None:
+def test_an_unknown_option_shows_the_usage_of_its_command() -> None:
     done = run("messages", "--sarif", FILE)
     assert (done.code, done.out) == (2, "")
     assert done.err.startswith("usage: raft-dissect messages ")
@@ -255,7 +255,7 @@ class Terminal(StringIO):
         return True
 
 
-def test_what_goes_wrong_is_told_in_whole_words_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_errors_wrap_at_word_boundaries_on_a_terminal(monkeypatch: pytest.MonkeyPatch) -> None:
     terminal = Terminal()
     monkeypatch.setattr(sys, "stderr", terminal)
     monkeypatch.setenv("COLUMNS", "40")
@@ -263,7 +263,7 @@ def test_what_goes_wrong_is_told_in_whole_words_on_a_terminal(monkeypatch: pytes
     assert terminal.getvalue() == "raft-dissect: the ladder begins where\n  most is to be seen\n"
 
 
-def test_version_is_the_packages_with_its_form() -> None:
+def test_version_shows_the_package_version_and_build() -> None:
     assert run("--version") == (f"raft-dissect {raft_dissect.__version__} ({describe(module_names())})\n", "", 0)
 
 
@@ -288,7 +288,7 @@ def test_help_fits_the_terminal(command: list[str]) -> None:
         (NOISE, ["--port", "1"], "no Raft"),
     ],
 )
-def test_no_raft_is_fine_and_said_in_one_line(command: str, file: str, options: list[str], seen: str) -> None:
+def test_a_capture_without_raft_succeeds_with_a_note(command: str, file: str, options: list[str], seen: str) -> None:
     done = run(command, *options, file)
     assert done.code == 0
     if command == "report":
@@ -300,12 +300,12 @@ def test_no_raft_is_fine_and_said_in_one_line(command: str, file: str, options: 
     assert run(command, "--quiet", *options, file) == (done.out, "", 0)
 
 
-def test_tls_is_answered_with_what_to_do_about_it() -> None:
+def test_a_tls_capture_gets_advice() -> None:
     assert "live --process auto" in one_line(run("messages", TLS).err)
 
 
 @pytest.mark.parametrize("closed", [">&-", "2>&-"])
-def test_closed_stream_is_no_traceback(closed: str) -> None:
+def test_a_closed_stream_causes_no_traceback(closed: str) -> None:
     shell = f"{sys.executable} -m raft_dissect report pcaps/{FILE} {closed}"
     done = subprocess.run(shell, shell=True, cwd=ROOT, capture_output=True, text=True, check=False)
     expected = ("", "raft-dissect: standard output is closed\n", 4)
@@ -314,7 +314,7 @@ def test_closed_stream_is_no_traceback(closed: str) -> None:
     )
 
 
-def test_frames_of_several_files_say_which_file() -> None:
+def test_frames_of_several_files_name_their_file() -> None:
     files = sorted(path.name for path in PCAPS.glob("s1-5n-cowsql-0.22.1.node*.pcap"))
     done = run("report", *files)
     assert f"\n  1 {files[0]}\n  2 {files[1]}\n" in done.out
@@ -323,7 +323,7 @@ def test_frames_of_several_files_say_which_file() -> None:
     assert all(1 <= int(frame.split(":")[0]) <= len(files) for frame in frames)
 
 
-def test_ports_choose_what_is_taken_for_raft() -> None:
+def test_the_port_option_restricts_detection() -> None:
     by_content = run("messages", "--json", NOISE)
     by_port = run("messages", "--json", "--port", "9001", NOISE)
     assert [r for r in by_port.records if "message" in r] == [r for r in by_content.records if "message" in r]
@@ -337,7 +337,7 @@ def test_ports_choose_what_is_taken_for_raft() -> None:
 
 
 @pytest.mark.parametrize("command", COMMANDS)
-def test_times_are_utc_unless_another_zone_is_asked_for(command: str) -> None:
+def test_times_are_utc_unless_tz_is_given(command: str) -> None:
     utc, rome = (run(command, "--json", *options, FILE) for options in ([], ["--tz", "Europe/Rome"]))
 
     first, second = (re.findall(r'"time": "([^"]+)"', done.out)[0] for done in (utc, rome))
@@ -362,8 +362,8 @@ def test_report_is_coloured_on_terminals_only() -> None:
     assert "\x1b" not in run("report", FILE).out
 
 
-def test_progress_is_shown_only_to_somebody_who_watches() -> None:
-    """Standard error is a pipe here, so there is none, whatever the size of the capture."""
+def test_progress_is_shown_only_on_a_terminal() -> None:
+    """Standard error is a pipe here."""
     assert run("report", *[file for file in FILES if file.startswith("s1-5n")]).err == ""
 
 
@@ -459,8 +459,8 @@ def test_report_has_the_documented_keys_and_words(file: str) -> None:
             assert server["implementation"]["family"] in ("canonical", "cowsql", "dqlite", "unknown")
 
 
-def test_report_text_has_what_the_json_has() -> None:
-    """Every frame that the text shows stands in the JSON report, and the other way round for short sections."""
+def test_report_text_and_json_name_the_same_frames() -> None:
+    """Every frame in the text is in the JSON report, and vice versa for short sections."""
     file = "s6-canon-0.18.1.pcap"
     cluster = json.loads(run("report", "--json", file).out)["clusters"][0]
     text = run("report", file).out
@@ -480,7 +480,7 @@ def test_module_and_program_are_the_same() -> None:
         assert run_process(*arguments) == run(*arguments)
 
 
-def test_interrupt_while_the_program_is_imported_is_no_traceback() -> None:
+def test_an_interrupt_during_imports_causes_no_traceback() -> None:
     interrupt = "event == 'import' and details[0] == 'raft_dissect.wire' and signal.raise_signal(signal.SIGINT)"
     code = (
         f"import runpy, signal, sys; sys.addaudithook(lambda event, details: {interrupt});"
@@ -500,8 +500,8 @@ MUTATED = [
 
 
 @pytest.mark.parametrize("seed", range(50 if EVERY else 3))
-def test_no_input_ends_in_a_traceback(seed: int, tmp_path: Path) -> None:
-    """Random bytes behind a proper begin, and real captures with bytes changed, dropped or doubled."""
+def test_random_input_causes_no_traceback(seed: int, tmp_path: Path) -> None:
+    """Random bytes after a valid header, and real captures with bytes changed, dropped or duplicated."""
     chance = random.Random(seed)
     data = bytearray((PCAPS / chance.choice(MUTATED)).read_bytes())
     for _ in range(chance.choice([1, 10, 1000])):
@@ -531,7 +531,7 @@ def test_no_input_ends_in_a_traceback(seed: int, tmp_path: Path) -> None:
             assert all(line.startswith("raft-dissect: ") for line in done.err.splitlines())
 
 
-def test_payload_bytes_flipped_in_every_message_end_in_no_traceback(tmp_path: Path) -> None:
+def test_corrupted_payloads_cause_no_traceback(tmp_path: Path) -> None:
     """Only Raft bytes are changed: framing, decoding and analysis see impossible values."""
     original = (PCAPS / "s9-canon0.18.1+cowsql0.22.1.pcap").read_bytes()
     for seed in range(50 if EVERY else 3):

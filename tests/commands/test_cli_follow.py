@@ -29,7 +29,7 @@ WHOLE = PCAPS / "s1-canon-0.18.1.pcap"
 
 
 def record_ends(data: bytes) -> list[int]:
-    """Where the records of a little-endian pcap file end."""
+    """Return the end offset of each record in a little-endian pcap file."""
     ends = [24]
     while ends[-1] < len(data):
         ends.append(ends[-1] + 16 + struct.unpack_from("<I", data, ends[-1] + 8)[0])
@@ -41,7 +41,7 @@ ENDS = record_ends(DATA)
 
 
 def wait_until_read(process: subprocess.Popen[str], path: Path) -> None:
-    """Wait until a process has read all that there is of a file (Linux says how far it has come)."""
+    """Wait until a process's file offset, as shown in /proc, has reached the end of the file."""
     files = Path(f"/proc/{process.pid}/fd")
     while process.poll() is None:
         for number in os.listdir(files):
@@ -78,7 +78,7 @@ def test_each_line_comes_as_soon_as_its_packet_is_written(tmp_path: Path) -> Non
     assert process.returncode == 0
 
 
-def test_a_record_that_is_there_in_part_is_waited_for(tmp_path: Path) -> None:
+def test_a_partial_record_is_awaited(tmp_path: Path) -> None:
     path = tmp_path / "growing.pcap"
     frame = run("messages", "--json", str(WHOLE)).records[0]["frame"]
     path.write_bytes(DATA[: ENDS[frame] - 10])
@@ -93,8 +93,8 @@ def test_a_record_that_is_there_in_part_is_waited_for(tmp_path: Path) -> None:
     assert process.returncode == 0
 
 
-def test_ctrl_c_ends_with_what_is_known_and_half_a_record_is_no_damage(tmp_path: Path) -> None:
-    """Nine messages are there, and a part of the next packet."""
+def test_ctrl_c_prints_the_results_and_ignores_a_partial_record(tmp_path: Path) -> None:
+    """The file has nine messages and part of the next packet."""
     path, part = tmp_path / "growing.pcap", tmp_path / "part.pcap"
     frame = run("messages", "--json", str(WHOLE)).records[8]["frame"]
     path.write_bytes(DATA[: ENDS[frame] + 30])
@@ -108,7 +108,7 @@ def test_ctrl_c_ends_with_what_is_known_and_half_a_record_is_no_damage(tmp_path:
     assert [line.split()[0] for line in lines] == [line.split()[0] for line in run("messages", str(part)).lines]
 
 
-def test_a_file_removed_inside_a_record_is_cut(tmp_path: Path) -> None:
+def test_a_file_removed_in_the_middle_of_a_record_is_truncated(tmp_path: Path) -> None:
     path = tmp_path / "growing.pcap"
     path.write_bytes(DATA[: ENDS[100] + 30])
     with following("messages", "--follow", str(path)) as process:
@@ -121,7 +121,7 @@ def test_a_file_removed_inside_a_record_is_cut(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("end", [signal.SIGINT, signal.SIGTERM], ids=["Ctrl-C", "SIGTERM, as of timeout"])
-def test_the_report_comes_when_it_is_ended(end: signal.Signals, tmp_path: Path) -> None:
+def test_the_report_is_printed_after_an_interrupt(end: signal.Signals, tmp_path: Path) -> None:
     path = tmp_path / "growing.pcap"
     path.write_bytes(DATA)
     expected = run("report", "--json", str(path))
@@ -132,7 +132,7 @@ def test_the_report_comes_when_it_is_ended(end: signal.Signals, tmp_path: Path) 
     assert (out, errors, process.returncode) == expected
 
 
-def test_the_report_comes_when_the_file_is_removed(tmp_path: Path) -> None:
+def test_the_report_is_printed_when_the_file_is_removed(tmp_path: Path) -> None:
     path = tmp_path / "growing.pcap"
     path.write_bytes(DATA[: ENDS[50]])
     with following("report", "--follow", str(path)) as process:

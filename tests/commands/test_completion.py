@@ -1,4 +1,4 @@
-"""Completion in shells, asked as each shell asks; and the manual page."""
+"""Shell completion, tested in each shell, and the man page."""
 
 from __future__ import annotations
 
@@ -49,7 +49,7 @@ def test_fish_completes(line: str, tmp_path: Path) -> None:
 
 
 @needs("zsh")
-def test_zsh_takes_the_script(tmp_path: Path) -> None:
+def test_zsh_accepts_the_script(tmp_path: Path) -> None:
     script = tmp_path / "_raft-dissect"
     script.write_text(run("completion", "zsh").out)
     done = subprocess.run(["zsh", "-n", script], capture_output=True, text=True, check=True)
@@ -57,7 +57,7 @@ def test_zsh_takes_the_script(tmp_path: Path) -> None:
 
 
 @needs("man")
-def test_the_manual_page_is_one() -> None:
+def test_the_man_page_is_valid() -> None:
     page = ROOT / "docs" / "raft-dissect.1"
     done = subprocess.run(["man", "--warnings", "-l", page], capture_output=True, text=True, check=True)
     assert done.stderr == ""

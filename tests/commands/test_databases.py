@@ -1,4 +1,4 @@
-"""`raft-dissect databases` as a user meets it: what it lists, and the files that it writes."""
+"""The command `databases`: its listing, and the files that it extracts."""
 
 from __future__ import annotations
 
@@ -43,13 +43,13 @@ def test_databases_are_listed_and_written(folder: Path) -> None:
         assert database.execute("PRAGMA integrity_check").fetchall() == [("ok",)]
 
 
-def test_record_says_where_the_file_is(folder: Path) -> None:
+def test_the_json_record_names_the_extracted_file(folder: Path) -> None:
     (record,) = run("databases", str(REPLACED), "--json", "--extract", str(folder)).records
     assert record["written_to"] == str(folder / "test.db")
     assert (record["database"], record["pages"], record["bytes"], record["whole"]) == ("test.db", 2, 8192, True)
 
 
-def test_no_file_is_written_over(folder: Path) -> None:
+def test_no_file_is_overwritten(folder: Path) -> None:
     folder.mkdir()
     (folder / "test.db").write_text("mine")
     done = run("databases", str(REPLACED), "--extract", str(folder))
@@ -69,7 +69,7 @@ def test_incomplete_database_is_listed_and_not_written(tmp_path: Path, folder: P
     assert list(folder.iterdir()) == []
 
 
-def test_name_from_the_wire_stays_inside_of_the_folder(tmp_path: Path, folder: Path) -> None:
+def test_a_database_name_cannot_escape_the_folder(tmp_path: Path, folder: Path) -> None:
     (step,) = steps(STATEMENTS[0])
     capture = capture_of(tmp_path, [step.frames("../../evil"), step.frames("..")])
     assert run("databases", capture, "--extract", str(folder)).code == 0
@@ -85,19 +85,19 @@ def test_state_at_a_time(tmp_path: Path) -> None:
     assert "no entry is known to be committed by that time" in run("databases", capture, "--at", "22:13:19").err
 
 
-def test_snapshots_may_be_larger_than_what_others_keep(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_large_snapshots_are_extracted(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(payload, "MAX_KEPT", 1000)
     (record,) = run("databases", "--json", "dq4-dqlite-1.18.6.pcap").records
     assert (record["whole"], record["pages"]) == (True, 184)
 
 
-def test_capture_without_databases_says_so() -> None:
+def test_a_capture_without_databases_gets_a_note() -> None:
     done = run("databases", "s1-canon-0.18.1.pcap")
     assert (done.code, done.out) == (0, "")
     assert "no databases found" in done.err
 
 
-def test_half_a_file_is_never_left(tmp_path: Path) -> None:
+def test_no_partial_file_is_left(tmp_path: Path) -> None:
     def parts() -> Iterator[bytes]:
         yield b"half"
         raise OSError("the rest cannot be made")
@@ -115,7 +115,7 @@ def test_deleted_database_is_listed_and_not_written(folder: Path) -> None:
     assert [record["deleted"] for record in run("databases", capture, "--json").records] == [True, False]
 
 
-def test_name_that_no_file_can_have_does_not_stop_the_others(tmp_path: Path, folder: Path) -> None:
+def test_an_invalid_file_name_does_not_stop_the_others(tmp_path: Path, folder: Path) -> None:
     (step,) = steps(STATEMENTS[0])
     done = run("databases", capture_of(tmp_path, [step.frames("a" * 300), step.frames("z")]), "--extract", str(folder))
     assert done.code == 4

@@ -1,4 +1,4 @@
-"""The command `events`: lines for people, objects for programs, checked against what the servers logged."""
+"""The command `events`: its text and JSON, checked against the servers' logs."""
 
 from __future__ import annotations
 
@@ -36,14 +36,14 @@ def test_leaders_are_those_that_the_servers_logged(file: str) -> None:
     assert sorted(told) == sorted(expected)
 
 
-def test_every_kind_is_documented_and_says_where_it_is_proven() -> None:
+def test_every_kind_is_documented_and_names_its_packet() -> None:
     for file in (S2, S5, S6, "s4-64k-canon-0.18.1.pcap", "s1-snaplen96-canon-0.18.1.pcap"):
         for one in objects(file):
             assert one["event"] in KINDS
             assert {"frame", "time", "time_ns", "cluster"} <= one.keys()
 
 
-def test_a_transfer_is_told_with_its_end() -> None:
+def test_a_transfer_has_a_start_and_an_end_event() -> None:
     logged = captures.truth(captures.run_of(S5))["timeout_now_sent"]
     told = [one for one in objects(S5) if one["event"].startswith("transfer")]
     assert [one["event"] for one in told].count("transfer_begun") == len(logged)
@@ -71,7 +71,7 @@ def test_an_encrypted_capture_has_estimated_leaders_and_missing_servers() -> Non
     assert [event["server"] for event in events if event["event"] == "server_missing"] == ["10.77.77.1", "10.77.77.2"]
 
 
-def test_a_capture_without_raft_is_said_in_one_line(tmp_path: Path) -> None:
+def test_a_capture_without_raft_gets_a_note(tmp_path: Path) -> None:
     file = tmp_path / "empty.pcap"
     file.write_bytes(pcap())
     done = run("events", str(file))

@@ -1,4 +1,4 @@
-"""How clusters are at the end of captures, in one line: the README beside the captures says what befell them."""
+"""The command `health`. The README beside the captures describes the fault in each."""
 
 from __future__ import annotations
 
@@ -65,7 +65,7 @@ LINES = {
     "quorum-lost-known-voters": "no leader since 07:39:55: 1/3 voters up; quorum needs 2; start server 1 or 2",
     "tls-two-of-three-down": "no leader since 13:24:01: 1/3 servers up; quorum needs 2; start server 10.77.0.1 or "
     "10.77.0.3 (estimated from encrypted traffic)",
-    # The capture does not show it
+    # Unknown
     "two-voters": "unknown: no leader is visible from this server, but the others may have one; "
     "server 1 is down: start it",
     "cable-pulled": "unknown: server 3 is leader, but the capture shows only one follower (server 2); capture on the "
@@ -82,20 +82,20 @@ def packets(name: str) -> list[Packet]:
 
 
 def part(name: str, begin: float, end: float) -> list[Packet]:
-    """The packets of a capture that came so many seconds after the first one."""
+    """Return the packets in an interval, given in seconds since the first packet."""
     whole = packets(name)
     return numbered([one for one in whole if begin <= (one.time_ns - whole[0].time_ns) / 1e9 < end])
 
 
 def line(name: str, begin: float = 0, end: float = 1e9) -> str:
-    """What is said of a capture, or of a part of it."""
+    """Return the health line of a capture, or of an interval of it."""
     report = analyze(part(name, begin, end))
     (said,) = health_lines(conditions(report), Clock(), names_in(report.clusters))
     return said
 
 
 @pytest.mark.parametrize("name", LINES)
-def test_one_line_says_how_the_cluster_is_and_what_to_do(name: str) -> None:
+def test_the_line_has_the_state_and_the_next_step(name: str) -> None:
     assert line(name) == LINES[name]
 
 
@@ -113,26 +113,26 @@ def test_one_line_says_how_the_cluster_is_and_what_to_do(name: str) -> None:
         ),
     ],
 )
-def test_who_was_missing_before_the_capture_is_not_taken_to_be_there(name: str, begin: float, said: str) -> None:
-    """Nothing is sent to the last one any more, as its leader's kernel waits before it tries again."""
+def test_a_server_that_was_missing_before_the_capture_is_not_counted_as_up(name: str, begin: float, said: str) -> None:
+    """The leader sends nothing to the last one, because its kernel is in retransmission backoff."""
     assert said in line(name, begin, begin + 4)
 
 
-def test_who_reaches_nobody_is_missing_and_not_those_that_it_looks_for() -> None:
-    """Server 1 was parted from the others from 6.9 s to 9.9 s after the first packet."""
+def test_the_isolated_server_is_missing_and_not_its_peers() -> None:
+    """Server 1 was partitioned from the others from 6.9 s to 9.9 s after the first packet."""
     said = line("dq7-dqlite-1.18.6", 5.5, 9.5)
     assert "server 10.77.77.3 is leader (term 2); 2/3 servers up" in said
     assert "; server 10.77.77.1 is cut off" in said
 
 
-def test_capture_at_a_follower_does_not_show_whether_a_cluster_inside_tls_is_well() -> None:
+def test_an_encrypted_capture_on_a_follower_gives_unknown() -> None:
     at_follower = [one for one in packets("tls-joined-late") if bytes([10, 77, 0, 2]) in one.data[:40]]
     (found,) = conditions(analyze(numbered(at_follower)))
     assert (found.state, found.leader) == ("unknown", "10.77.0.1")
 
 
-def test_leader_inside_tls_leads_until_its_last_heartbeat() -> None:
-    """Dqlite's leaders send two a second, so the last second has fewer than it takes to tell a new leader."""
+def test_an_estimated_leader_lasts_until_its_last_heartbeat() -> None:
+    """A dqlite leader sends two heartbeats a second, too few to detect a new leader within the last second."""
     script = Script()
     for number in range(23):
         script.at(500 * number)
@@ -142,7 +142,7 @@ def test_leader_inside_tls_leads_until_its_last_heartbeat() -> None:
     assert (found.state, found.leader) == ("healthy", "10.0.0.1")
 
 
-def test_report_agrees_that_nobody_leads_inside_tls() -> None:
+def test_report_and_health_agree_that_an_encrypted_cluster_has_no_leader() -> None:
     """Two of three servers were killed at 13:24:01.956 and 13:24:02.002."""
     said = run("report", str(SITUATIONS / "tls-two-of-three-down.pcap")).out
     assert " ".join(said.split()).startswith(
@@ -150,15 +150,15 @@ def test_report_agrees_that_nobody_leads_inside_tls() -> None:
     )
 
 
-def test_leader_that_was_replaced_does_not_lead_when_its_last_words_arrive() -> None:
-    """They had lain in TCP's queue until its cable was put in again."""
+def test_late_messages_do_not_reinstate_a_replaced_leader() -> None:
+    """They waited in TCP's send queue until its cable was plugged in again."""
     assert "server 3 is leader" in line("cable-pulled", 9.3, 13.3)
 
 
 @pytest.mark.parametrize(
     "run_", ["lo-cowsql-0.22.1", "s5-canon-0.18.1", "s8-reorder10-canon-0.18.1", "s9-canon0.18.1+cowsql0.22.1"]
 )
-def test_who_leads_and_who_is_down_is_what_was_logged(run_: str) -> None:
+def test_leader_and_missing_servers_match_the_logs(run_: str) -> None:
     truth = captures.truth(run_)
     down = set()
     for event in truth["orchestrator_events"]:
@@ -171,7 +171,7 @@ def test_who_leads_and_who_is_down_is_what_was_logged(run_: str) -> None:
 
 
 def restarted(*, is_back: bool) -> Script:
-    """Server 2 has only half of the log of leader 1 when it is started again, and perhaps gets the other half."""
+    """Server 2 restarts with half of leader 1's log, and optionally catches up."""
     script = Script().append(1, 3, 2, (1, 10)).result(3, 1, 2, 10).append(1, 2, 2, (1, 10)).result(2, 1, 2, 5, 10)
     if is_back:
         script.append(1, 2, 2, (1, 5), *[command(1)] * 5).result(2, 1, 2, 10)
@@ -179,20 +179,20 @@ def restarted(*, is_back: bool) -> Script:
 
 
 @pytest.mark.parametrize(("is_back", "state"), [(False, "degraded"), (True, "healthy")])
-def test_who_was_restarted_counts_when_it_has_caught_up(is_back: bool, state: str) -> None:
+def test_a_restarted_server_counts_once_it_has_caught_up(is_back: bool, state: str) -> None:
     found = health(restarted(is_back=is_back).facts())
     assert (found.state, found.members.up, found.members.may_fail) == (state, 3, int(is_back))
 
 
-def test_who_refused_what_the_capture_lacks_is_not_said_to_be_behind() -> None:
-    """What the leader sends to server 2 takes another way, and so nothing shows what its answers are to."""
+def test_a_follower_whose_requests_were_not_captured_is_not_called_lagging() -> None:
+    """The leader's messages to server 2 take another route, so its responses cannot be matched."""
     to_2 = bytes([10, 0, 0, 1, 10, 0, 0, 2])
     seen = [one for one in restarted(is_back=True).packets() if to_2 not in one.data]
     (facts,) = analyze(numbered(seen), ports=[PORT]).clusters
     assert health(facts).state == "healthy"
 
 
-def test_several_clusters_have_a_line_each_and_the_worst_one_counts() -> None:
+def test_several_clusters_get_a_line_each_and_the_worst_decides() -> None:
     one, other = packets("handover"), moved(packets("healthy-restart"), ("10.77.0.", "10.88.0."))
     report = analyze(numbered(by_time([*one, *begun_at(other, one[0].time_ns)])))
     found = conditions(report)
@@ -212,12 +212,12 @@ def test_several_clusters_have_a_line_each_and_the_worst_one_counts() -> None:
     ("name", "code"),
     [("commit-time-healthy", 0), ("handover", 10), ("four-voters", 11), ("member-moved.moved", 12)],
 )
-def test_scripts_get_an_exit_code_for_each_state(name: str, code: int) -> None:
+def test_each_state_has_its_exit_code(name: str, code: int) -> None:
     done = run("health", str(SITUATIONS / f"{name}.pcap"))
     assert (done.code, done.lines, done.err) == (code, [LINES[name]], "")
 
 
-def test_programs_get_one_object() -> None:
+def test_json_is_one_object() -> None:
     (record,) = run("health", "--json", str(SITUATIONS / "quorum-lost-known-voters.pcap")).records
     since = record.pop("since")
     assert since.startswith("2026-12-20T07:39:55.")
@@ -245,8 +245,8 @@ def test_programs_get_one_object() -> None:
     }
 
 
-def test_port_that_is_known_to_be_rafts_proves_that_nobody_leads() -> None:
-    """All that is captured are connections that are refused, which anybody's clients may ask for."""
+def test_refused_connections_on_a_known_raft_port_mean_no_leader() -> None:
+    """The capture has only refused connections, which could come from any client."""
     file = str(SITUATIONS / "one-of-three-alone.pcap")
     assert run("health", file).code == 12
     done = run("health", "--port", "9000", file)
@@ -256,8 +256,8 @@ def test_port_that_is_known_to_be_rafts_proves_that_nobody_leads() -> None:
     )
 
 
-def test_fewer_servers_than_there_should_be_are_not_all_of_them(tmp_path: Path) -> None:
-    """Server 10.77.0.2 was gone for so long that its leader does not try to reach it in these seconds."""
+def test_fewer_visible_servers_than_expected_give_unknown(tmp_path: Path) -> None:
+    """Server 10.77.0.2 has been gone so long that its leader does not retry within this interval."""
     file = tmp_path / "late.pcap"
     file.write_bytes(pcap(*part("dead-member-half-open", 10, 14)))
     assert run("health", str(file)).code == 12
@@ -276,5 +276,5 @@ def test_fewer_servers_than_there_should_be_are_not_all_of_them(tmp_path: Path) 
 @pytest.mark.parametrize(
     "arguments", [["--follow"], ["--wait", "a.pcap"], ["-i", "lo", "a.pcap"], ["-i", "lo", "--follow"]]
 )
-def test_wrong_usage_is_no_state_of_a_cluster(arguments: list[str]) -> None:
+def test_a_usage_error_has_a_different_exit_code_than_any_state(arguments: list[str]) -> None:
     assert run("health", *arguments).code == 2

@@ -25,7 +25,7 @@ def test_every_command_is_listed_once_under_a_task() -> None:
     assert "diagnose a cluster:\n  health " in text
 
 
-def test_an_unknown_command_is_answered_with_the_choices() -> None:
+def test_an_unknown_command_lists_the_choices() -> None:
     done = run("repot")
     assert done.code == 2
     assert "COMMAND" in done.err

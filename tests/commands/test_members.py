@@ -64,6 +64,6 @@ def test_missing_file_is_one_line_and_exit_code_3(command: str, tmp_path: Path) 
     assert run(command, "--members", str(path), *source) == ("", error, 3)
 
 
-def test_analyze_rejects_what_is_no_member_list() -> None:
+def test_analyze_rejects_an_invalid_member_list() -> None:
     with pytest.raises(CaptureError, match="invalid member list"):
         analyze(CAPTURE, members=CAPTURE)

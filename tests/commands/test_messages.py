@@ -41,7 +41,7 @@ FILES = [
     "s9-canon0.18.1+cowsql0.22.1.pcap",
 ]
 FEW = FILES if EVERY else ["s1-canon-0.9.0.pcap", "s1-snaplen96-canon-0.18.1.pcap", "s9-canon0.18.1+cowsql0.22.1.pcap"]
-"""The two families of which most others are, and messages of which a part was captured."""
+"""One capture of each of the two main implementations, and one with partial messages."""
 Record = dict[str, Any]
 Kind = type | tuple[type, ...]
 ALWAYS: dict[str, Kind] = {
@@ -170,7 +170,7 @@ def test_frames_are_those_that_tshark_shows(file: str) -> None:
 
 
 @pytest.mark.parametrize("file", ["s9-canon0.18.1+cowsql0.22.1.pcap", "dq4-dqlite-1.18.6.pcap", "s1-canon-0.9.0.pcap"])
-def test_servers_at_both_ends_are_those_that_the_truth_counts(file: str) -> None:
+def test_senders_and_receivers_match_the_ground_truth(file: str) -> None:
     run_truth = truth(file.removesuffix(".pcap"))
     ids = run_truth.get("raft_ids", {number: int(number) for number in run_truth["nodes"]})
     counted = Counter((record["sender_id"], record["receiver_id"], record["message"]) for record in said(file))
@@ -186,8 +186,8 @@ def test_servers_at_both_ends_are_those_that_the_truth_counts(file: str) -> None
         assert record["handshake"] == ("dqlite" if "dqlite" in file else "raft")
 
 
-def test_dialect_is_what_the_bytes_show() -> None:
-    """Server 2 runs cowsql: its votes and results have a version byte, which nothing of the others has."""
+def test_the_dialect_follows_from_the_bytes() -> None:
+    """Server 2 runs cowsql. Only its votes and results have a version byte."""
     for record in said("s9-canon0.18.1+cowsql0.22.1.pcap"):
         versioned = record["sender_id"] == 2 and record["message"] in (
             "RequestVote",
@@ -200,7 +200,7 @@ def test_dialect_is_what_the_bytes_show() -> None:
             assert record["dialect"] == ("cowsql" if versioned else "canonical")
 
 
-def test_entries_are_numbered_from_the_one_before_them() -> None:
+def test_entry_indexes_continue_from_prev_log_index() -> None:
     appends = [record for record in said("s6-canon-0.18.1.pcap") if record["message"] == "AppendEntries"]
     kinds = set()
     for record in appends:
@@ -232,7 +232,7 @@ def test_snapshot_has_its_configuration() -> None:
     ]
 
 
-def test_payload_hash_is_that_of_the_payload() -> None:
+def test_the_hash_is_the_sha256_of_the_payload() -> None:
     sizes = (8, 100, 5000)
     entries = [command(2, size) for size in sizes]
     script = Script().append(1, 2, 2, (1, 1), *entries, change(2, {1: VOTER})).append(1, 2, 2, (2, 5))
@@ -245,7 +245,7 @@ def test_payload_hash_is_that_of_the_payload() -> None:
     assert found[1] in (None, hashlib.sha256(b"").hexdigest())
 
 
-def test_hash_is_given_only_when_asked_for_and_only_of_what_is_whole() -> None:
+def test_the_hash_requires_the_option_and_a_complete_payload() -> None:
     file = "s4-ipv6-cowsql-0.22.1.pcap"
     assert all(record.get("payload_sha256") for record in said(file) if record["payload_length"])
     assert not any("payload_sha256" in record for record in run("messages", "--json", file).records)
@@ -255,8 +255,8 @@ def test_hash_is_given_only_when_asked_for_and_only_of_what_is_whole() -> None:
             assert re.fullmatch("[0-9a-f]{64}", record["payload_sha256"])
 
 
-def test_message_cut_by_the_snaplen_has_the_fields_that_were_captured() -> None:
-    """96 bytes of a packet are 30 of its message: the preamble, the term and 6 bytes more."""
+def test_a_truncated_message_has_its_captured_fields() -> None:
+    """A snaplen of 96 leaves 30 bytes of the message: the preamble, the term and 6 more."""
     for record in said("s1-snaplen96-canon-0.18.1.pcap"):
         assert record["partial"] is True
         own = set(record) - set(ALWAYS) - {"partial", "missing"}
@@ -280,7 +280,7 @@ def test_file_is_named_only_when_there_are_several() -> None:
         assert own.items() <= times.items(), index
 
 
-def test_records_come_with_all_that_the_engine_found() -> None:
+def test_every_message_and_diagnostic_has_a_record() -> None:
     file = "s8-reorder10-canon-0.18.1.pcap"
     assert Counter(record["message"] for record in said(file)) == run_file(file).counts
     kinds = [record["diagnostic"] for record in records(file) if "diagnostic" in record]
@@ -332,7 +332,7 @@ def test_lines_fit_the_terminal_and_are_aligned(file: str, columns: int) -> None
                 assert line[details : details + 1] != " "
 
 
-def test_line_that_does_not_fit_says_that_there_is_more() -> None:
+def test_a_truncated_line_is_marked() -> None:
     wide = plain(run_on_terminal("messages", "dq4-dqlite-1.18.6.pcap", columns=200).out).splitlines()
     assert not any(line.endswith(">") for line in wide)
     narrow = plain(run_on_terminal("messages", "dq4-dqlite-1.18.6.pcap", columns=80).out).splitlines()
@@ -355,7 +355,7 @@ def test_refusals_and_rejections_are_red() -> None:
     assert {("refused" in line, "\x1b[31m" in line) for line in lines} == {(True, True), (False, False)}
 
 
-def test_line_says_what_the_message_says(tmp_path: Path) -> None:
+def test_a_line_summarizes_its_message(tmp_path: Path) -> None:
     script = Script().ask(2, 1, 3, (2, 7), pre=1).ask(2, 1, 3, (2, 7), disrupt=1).vote(1, 2, 3, 0)
     script.append(2, 1, 3, (2, 7), command(3, 100), command(3, 2000)).result(1, 2, 3, 5, rejected=7)
     fields = {"term": 3, "last_index": 7, "last_term": 2}
@@ -377,8 +377,8 @@ def test_line_says_what_the_message_says(tmp_path: Path) -> None:
     assert [line.split()[2:6] for line in done.lines[1:3]] == [["2", ">", "1", "RequestVote"]] * 2
 
 
-def test_pipe_is_read_without_waiting_to_learn_who_is_who() -> None:
-    """Server 1 has not spoken yet when the first line is printed: its host stands for it."""
+def test_a_pipe_is_read_without_lookahead() -> None:
+    """Server 1 has sent nothing when the first line is printed, so it is shown by host."""
     script = Script().ask(2, 1, 3).vote(1, 2, 3, 1).ask(2, 1, 4)
     done = run("messages", "-", stdin=pcap(script.packets()))
     assert [line.split()[2:5] for line in done.lines[1:]] == [
@@ -399,8 +399,8 @@ def pcap(captured: list[Packet]) -> bytes:
     return b"".join(parts)
 
 
-def test_hole_is_a_line_of_its_own(tmp_path: Path) -> None:
-    """The second of ten messages is lost: it is a gap in the text, and a record with its place and size."""
+def test_a_gap_gets_its_own_line(tmp_path: Path) -> None:
+    """The second of ten messages is lost."""
     message = wire.encode_message(2, {"term": 2, "last_log_index": 1}, layout="c-0.18.0")
     handshake = wire.encode_handshake("raft", 1, "10.0.0.1:9001")
     connection = Connection()

@@ -1,4 +1,4 @@
-"""The lines of `messages --json` are what the standard library makes of their records, byte for byte."""
+"""The templated lines of `messages --json` equal `json.dumps` of their records, byte for byte."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Event
 
 SMALL = ["noise-canon-0.18.1.pcap", "s1-snaplen96-canon-0.18.1.pcap", "s4-64k-canon-0.18.1.pcap"]
-"""With streams that are no Raft, with cut messages, and with a snapshot."""
+"""Captures with non-Raft streams, truncated messages and a snapshot."""
 LARGEST = 2**64 - 1
 WORD = st.one_of(st.integers(0, 5), st.integers(0, LARGEST), st.sampled_from([2**63 - 1, 2**63, LARGEST]))
 
@@ -58,7 +58,7 @@ def stream(number: int = 0) -> Stream:
 
 
 def message(encoded: bytes, of: Stream, time_ns: int = 0, layout: str | None = None) -> Message:
-    """A whole message."""
+    """Build a complete message."""
     decoded = wire.decode_message(encoded)
     assert decoded is not None
     found = Message(of, 16, Place(time_ns, 7), decoded.preamble, layout)
@@ -68,7 +68,7 @@ def message(encoded: bytes, of: Stream, time_ns: int = 0, layout: str | None = N
 
 
 def test_lines_of_golden_vectors_of_all_releases_on_one_stream() -> None:
-    """Each twice: the first time its shape is new, the second time it is known."""
+    """Each vector is sent twice: first with a new shape, then with a cached one."""
     one = stream()
     golden = [vector for vector in vectors.load("raft_message") for _ in range(2)]
     check(message(vector.data, one, 10**9, vector.layout) for vector in golden)
@@ -90,7 +90,7 @@ def test_lines_of_golden_vectors_of_all_releases_on_one_stream() -> None:
         max_size=8,
     )
 )
-def test_lines_of_whatever_servers_say(
+def test_lines_of_arbitrary_messages(
     said: list[tuple[str, str, dict[str, int], list[tuple[int, int, bytes]], int, bool]],
 ) -> None:
     streams = [stream(), stream(2)]
@@ -104,7 +104,7 @@ def test_lines_of_whatever_servers_say(
     )
 
 
-def test_lines_follow_what_is_learnt_of_the_servers() -> None:
+def test_lines_reflect_newly_identified_servers() -> None:
     encoded = wire.encode_message(table.APPEND_ENTRIES_RESULT, {"term": 2})
     one, other = stream(), Stream(2, Endpoint("10.0.0.2", 40000), Endpoint("10.0.0.1", 9001))
     other.handshake = wire.Handshake("raft", 1, 5, '10.0.0.2:9001"%s', 40)

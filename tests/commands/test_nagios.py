@@ -72,7 +72,7 @@ def test_an_exception_is_unknown(error: type[BaseException], out: str, monkeypat
     assert re.fullmatch(out, done.out)
 
 
-def test_the_exit_code_is_critical_also_if_nobody_reads_the_output() -> None:
+def test_the_exit_code_is_critical_even_if_the_output_is_closed() -> None:
     command = [*COMMAND, "health", "--nagios", NO_QUORUM]
     with subprocess.Popen(command, stdout=subprocess.PIPE, env=environment()) as plugin:
         plugin.stdout.close()

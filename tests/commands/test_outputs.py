@@ -1,4 +1,4 @@
-"""Files that commands write: whole or not at all, each its own, and never over somebody else's."""
+"""Output files are written atomically, and never overwrite captures or foreign files."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ kinds = pytest.mark.parametrize("kind", OPTIONS)
 
 
 def by_shell(line: str, path: Path) -> subprocess.CompletedProcess[str]:
-    """Run a line of bash in which `raft-dissect` and `$path` stand for themselves."""
+    """Run a bash command line in which `raft-dissect` and `$path` are defined."""
     line = line.replace("raft-dissect", shlex.join(COMMAND))
     # Under `ulimit -f`, Python would cache truncated bytecode, and fail to import it from then on.
     env = {**environment(), "path": str(path), "PYTHONDONTWRITEBYTECODE": "1"}
@@ -35,7 +35,7 @@ def by_shell(line: str, path: Path) -> subprocess.CompletedProcess[str]:
 
 
 @kinds
-def test_only_outputs_are_written_over_unless_it_is_forced(kind: str, tmp_path: Path) -> None:
+def test_only_our_own_outputs_are_overwritten_without_force(kind: str, tmp_path: Path) -> None:
     path = tmp_path / "result"
     path.write_text("three weeks of work")
     done = run(*OPTIONS[kind], str(path), FILE)
@@ -48,7 +48,7 @@ def test_only_outputs_are_written_over_unless_it_is_forced(kind: str, tmp_path: 
     assert path.read_text() == first != "three weeks of work"
 
 
-def test_tables_are_written_over_and_other_tables_are_not(tmp_path: Path) -> None:
+def test_only_our_own_csv_files_are_overwritten(tmp_path: Path) -> None:
     for _ in range(2):
         assert run("report", "--csv", str(tmp_path), FILE).code == 0
     (tmp_path / "servers.csv").write_text("name,owner,rack\ndb-1,ops,4\n")
@@ -57,7 +57,7 @@ def test_tables_are_written_over_and_other_tables_are_not(tmp_path: Path) -> Non
     assert "servers.csv exists" in done.err
 
 
-def test_a_capture_is_not_written_over_by_force(tmp_path: Path) -> None:
+def test_force_does_not_overwrite_a_capture(tmp_path: Path) -> None:
     path = tmp_path / "copy.pcap"
     path.write_bytes((PCAPS / FILE).read_bytes())
     assert "is a capture" in run("report", "--html", str(path), "--force", FILE).err
@@ -65,7 +65,7 @@ def test_a_capture_is_not_written_over_by_force(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("options", [["report", "--html", "x", "--trace"], ["audit", "--sarif", "x", "--junit"]])
-def test_two_outputs_do_not_go_into_one_file(options: list[str], tmp_path: Path) -> None:
+def test_two_outputs_cannot_share_a_file(options: list[str], tmp_path: Path) -> None:
     command, first, _, second = options
     done = run(command, first, str(tmp_path / "x"), second, f"{tmp_path}/./x", FILE)
     assert (done.code, done.out) == (2, "")
@@ -74,8 +74,8 @@ def test_two_outputs_do_not_go_into_one_file(options: list[str], tmp_path: Path)
 
 
 @kinds
-def test_what_cannot_be_written_whole_leaves_the_old_file(kind: str, tmp_path: Path) -> None:
-    """No file may be longer than 4 KiB here, as on a disk that is full."""
+def test_a_failed_write_keeps_the_old_file(kind: str, tmp_path: Path) -> None:
+    """A file size limit of 4 KiB simulates a full disk."""
     path = tmp_path / "result"
     path.write_text("")
     done = by_shell(f"ulimit -f 4; raft-dissect {shlex.join(OPTIONS[kind])} $path {FILE}", path)
@@ -85,7 +85,7 @@ def test_what_cannot_be_written_whole_leaves_the_old_file(kind: str, tmp_path: P
 
 
 @kinds
-def test_a_file_is_written_also_if_nobody_reads_what_is_printed(kind: str, tmp_path: Path) -> None:
+def test_a_file_is_written_even_if_standard_output_is_closed(kind: str, tmp_path: Path) -> None:
     path = tmp_path / "result"
     done = by_shell(f"raft-dissect {shlex.join(OPTIONS[kind])} $path {FILE} | true", path)
     assert (done.returncode, done.stderr) == (0, "")
@@ -104,7 +104,7 @@ def test_a_file_keeps_its_permissions_and_links(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("option", ["--version", "--help"])
-def test_help_and_version_bear_that_nobody_reads_them(option: str, tmp_path: Path) -> None:
+def test_help_and_version_tolerate_a_closed_output(option: str, tmp_path: Path) -> None:
     for line in (f"raft-dissect {option} | true", f"raft-dissect {option} > /dev/full"):
         done = by_shell(line, tmp_path)
         assert "Traceback" not in done.stderr

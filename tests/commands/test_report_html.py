@@ -1,4 +1,4 @@
-"""`report --html`: when it writes a page, and which messages stand in its ladder."""
+"""`report --html`: when it writes a page, and which messages its ladder shows."""
 
 from __future__ import annotations
 
@@ -32,7 +32,7 @@ def test_the_text_report_is_printed_as_well(tmp_path: Path) -> None:
     assert SNAPSHOT in page.read_text()
 
 
-def test_a_file_that_is_no_page_is_not_overwritten(tmp_path: Path) -> None:
+def test_a_foreign_file_is_not_overwritten(tmp_path: Path) -> None:
     capture = tmp_path / "capture.pcap"
     content = (PCAPS / f"{KILLS}.pcap").read_bytes()
     capture.write_bytes(content)
@@ -42,7 +42,7 @@ def test_a_file_that_is_no_page_is_not_overwritten(tmp_path: Path) -> None:
     assert capture.read_bytes() == content
 
 
-def test_a_page_that_cannot_be_written_is_told_of_before_anything_is_read(tmp_path: Path) -> None:
+def test_an_unwritable_page_is_reported_before_the_capture_is_read(tmp_path: Path) -> None:
     page = tmp_path / "nowhere" / "page.html"
     outcome = run("report", "--html", str(page), f"{KILLS}.pcap")
     assert outcome.code == 4
@@ -52,7 +52,7 @@ def test_a_page_that_cannot_be_written_is_told_of_before_anything_is_read(tmp_pa
 
 
 @pytest.mark.parametrize("arguments", [("--ladder-from", "02:21"), ("--html", "x.html", "--ladder-to", "noon")])
-def test_a_ladder_without_a_page_or_a_time_is_wrong_usage(arguments: tuple[str, ...]) -> None:
+def test_invalid_ladder_options_are_usage_errors(arguments: tuple[str, ...]) -> None:
     outcome = run("report", *arguments, f"{KILLS}.pcap")
     assert (outcome.code, outcome.out) == (2, "")
 
@@ -90,8 +90,8 @@ def test_the_interval_of_the_ladder_can_be_chosen(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize("name", [KILLS, PARTITIONS, "s8-reorder10-canon-0.18.1"] if EVERY else [KILLS])
-def test_a_ladder_has_every_message_of_its_seconds_once(name: str, tmp_path: Path) -> None:
-    """Its times have microseconds, as these captures have; it may begin between messages of one packet."""
+def test_a_ladder_has_each_message_of_its_interval_once(name: str, tmp_path: Path) -> None:
+    """Its times have microseconds, like these captures. It may start between two messages of one packet."""
     found = re.search(r"(\d+) messages from ([\d:.]+) to ([\d:.]+),", ladder_of(name, tmp_path=tmp_path))
     assert found is not None
     clock = Clock()
@@ -100,8 +100,8 @@ def test_a_ladder_has_every_message_of_its_seconds_once(name: str, tmp_path: Pat
     assert 30 <= most - times.count(found[2]) + 1 <= int(found[1]) <= most
 
 
-def test_elections_that_follow_one_another_are_on_one_ladder_each_message_once(tmp_path: Path) -> None:
-    """Five rounds of votes, 600 ms apart, of two requests and two answers each."""
+def test_consecutive_elections_share_a_ladder_without_duplicates(tmp_path: Path) -> None:
+    """Five rounds, 600 ms apart, each with two requests and two responses."""
     script = Script()
     for round_ in range(5):
         script.at(600 * round_)
@@ -117,8 +117,8 @@ def test_elections_that_follow_one_another_are_on_one_ladder_each_message_once(t
     assert len(set(re.findall(r"frame\.number == (\d+)</title>", ladder))) == 20
 
 
-def test_a_candidate_whom_nobody_answers_has_its_id_in_the_ladder(tmp_path: Path) -> None:
-    """The capture began after the handshakes, so that only its requests for votes say who it is."""
+def test_a_candidate_without_responses_has_its_id_in_the_ladder(tmp_path: Path) -> None:
+    """The capture starts after the handshakes, so only its vote requests identify it."""
     script = Script(handshakes=False)
     for term in range(2, 6):
         script.at(1000 * term).ask(1, 2, term).ask(1, 3, term)
@@ -130,7 +130,7 @@ def test_a_candidate_whom_nobody_answers_has_its_id_in_the_ladder(tmp_path: Path
     assert re.findall(r">([^<]+)</text>", heads[0])[3:] == ["1", "10.0.0.2", "10.0.0.3"]
 
 
-def test_an_interval_of_too_many_messages_is_cut_and_says_so(tmp_path: Path) -> None:
+def test_an_interval_with_too_many_messages_is_truncated_with_a_note(tmp_path: Path) -> None:
     name = "s7-cowsql-0.22.1-nopv"
     messages = sum(1 for _ in raft_dissect.messages(PCAPS / f"{name}.pcap"))
     ladder = ladder_of(name, "--ladder-from", "00:00", tmp_path=tmp_path)

@@ -1,4 +1,4 @@
-"""Which messages a user asks for: options of `messages` alone and together, and the forms of a time."""
+"""The filters of `messages`, `events` and `report`, and the formats of a time."""
 
 from __future__ import annotations
 
@@ -114,7 +114,7 @@ RULES: dict[str, tuple[list[str], Rule]] = {
 
 
 @pytest.mark.parametrize("rule", RULES)
-def test_options_select_what_they_say(rule: str) -> None:
+def test_filters_select_the_matching_messages(rule: str) -> None:
     options, wanted = RULES[rule]
     done = run("messages", "--json", *options, FILE)
     assert (done.code, done.err) == (0, "")
@@ -138,7 +138,7 @@ def test_text_selects_the_same_as_json() -> None:
     assert [line.split()[0] for line in run("messages", "--term", "3", FILE).lines[1:]] == frames
 
 
-def test_diagnostics_are_a_type_and_of_a_server_but_of_no_term() -> None:
+def test_diagnostics_match_by_type_and_server_but_not_by_term() -> None:
     (found,) = run("messages", "--json", "--type", "unfinished,gap", GAPS).records
     assert found["diagnostic"] == "unfinished"
     assert run("messages", "--json", "--type", "unfinished", "--server", "3", GAPS).records == [found]
@@ -159,7 +159,7 @@ NOTHING = {
 
 
 @pytest.mark.parametrize("there", NOTHING)
-def test_where_nothing_fits_it_is_said_what_there_is(there: str) -> None:
+def test_an_empty_result_lists_the_available_values(there: str) -> None:
     """The servers' logs have 739 messages."""
     said = f"raft-dissect: none of 739 messages matches the filters; the capture has {there}\n"
     assert run("messages", *NOTHING[there], FILE) == ("", said, 0)
@@ -189,7 +189,7 @@ def test_ports_may_be_several_and_a_range() -> None:
 # Reports and events
 
 
-def test_events_between_two_times_and_of_a_server_are_those_of_all_events() -> None:
+def test_event_filters_select_a_subset_of_all_events() -> None:
     events = run("events", "--json", FILE).records
     begin, end = 1795402030 * SECOND, 1795402038 * SECOND
     chosen = run("events", "--json", "--from", "02:47:10", "--to", "02:47:18", FILE).records
@@ -201,8 +201,8 @@ def test_events_between_two_times_and_of_a_server_are_those_of_all_events() -> N
     assert [event for event in of_one if event["event"] == "transfer_begun"] == transfers[1:]
 
 
-def test_the_report_of_a_time_has_what_happened_in_it() -> None:
-    """By the logs 2 hands over to 3 at 02:47:08.1, and 3 to 1 at 02:47:10.1; server 1 ends at 02:47:18."""
+def test_the_report_of_an_interval_has_its_facts() -> None:
+    """According to the logs, 2 transfers to 3 at 02:47:08.1, and 3 to 1 at 02:47:10.1. Server 1 stops at 02:47:18."""
     (cluster,) = json.loads(run("report", "--json", "--from", "02:47:10", "--to", "02:47:18", FILE).out)["clusters"]
     assert [(one["leader"], one["term"]) for one in cluster["leaders"]] == [(3, 3), (1, 4)]
     assert [(one["leader"], one["target"]) for one in cluster["transfers"]] == [(3, 1)]
@@ -211,7 +211,7 @@ def test_the_report_of_a_time_has_what_happened_in_it() -> None:
     assert text.startswith("Leader: server 1 (term 4, since 02:47:10). 3/3 voters up; can tolerate 1")
 
 
-def test_the_report_of_a_server_has_the_facts_about_it_and_how_the_cluster_is() -> None:
+def test_the_report_of_a_server_keeps_the_cluster_status() -> None:
     whole, of_one = (json.loads(run("report", "--json", *more, FILE).out) for more in ([], ["--server", "2"]))
     ((all_facts,), (facts,)) = whole["clusters"], of_one["clusters"]
     assert facts["transfers"] == [one for one in all_facts["transfers"] if 2 in (one["leader"], one["target"])]
@@ -220,7 +220,7 @@ def test_the_report_of_a_server_has_the_facts_about_it_and_how_the_cluster_is() 
     assert "no server matches 9; the capture has servers 1, 2, 3" in run("report", "--server", "9", FILE).err
 
 
-def test_where_no_event_fits_it_is_said_what_there_is() -> None:
+def test_an_empty_event_list_names_the_available_values() -> None:
     assert run("events", "--server", "9", FILE).err.endswith("no server matches 9; the capture has servers 1, 2, 3\n")
     done = run("events", "--from", "05:00", FILE)
     assert (done.out, done.code) == ("", 0)
@@ -241,7 +241,7 @@ def test_the_parts_of_a_capture_have_all_of_its_messages() -> None:
 
 
 @pytest.mark.parametrize("options", [["--from", "05:00"], ["--to", "01:00"]])
-def test_a_time_without_packets_is_said(options: list[str]) -> None:
+def test_an_interval_without_packets_is_reported(options: list[str]) -> None:
     done = run("report", *options, FILE)
     assert "0 packets" in done.out
     assert "no packets between --from and --to; the capture starts at 2026-11-23T02:47:05.8950" in done.err
@@ -276,7 +276,7 @@ BEGIN = 1795402025 * SECOND
         ("11:47:05", ZoneInfo("Asia/Tokyo"), BEGIN),
     ],
 )
-def test_time_is_understood_to_the_nanosecond(text: str, zone: Any, expected: int) -> None:
+def test_times_are_parsed_to_the_nanosecond(text: str, zone: Any, expected: int) -> None:
     assert Moment(text, zone).nanoseconds(BEGIN) == expected
 
 
@@ -309,7 +309,7 @@ def test_a_time_of_day_is_the_first_one_in_the_capture(text: str, begin: int, la
 @pytest.mark.parametrize(
     "text", ["", "noon", "24:00", "12:60", "12:30:61", "-5", "1.5.5", "2026-13-01T00:00", "2026-11-23"]
 )
-def test_what_is_no_time_is_refused(text: str) -> None:
+def test_an_invalid_time_is_rejected(text: str) -> None:
     with pytest.raises(ValueError, match=r"invalid time|month"):
         Moment(text, timezone.utc)
 

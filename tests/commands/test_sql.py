@@ -1,4 +1,4 @@
-"""The command `sql`: what clients had executed, as people and programs read it."""
+"""The command `sql`: its text, JSON and CSV."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def _capture(folder: Path, talk: Talk) -> str:
     return str(path)
 
 
-def test_a_line_says_who_asked_what_and_what_came_of_it(tmp_path: Path) -> None:
+def test_a_line_has_client_statement_and_result(tmp_path: Path) -> None:
     talk = Talk().execute("UPDATE t SET a = 1 WHERE b = 'x'", changed=3)
     talk.fail("INSERT INTO t VALUES (1)", 5, "database is locked").fail(
         'SELEC "secret"', 1, 'near "SELEC": syntax error'
@@ -52,15 +52,15 @@ def test_lines_fit_a_terminal() -> None:
         assert any("SELECT ... FROM projects" in line for line in lines)
 
 
-def test_statements_of_all_kinds_are_told_as_the_server_took_them() -> None:
-    """What each does was noted when the capture was made: which changed rows, which failed, what is a transaction."""
+def test_statements_of_all_kinds_match_the_recorded_outcomes() -> None:
+    """The changed rows, failures and transactions were noted when the capture was made."""
     records = run("sql", "--json", KINDS).records
     assert {record["database"] for record in records} == {"test.db"}
     told = {record["statement"]: record for record in records}
     assert told["DELETE FROM t"]["changes"] == 6
     assert told["SELECT count(*) FROM t"]["rows"] == 1
     assert told["PRAGMA wal_checkpoint"]["code"] == 100
-    assert told["VACUUM"]["outcome"] == "unanswered"  # it ended the server
+    assert told["VACUUM"]["outcome"] == "unanswered"  # it crashed the server
     transactions = Counter(record["transaction"] for record in records if record["transaction"])
     assert transactions == {1: 1, 2: 3, 3: 3}
     assert told["SAVEPOINT a"]["transaction"] == told["RELEASE a"]["transaction"]
@@ -71,8 +71,8 @@ def test_a_lost_leadership_is_an_error() -> None:
     assert (failed["code"], failed["error"]) == (10506, "leadership lost")
 
 
-def test_sums_are_those_of_the_streams() -> None:
-    """Counted by walking through the streams, with the client that the tests use against real servers."""
+def test_totals_match_the_streams() -> None:
+    """The expected totals were counted from the streams with the test rig's own client."""
     requests = [message for asked, _ in said(LXD, 8443) for message in asked if message.type in EXECUTING]
     rows = 0
     for _, answers in said(LXD, 8443):
@@ -110,14 +110,14 @@ def test_statements_that_differ_in_their_values_are_one_group(tmp_path: Path) ->
     assert run("sql", "--top", "--limit", "1", path).lines[-1] == "  and 1 other; --limit 0 shows all"
 
 
-def test_a_long_statement_with_a_comparison_is_cut_at_its_end(tmp_path: Path) -> None:
+def test_a_long_statement_with_a_comparison_is_truncated_at_its_end(tmp_path: Path) -> None:
     sql = "DELETE FROM sessions_of_users WHERE expires > 17 AND user_id IN (SELECT id FROM users WHERE name = 'x')"
     *_, line = run_on_terminal("sql", "--top", _capture(tmp_path, Talk().execute(sql)), columns=80).lines
     assert line.endswith(" DELETE FROM sessions_of_users WHERE expires >")
 
 
 @pytest.mark.parametrize("form", [[], ["--json"], ["--csv"], ["--top"], ["--top", "--json"], ["--top", "--csv"]])
-def test_content_is_shown_only_where_it_is_asked_for(tmp_path: Path, form: list[str]) -> None:
+def test_content_is_shown_only_with_values(tmp_path: Path, form: list[str]) -> None:
     talk = Talk().execute("UPDATE t SET a = 'secret' WHERE b = ?", parameters=(Value(3, "secret"),))
     talk.fail("INSERT INTO t VALUES ('secret')", 1, 'no such thing as "secret"')
     path = _capture(tmp_path, talk)
@@ -147,13 +147,13 @@ def test_lines_are_in_the_order_of_the_requests() -> None:
     assert times == sorted(times)
 
 
-def test_it_says_why_there_is_nothing() -> None:
+def test_empty_output_is_explained() -> None:
     outcome = run("sql", "s1-canon-0.9.0.pcap")
     assert (outcome.out, outcome.code) == ("", 0)
     assert "no client SQL found in" in outcome.err
 
 
-def test_a_selection_that_matches_nothing_is_told_what_there_is() -> None:
+def test_an_empty_result_lists_the_available_values() -> None:
     """As tshark lists it: tshark -r locked.pcap -q -z conv,tcp."""
     outcome = run("sql", "--server", "9", LOCKED)
     assert outcome.out == ""
@@ -163,7 +163,7 @@ def test_a_selection_that_matches_nothing_is_told_what_there_is() -> None:
     assert "none of 26 statements matches the filters; the capture has packets from 2026-12-20T20:44:" in late
 
 
-def test_missing_bytes_are_told(tmp_path: Path) -> None:
+def test_missing_bytes_are_reported(tmp_path: Path) -> None:
     talk = Talk().execute("BEGIN").execute("INSERT INTO t VALUES (1)").execute("COMMIT").execute("BEGIN")
     del talk.frames[6]
     lines = run("sql", _capture(tmp_path, talk)).lines
@@ -205,7 +205,7 @@ def test_malformed_parameters_are_left_out(tmp_path: Path) -> None:
     assert run("sql", "--values", "--json", path).records[-1]["parameters"] == []
 
 
-def test_floats_that_json_lacks_are_objects(tmp_path: Path) -> None:
+def test_non_finite_floats_are_objects(tmp_path: Path) -> None:
     row = tuple(Value(2, float(text)) for text in ("-inf", "nan", "1.5"))
     talk = _query("SELECT a, b, c FROM t").answer(
         encode_response("ROWS", {"columns": "abc", "rows": [row], "end": DONE})

@@ -1,4 +1,4 @@
-"""TLS on the command line: every command reads it, and what is missing for that is said in a sentence."""
+"""TLS and tunnels on the command line: every command reads them, or explains what is missing."""
 
 from __future__ import annotations
 
@@ -52,7 +52,7 @@ COMMANDS = ["messages", "events", "report", "audit", "ladder"]
 @thorough
 @needs_tshark
 @pytest.mark.parametrize("command", COMMANDS)
-def test_every_command_reads_what_is_inside(command: str) -> None:
+def test_every_command_decrypts(command: str) -> None:
     with_keys = run(command, "--json" if command != "ladder" else "--all", "--tls-keys", KEYS, TLS)
     inside = run(command, "--json" if command != "ladder" else "--all", f"{RUN}.dsb.pcapng")
     assert with_keys.out.replace(TLS, "") == inside.out.replace(f"{RUN}.dsb.pcapng", "")
@@ -101,7 +101,7 @@ def test_a_key_log_without_secrets_is_an_error(content: bytes | None, said: str,
 
 
 @needs_tshark
-def test_secrets_of_something_else_are_an_error(tmp_path: Path) -> None:
+def test_keys_of_other_connections_are_an_error(tmp_path: Path) -> None:
     path = tmp_path / "keys"
     path.write_text(f"CLIENT_RANDOM {'ab' * 32} {'cd' * 48}\n")
     done = run("messages", "--tls-keys", str(path), TLS)
@@ -118,7 +118,7 @@ def test_without_tshark_a_key_log_is_an_error_that_says_how_to_install_it(comman
     assert "apt install tshark" in done.err
 
 
-def test_without_tshark_secrets_in_the_capture_are_named_in_one_line() -> None:
+def test_embedded_keys_without_tshark_are_reported_in_one_line() -> None:
     done = run("report", f"{RUN}.dsb.pcapng", env=NOWHERE)
     assert done.code == 0
     assert "Encrypted traffic" in done.out
@@ -131,7 +131,7 @@ def test_clear_text_needs_no_tshark() -> None:
     assert len(done.lines) >= len(captures.run_file(CLEAR).messages)
 
 
-def test_that_a_port_carries_tls_and_what_opens_it_is_one_sentence() -> None:
+def test_a_tls_port_gets_one_sentence_of_advice() -> None:
     line = one_line(run("messages", TLS).err)
     for words in ("port 9443 carries TLS", "--tls-keys", "live --process", "explain tls"):
         assert words in line
@@ -139,12 +139,12 @@ def test_that_a_port_carries_tls_and_what_opens_it_is_one_sentence() -> None:
 
 @needs_tshark
 def test_a_file_and_a_key_log_that_grow_are_followed(tmp_path: Path) -> None:
-    """The secrets of a connection come just after its handshake was captured, as they do in life."""
+    """As in practice, a connection's keys are logged just after its handshake is captured."""
     made = tmp_path / "made"
     packets = sealed(HEALTHY, made)
     lines = made.read_bytes()
     half = len(packets) // 2
-    # Times of now, since nobody waits for the secrets of a connection that is long over.
+    # Current timestamps, because keys are not awaited for a connection that ended long ago.
     shift = time.time_ns() - packets[0].time_ns + 1_000_000_000
     packets = [packet._replace(time_ns=packet.time_ns + shift) for packet in packets]
     capture, log = tmp_path / "capture.pcap", tmp_path / "keys"
@@ -183,12 +183,12 @@ def _pcap(packets: Sequence[Packet]) -> bytes:
 
 
 def ppp(packet: Packet) -> Packet:
-    """In PPP with its address and control bytes (LINKTYPE_PPP)."""
+    """Wrap a packet in PPP with address and control bytes (LINKTYPE_PPP)."""
     return _wrapped(packet, b"\xff\x03\x00\x21" + packet.data[14:], 9)
 
 
 def gtp(packet: Packet) -> Packet:
-    """In a GTP-U tunnel between two other hosts."""
+    """Wrap a packet in a GTP-U tunnel between two other hosts."""
     inner = packet.data[14 : 14 + int.from_bytes(packet.data[16:18], "big")]
     tunnel = b"\x30\xff" + len(inner).to_bytes(2, "big") + (77).to_bytes(4, "big") + inner
     udp = b"\x08\x68\x08\x68" + (len(tunnel) + 8).to_bytes(2, "big") + b"\0\0" + tunnel
@@ -196,13 +196,13 @@ def gtp(packet: Packet) -> Packet:
 
 
 def erspan(packet: Packet) -> Packet:
-    """As the mirror port of a switch sends it (ERSPAN type II): a whole frame in GRE, behind 8 bytes."""
+    """Wrap a frame like a switch's mirror port (ERSPAN type II): GRE with an 8-byte header."""
     header = b"\x10\x00\x88\xbe" + bytes(4) + b"\x10\x01\x00\x64" + bytes(4)
     return _between_hosts(packet, 47, header + packet.data)
 
 
 def tzsp(packet: Packet) -> Packet:
-    """As MikroTik's packet sniffer sends it: a whole frame in UDP, behind a header with one tag."""
+    """Wrap a frame like MikroTik's sniffer: UDP with a header that has one tag."""
     size = (len(packet.data) + 13).to_bytes(2, "big")
     return _between_hosts(packet, 17, b"\x90\x90\x90\x90" + size + b"\0\0" + b"\x01\0\0\x01\x01" + packet.data)
 
@@ -215,7 +215,7 @@ def _between_hosts(packet: Packet, protocol: int, content: bytes) -> Packet:
 
 
 def either(packet: Packet) -> Packet:
-    """Those of one host in PPP, and the others in a tunnel."""
+    """Wrap one host's packets in PPP, and the others in a tunnel."""
     return ppp(packet) if b"\x0a\0\0\x01" in packet.data[26:34] else gtp(packet)
 
 
@@ -227,7 +227,7 @@ def either(packet: Packet) -> Packet:
         *(pytest.param(*one, marks=thorough) for one in ((nflog, {"NFLOG"}), (erspan, {"ERSPAN"}), (tzsp, {"TZSP"}))),
     ],
 )
-def test_link_types_and_tunnels_that_only_wireshark_knows(wrap: object, names: set[str]) -> None:
+def test_tshark_unwraps_unsupported_link_types_and_tunnels(wrap: object, names: set[str]) -> None:
     assert callable(wrap)
     clear = captures.run(HEALTHY, hash_payload=True)
     packets = [wrap(packet) for packet in HEALTHY]
@@ -240,8 +240,8 @@ def test_link_types_and_tunnels_that_only_wireshark_knows(wrap: object, names: s
 
 @needs_tshark
 @pytest.mark.parametrize("size", [60, 100])
-def test_of_packets_that_are_cut_only_what_was_captured_is_unwrapped(size: int) -> None:
-    """Within the header of TCP, and within that of a message."""
+def test_truncated_packets_are_unwrapped_as_far_as_captured(size: int) -> None:
+    """They are cut within the TCP header, and within a message header."""
 
     def told(packets: list[Packet], more: int, **options: bool) -> list[tuple[object, ...]]:
         cut = [packet._replace(data=packet.data[: size + more]) for packet in packets]
@@ -261,12 +261,12 @@ def wrapped_file(tmp_path_factory: pytest.TempPathFactory) -> str:
 
 
 @needs_tshark
-def test_a_capture_that_is_wrapped_is_read_without_a_word(wrapped: str) -> None:
+def test_a_wrapped_capture_is_unwrapped_automatically(wrapped: str) -> None:
     assert len(run("messages", "--json", wrapped).records) == len(captures.run(HEALTHY).messages)
     assert run("report", wrapped).out == run("report", "--via-tshark", wrapped).out
 
 
-def test_without_tshark_it_is_named_wherever_nothing_was_found(wrapped: str) -> None:
+def test_a_missing_tshark_is_mentioned_when_nothing_was_found(wrapped: str) -> None:
     said = "install tshark and use --via-tshark to unwrap NFLOG"
     assert said in one_line(run("messages", wrapped, env=NOWHERE).err)
     assert said in " ".join(run("report", wrapped, env=NOWHERE).out.split())
@@ -276,7 +276,7 @@ def test_without_tshark_it_is_named_wherever_nothing_was_found(wrapped: str) -> 
 
 @thorough
 @needs_tshark
-def test_tls_in_a_tunnel_that_only_wireshark_knows(tmp_path: Path) -> None:
+def test_tls_in_an_unsupported_tunnel_is_decrypted(tmp_path: Path) -> None:
     clear = captures.run(HEALTHY, hash_payload=True)
     packets = [gtp(packet) for packet in sealed(HEALTHY, tmp_path / "keys")]
     opened = Dissection(packets, via_tshark=True, tls_keys=tmp_path / "keys", hash_payload=True)
@@ -285,7 +285,7 @@ def test_tls_in_a_tunnel_that_only_wireshark_knows(tmp_path: Path) -> None:
 
 
 @needs_tshark
-def test_what_needs_no_unwrapping_stays_as_it_is() -> None:
+def test_plain_packets_are_unchanged_by_via_tshark() -> None:
     plain, asked = run("messages", "--json", CLEAR), run("messages", "--json", "--via-tshark", CLEAR)
     assert asked.out == plain.out
 
@@ -298,7 +298,7 @@ def test_via_tshark_without_tshark_is_an_error() -> None:
 
 @needs_tshark
 @pytest.mark.skipif(os.geteuid() != 0, reason="only root may capture")
-def test_live_reads_what_is_inside_while_it_comes(tmp_path: Path) -> None:
+def test_live_decrypts_while_capturing(tmp_path: Path) -> None:
     log = tmp_path / "keys"
     log.touch()
     server = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
@@ -330,7 +330,7 @@ def test_live_reads_what_is_inside_while_it_comes(tmp_path: Path) -> None:
             with client.wrap_socket(socket.create_connection(("127.0.0.1", port))) as connection:
                 for begin in range(0, len(stream.data), 5_000):
                     connection.sendall(stream.data[begin : begin + 5_000])
-                connection.shutdown(socket.SHUT_WR)  # with close alone the kernel would throw away what is under way
+                connection.shutdown(socket.SHUT_WR)  # close alone would discard the unsent data
                 accepting.join()
             time.sleep(1.0)
             process.send_signal(signal.SIGINT)
@@ -342,7 +342,7 @@ def test_live_reads_what_is_inside_while_it_comes(tmp_path: Path) -> None:
 
 
 def _receive(listening: socket.socket, server: ssl.SSLContext) -> None:
-    """Take one connection, and all that comes on it."""
+    """Accept one connection, and read it to its end."""
     accepted, _ = listening.accept()
     with server.wrap_socket(accepted, server_side=True) as connection:
         while connection.recv(65536):

@@ -1,4 +1,4 @@
-"""Reports of several clusters in one capture: on the HTML page, opened in Chromium, each has a part of its own."""
+"""Reports of several clusters in one capture. Each has its own part of the HTML page, which is opened in Chromium."""
 
 from __future__ import annotations
 
@@ -76,10 +76,10 @@ def test_each_cluster_has_all_sections_and_the_navigation_reaches_them(browser: 
         browser.driver.get(f"{browser.driver.current_url.partition('#')[0]}{target}")
         top = browser.run("return document.querySelector(arguments[0]).getBoundingClientRect().top", target)
         below = browser.run("return document.documentElement.scrollHeight - scrollY - innerHeight")
-        assert -1 <= top <= 20 or below < 1, target  # at the top of the window, or as far down as there is something
+        assert -1 <= top <= 20 or below < 1, target  # at the top of the window, unless the page ends first
 
 
-def test_headings_say_which_cluster_and_stand_in_its_part(browser: Browser) -> None:
+def test_headings_name_their_cluster_and_are_in_its_part(browser: Browser) -> None:
     assert texts(browser, "h1") == ["Report on 2 Raft clusters"]
     for number in (1, 2):
         headings = texts(browser, f"#cluster-{number} h2")
@@ -105,7 +105,7 @@ def test_each_cluster_is_drawn_with_its_own_leaders_and_messages_only(browser: B
 
 
 def test_ladders_have_messages_of_their_own_cluster_only(browser: Browser, capture: Path) -> None:
-    """They are told apart by the port that they go to."""
+    """The clusters differ in their destination ports."""
     ports = {message.place.frame: message.stream.destination.port for message in raft_dissect.messages(capture)}
     for number, port in ((1, 9001), (2, 9101)):
         titles = " ".join(texts(browser, f"#cluster-{number} svg.ladder .message title"))
@@ -115,8 +115,8 @@ def test_ladders_have_messages_of_their_own_cluster_only(browser: Browser, captu
         assert {ports[int(frame)] for frame in frames} == {port}
 
 
-def test_of_many_messages_each_ladder_counts_its_own(tmp_path: Path) -> None:
-    """2000 are kept of both clusters together; of each, what is shown and what is left out are all that there are."""
+def test_each_ladder_counts_its_own_omitted_messages(tmp_path: Path) -> None:
+    """2,000 messages are kept in total. For each cluster, shown plus omitted must equal all."""
     capture, page = together(tmp_path, "s7-cowsql-0.22.1-nopv"), tmp_path / "page.html"
     assert run("report", "--html", str(page), "--ladder-from", "00:00", str(capture)).code == 0
     sent = Counter(message.stream.destination.port for message in raft_dissect.messages(capture))
@@ -128,7 +128,7 @@ def test_of_many_messages_each_ladder_counts_its_own(tmp_path: Path) -> None:
         assert sum(int(count.replace(",", "")) for count in counts) == sent[port]
 
 
-def test_a_server_that_was_down_is_not_seen_although_its_namesake_goes_on(browser: Browser, capture: Path) -> None:
+def test_an_outage_is_not_hidden_by_the_same_id_in_another_cluster(browser: Browser, capture: Path) -> None:
     """In cluster 1 each server was killed once; the servers of cluster 2 with the same ids do not hide that."""
     captured = packets(str(capture))
     begin, end = captured[0].time_ns / 1e9, captured[-1].time_ns / 1e9
@@ -145,8 +145,8 @@ def test_a_server_that_was_down_is_not_seen_although_its_namesake_goes_on(browse
         assert not [box for box in seen if box.left <= down <= box.right]
 
 
-def test_who_led_at_a_time_is_said_of_each_cluster(capture: Path) -> None:
-    """As the servers logged it: server 1 of the first one in term 6, server 3 of the second one in term 2."""
+def test_the_leader_at_a_time_is_given_for_each_cluster(capture: Path) -> None:
+    """According to the logs: server 1 in term 6 in the first cluster, server 3 in term 2 in the second."""
     told = " ".join(" ".join(run("report", "--at", "02:21:30", str(capture)).lines).split())
     assert told.startswith("Leader at 02:21:30.000: (cluster 1) server 1 (term 6), from 02:21:29.536")
     assert "; (cluster 2) server 3 (term 2), from" in told

@@ -49,8 +49,8 @@ def test_a_table_is_printed_by_its_name() -> None:
     assert found == {(2, 2), (3, 1), (4, 3), (5, 1), (6, 2)}  # as the description of the capture says
 
 
-def test_a_time_without_a_leader_that_lasts_to_the_end_has_no_last_frame() -> None:
-    """Frames are counted from 1, and the capture goes on for 77 ms after the last leader is gone."""
+def test_a_leaderless_period_that_lasts_to_the_end_has_no_last_frame() -> None:
+    """Frames count from 1, and the capture continues for 77 ms after the last leader is gone."""
     last = table("leaderless", "s2-cowsql-0.22.1.pcap")[-1]
     assert (last["ended_by"], last["last_frame"]) == ("capture_end", "")
 
@@ -86,7 +86,7 @@ def test_a_folder_gets_a_file_for_each_table_beside_the_report(tmp_path: Path) -
         assert {path.stem: path.read_text() for path in folder.glob("*.csv")} == printed
 
 
-def test_an_empty_table_has_its_head() -> None:
+def test_an_empty_table_has_its_header() -> None:
     assert run("report", "--csv", "transfers", FILE).out.startswith("cluster,time,frame,leader,target,")
 
 
@@ -95,12 +95,12 @@ def test_several_files_are_named_in_rows() -> None:
     assert {row["file"] for row in table("leaders", *files)} <= set(files)
 
 
-def test_the_ends_of_a_connection_are_written_as_everywhere() -> None:
+def test_endpoints_have_the_usual_format() -> None:
     (row,) = table("diagnostics", "s8-reorder10-canon-0.18.1.pcap")
     assert (row["source"], row["destination"]) == ("10.77.77.3:48974", "10.77.77.1:9001")
 
 
-def test_facts_that_are_made_by_hand_are_in_their_tables() -> None:
+def test_constructed_facts_appear_in_their_tables() -> None:
     event = made.PATH._replace(events=())
     facts = made.NOTHING._replace(
         elections=(made.ELECTION,),
@@ -133,7 +133,7 @@ def test_facts_that_are_made_by_hand_are_in_their_tables() -> None:
 # Wrong usage
 
 
-def test_a_name_that_is_no_table_is_no_folder_by_mistake(tmp_path: Path) -> None:
+def test_a_mistyped_table_name_creates_no_folder(tmp_path: Path) -> None:
     done = run("report", "--csv", "elecitons", FILE)
     assert (done.code, done.out) == (2, "")
     assert "elections" in done.err
@@ -149,7 +149,7 @@ def test_one_result_goes_to_standard_output() -> None:
         assert (done.code, done.out) == (2, "")
 
 
-def test_captures_are_not_written_over(tmp_path: Path) -> None:
+def test_captures_are_not_overwritten(tmp_path: Path) -> None:
     copy = tmp_path / "copy.pcap"
     shutil.copy(PCAPS / FILE, copy)
     done = run("report", "--trace", str(copy), FILE)

@@ -1,4 +1,4 @@
-"""The HTML page, opened in Chromium: what is drawn where, that it can be read, and that nothing gets in or out."""
+"""The HTML page in Chromium: positions in drawings, legibility, escaping, and no external requests."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ if TYPE_CHECKING:
 KILLS, SNAPSHOT, PARTITIONS = "s2-cowsql-0.22.1", "s4-64k-canon-0.18.1", "s7-canon-0.18.1-pv"
 CAPTURES = (KILLS, SNAPSHOT, PARTITIONS)
 READ = CAPTURES if EVERY else (SNAPSHOT,)
-"""Those whose pages are looked at for what all pages have."""
+"""The captures for the checks that apply to every page."""
 SECOND = 10**9
 EPOCH = 1_795_400_480 * SECOND
 HOSTILE = ("<script>document.title='owned'</script>", '"><img src=x onerror="document.title=\'owned\'">', "&lt;b&gt;")
@@ -71,11 +71,11 @@ def write(page: Path, report: Report, ladder: Excerpt | None = None) -> Path:
     return page
 
 
-# Where things are drawn
+# Positions
 
 
 class Axis:
-    """The time axis of the timeline, as a person reads it: from two of its labels."""
+    """The timeline's time axis, derived from two of its labels as a reader would."""
 
     def __init__(self, browser: Browser, day: float) -> None:
         ticks = [tick for tick in browser.boxes("svg.timeline .tick") if re.fullmatch(r"\d\d:\d\d:\d\d", tick.text)]
@@ -86,7 +86,7 @@ class Axis:
         self._per_second = (last.middle - first.middle) / (end - self._begin)
 
     def x(self, time: float) -> float:
-        """Where a time stands, in seconds since the epoch."""
+        """Return the x coordinate of a time in seconds since the epoch."""
         return self._left + (time - self._begin) * self._per_second
 
     def time(self, x: float) -> float:
@@ -103,15 +103,13 @@ def lane(browser: Browser, server: int) -> Box:
 
 
 def in_lane(browser: Browser, server: int, selector: str) -> list[Box]:
-    """What is drawn in the lane of a server; that it belongs there is what its place says, not the document."""
+    """Return what is drawn in a server's lane, judged by position rather than by document structure."""
     row = lane(browser, server)
     return [box for box in browser.boxes(f"svg.timeline {selector}") if box.within(row, 4)]
 
 
 @pytest.mark.parametrize("name", CAPTURES if EVERY else [KILLS])
-def test_every_leader_stands_in_its_lane_from_the_time_it_logged(
-    name: str, browser: Browser, pages: dict[str, Path]
-) -> None:
+def test_each_leader_is_drawn_from_its_logged_time(name: str, browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[name])
     logged = truth(name)
     axis = Axis(browser, logged["orchestrator_events"][0]["t"])
@@ -124,9 +122,7 @@ def test_every_leader_stands_in_its_lane_from_the_time_it_logged(
         assert label.within(lane(browser, int(label.text.split()[1])))
 
 
-def test_a_killed_leader_ends_where_it_was_killed_and_is_not_seen_until_it_is_back(
-    browser: Browser, pages: dict[str, Path]
-) -> None:
+def test_a_killed_leader_is_silent_until_it_returns(browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[KILLS])
     events = truth(KILLS)["orchestrator_events"]
     axis = Axis(browser, events[0]["t"])
@@ -160,9 +156,7 @@ def test_every_candidate_of_the_log_has_a_mark_in_its_lane(browser: Browser, pag
 
 
 @pytest.mark.parametrize("name", [KILLS, PARTITIONS] if EVERY else [KILLS])
-def test_candidates_and_followers_are_told_apart_as_they_logged_it(
-    name: str, browser: Browser, pages: dict[str, Path]
-) -> None:
+def test_candidates_and_followers_match_the_logs(name: str, browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[name])
     logged = truth(name)
     axis = Axis(browser, logged["orchestrator_events"][0]["t"])
@@ -174,14 +168,14 @@ def test_candidates_and_followers_are_told_apart_as_they_logged_it(
             if following["why"] == "start" or following["t"] - state["t"] < 0.3:
                 continue
             if state["why"] == "recv" and state["term"] == before["term"]:
-                continue  # a late message of the leader before: the report has no fact of it
+                continue  # a late message from the previous leader, for which the report has no fact
             shown = [box for box in drawn if box.left <= axis.x((state["t"] + following["t"]) / 2) <= box.right]
             assert bool(shown) == (state["state"] == "candidate"), state
             checked += 1
     assert checked > 10
 
 
-def test_a_time_without_a_leader_goes_through_all_lanes(browser: Browser, pages: dict[str, Path]) -> None:
+def test_a_leaderless_period_spans_all_lanes(browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[PARTITIONS])
     logged = truth(PARTITIONS)
     axis = Axis(browser, logged["orchestrator_events"][0]["t"])
@@ -192,7 +186,7 @@ def test_a_time_without_a_leader_goes_through_all_lanes(browser: Browser, pages:
     assert all(upper.bottom <= lower.top for upper, lower in itertools.pairwise(rows))
 
 
-def test_a_snapshot_stands_in_the_lane_of_its_receiver(browser: Browser, pages: dict[str, Path]) -> None:
+def test_a_snapshot_is_in_the_lane_of_its_receiver(browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[SNAPSHOT])
     logged = truth(SNAPSHOT)
     axis = Axis(browser, logged["orchestrator_events"][0]["t"])
@@ -205,7 +199,7 @@ def test_a_snapshot_stands_in_the_lane_of_its_receiver(browser: Browser, pages: 
     assert lane(browser, 1).bottom <= arrow.bottom <= lane(browser, 3).top + 20
 
 
-# That it can be read
+# Legibility
 
 
 def assert_readable(browser: Browser) -> None:
@@ -230,7 +224,7 @@ def assert_readable(browser: Browser) -> None:
 
 
 def overlapping(boxes: list[Box]) -> list[tuple[Box, Box]]:
-    """Pairs that overlap; the boxes come from top to bottom."""
+    """Return the overlapping pairs among boxes that are sorted from top to bottom."""
     return [
         (box, other)
         for number, box in enumerate(boxes)
@@ -240,7 +234,7 @@ def overlapping(boxes: list[Box]) -> list[tuple[Box, Box]]:
 
 
 @pytest.mark.parametrize("name", READ)
-def test_pages_of_real_captures_can_be_read(name: str, browser: Browser, pages: dict[str, Path]) -> None:
+def test_pages_of_real_captures_are_legible(name: str, browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[name])
     assert_readable(browser)
     marks = sorted(browser.boxes("svg.timeline use, svg.timeline .crowd"), key=lambda box: box.top)
@@ -249,7 +243,7 @@ def test_pages_of_real_captures_can_be_read(name: str, browser: Browser, pages: 
 
 
 @pytest.mark.parametrize("name", READ)
-def test_a_page_asks_for_nothing_and_complains_of_nothing(name: str, browser: Browser, pages: dict[str, Path]) -> None:
+def test_a_page_makes_no_requests_and_logs_no_errors(name: str, browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[name])
     assert browser.requests() == [pages[name].as_uri()]
     assert browser.complaints() == []
@@ -275,7 +269,7 @@ def test_one_click_selects_the_display_filter(browser: Browser, pages: dict[str,
 
 
 @pytest.mark.parametrize("name", READ)
-def test_every_link_leads_somewhere_and_says_its_frame(name: str, browser: Browser, pages: dict[str, Path]) -> None:
+def test_every_link_has_a_target_and_names_its_frame(name: str, browser: Browser, pages: dict[str, Path]) -> None:
     browser.open(pages[name])
     targets = browser.run("return Array.from(document.querySelectorAll('a')).map(a => a.getAttribute('href'))")
     ids = browser.run("return Array.from(document.querySelectorAll('[id]')).map(e => e.id)")
@@ -303,7 +297,7 @@ def test_a_page_is_accessible(name: str, browser: Browser, pages: dict[str, Path
     assert browser.run(unnamed) == 0
 
 
-# What comes from the wire
+# Untrusted text
 
 
 def place(seconds: float, frame: int = 1) -> Place:
@@ -327,7 +321,7 @@ def cluster(**facts: Any) -> ClusterFacts:
 
 
 @pytest.mark.parametrize("text", HOSTILE)
-def test_what_comes_from_the_wire_is_shown_as_text(text: str, browser: Browser, tmp_path: Path) -> None:
+def test_text_from_the_wire_is_escaped(text: str, browser: Browser, tmp_path: Path) -> None:
     stream = Stream(0, Endpoint(text, 1), Endpoint("10.0.0.2", 2))
     gap = Diagnostic("gap", place(2), stream, 0, 10, text)
     facts = cluster(
@@ -350,15 +344,13 @@ def test_what_comes_from_the_wire_is_shown_as_text(text: str, browser: Browser, 
     assert browser.requests() == [(tmp_path / "page.html").as_uri()]
 
 
-def test_controls_and_marks_that_turn_the_direction_are_written_out(browser: Browser, tmp_path: Path) -> None:
+def test_control_and_bidi_characters_are_escaped(browser: Browser, tmp_path: Path) -> None:
     made = report(cluster(servers=(server(1, "a\x1b[31m\u202egnp.exe\ud800\x00"),)), 10)
     browser.open(write(tmp_path / "page.html", made))
     assert "a\\x1b[31m\\u202egnp.exe\\ud800\\x00" in browser.run("return document.body.innerText")
 
 
-def test_a_script_or_style_that_is_not_ours_is_not_run(
-    browser: Browser, pages: dict[str, Path], tmp_path: Path
-) -> None:
+def test_an_injected_script_or_style_is_blocked(browser: Browser, pages: dict[str, Path], tmp_path: Path) -> None:
     smuggled = (
         "<script>document.title='owned'</script><p style='width:9999px'>x</p><img src='http://127.0.0.1:9/x.png'>"
     )
@@ -370,7 +362,7 @@ def test_a_script_or_style_that_is_not_ours_is_not_run(
     assert len([line for line in browser.complaints() if "Content Security Policy" in line]) >= 3
 
 
-# Many things at once
+# Large reports
 
 
 def many(days: float = 1) -> Report:
@@ -423,8 +415,8 @@ def test_many_events_stay_readable_and_small(browser: Browser, tmp_path: Path) -
     assert counted == 5000  # all gaps
 
 
-def test_servers_that_ask_for_votes_again_and_again_do_not_seem_to_do_so_all_the_time(tmp_path: Path) -> None:
-    """One of three asks every ten seconds and wins after one, which is too short to be seen in a picture of a day."""
+def test_repeated_candidacies_are_not_drawn_as_continuous(tmp_path: Path) -> None:
+    """One of three servers campaigns every ten seconds and wins after one: less than a pixel in a day."""
     rounds = tuple(
         Election(number + 2, 1, False, (2, 3), (2, 3), (), (), "won", 1.0, "heartbeats_absent", place(number * 10))
         for number in range(8640)
@@ -452,15 +444,15 @@ def test_elections_of_a_timeline_take_little_memory() -> None:
     assert size < 1000 * 500
 
 
-def test_no_link_leads_to_a_row_that_there_was_no_room_for(tmp_path: Path) -> None:
+def test_no_link_points_to_an_omitted_row(tmp_path: Path) -> None:
     page = write(tmp_path / "page.html", many()).read_text()
     targets = set(re.findall(r'<a href="#(frame-[^"]+)"', page))
     assert targets
     assert targets <= set(re.findall(r' id="([^"]+)"', page))
 
 
-def test_servers_that_take_turns_do_not_seem_to_lead_all_the_time(tmp_path: Path) -> None:
-    """Each of three leads 3 of 10 seconds, too short to be seen alone in a picture of ten hours."""
+def test_alternating_leaders_are_not_drawn_as_continuous(tmp_path: Path) -> None:
+    """Each of three leads for 3 of 10 seconds, which is below a pixel in a ten-hour timeline."""
     leaders = tuple(
         Leadership(number + 2, number % 3 + 1, place(number * 10 / 3), place(number * 10 / 3 + 3), "new_leader")
         for number in range(10_800)
@@ -470,7 +462,7 @@ def test_servers_that_take_turns_do_not_seem_to_lead_all_the_time(tmp_path: Path
     assert re.findall('fill-opacity="([^"]*)" class="leader"', page) == ["0.3"] * 3
 
 
-def test_a_report_without_raft_is_a_page_too(browser: Browser, tmp_path: Path) -> None:
+def test_a_report_without_raft_gives_a_page(browser: Browser, tmp_path: Path) -> None:
     page = tmp_path / "page.html"
     assert run("report", "--html", str(page), "tls13-cowsql-0.22.1.pcap").code == 0
     browser.open(page)
@@ -478,7 +470,7 @@ def test_a_report_without_raft_is_a_page_too(browser: Browser, tmp_path: Path) -
     assert browser.complaints() == []
 
 
-def test_long_ids_are_as_short_in_findings_as_everywhere_else(browser: Browser, tmp_path: Path) -> None:
+def test_findings_use_the_same_server_names_as_the_tables(browser: Browser, tmp_path: Path) -> None:
     page = tmp_path / "page.html"
     assert run("report", "--html", str(page), "dq7-dqlite-1.18.6.pcap").code == 0
     browser.open(page)
@@ -504,7 +496,7 @@ def test_times_of_day_are_not_broken_into_two_lines(browser: Browser, tmp_path: 
 
 
 def test_an_axis_of_many_days_names_each_day() -> None:
-    """What begins on 14 November at 22:13 and takes 8 days has 8 midnights, which need no time of day."""
+    """Eight days from 14 November at 22:13 have eight midnights, whose labels need no time of day."""
     day = 24 * 3600 * SECOND
     labels = [tick.label for tick in TimeScale(START, START + 8 * day, 0, 1000).ticks(Clock())]
     assert labels == [f"2023-11-{number}" for number in range(15, 23)]
@@ -513,7 +505,7 @@ def test_an_axis_of_many_days_names_each_day() -> None:
 # Plots
 
 
-def test_plots_show_quantities_where_their_axes_say(browser: Browser, tmp_path: Path) -> None:
+def test_plotted_values_match_their_axes(browser: Browser, tmp_path: Path) -> None:
     spread = Spread(100, 0.0002, 0.001, 0.01, 0.05, 0.1)
     lag = tuple(Lag(place(second, second + 1), 40 if second == 50 else 10, None) for second in range(0, 101, 2))
     first = ReplicationFact(
@@ -546,7 +538,7 @@ def test_plots_show_quantities_where_their_axes_say(browser: Browser, tmp_path: 
 
 
 def test_a_page_shows_times_that_are_all_zero(tmp_path: Path) -> None:
-    """An entry is committed at once when the packet that sends it says so."""
+    """The commit latency is zero if the packet that sends an entry also commits it."""
     at_once = ReplicationFact(
         1, 2, 1, 0, 0, 0, 1, 8, 0, {"command": 1}, None, None, None, None, None, None, Spread(1, 0, 0, 0, 0, 0),
         None, None, (), place(0), place(1),
@@ -571,7 +563,7 @@ def test_the_ladder_shows_the_first_election_after_a_leader_was_lost(browser: Br
     assert any("refused" in text for text in shown)
 
 
-def test_arrows_go_from_the_line_of_the_sender_to_that_of_the_receiver(browser: Browser, tmp_path: Path) -> None:
+def test_arrows_go_from_sender_to_receiver(browser: Browser, tmp_path: Path) -> None:
     sightings = tuple(
         Sighting(place(n, n + 1), source, target, "AppendEntries", "term 1", False, True, False, False)
         for n, (source, target) in enumerate(((1, 2), (3, 1)))
@@ -591,7 +583,7 @@ def test_arrows_go_from_the_line_of_the_sender_to_that_of_the_receiver(browser: 
 
 
 @pytest.mark.parametrize("name", [*CAPTURES, "s8-reorder10-canon-0.18.1"] if EVERY else [PARTITIONS])
-def test_messages_are_collected_in_bounded_number(name: str) -> None:
+def test_the_number_of_collected_messages_is_bounded(name: str) -> None:
     dissection = raft_dissect.Dissection(PCAPS / f"{name}.pcap")
     watcher = Watcher()
     for batch in dissection.batches():

@@ -1,4 +1,4 @@
-"""Ladders: arrows from server to server for the messages of an interval, folded where nothing new is said."""
+"""Text and Mermaid ladders, and the collapsing of repeated heartbeats."""
 
 from __future__ import annotations
 
@@ -23,7 +23,7 @@ VOTES = ["--type", "RequestVote,RequestVoteResult"]
 
 
 def arrows(lines: list[str]) -> list[tuple[str, str, str]]:
-    """Sender, receiver and name of every message, as the arrows under the names of the servers show them."""
+    """Return the sender, receiver and type of every message, as its arrow shows them."""
     head = next(line for line in lines if line.split()[:2] == ["frame", "time"])
     start = 21
     columns = {start + found.start(): found[0] for found in re.finditer(r"\S+", head[start : head.index(" message")])}
@@ -42,7 +42,7 @@ def arrows(lines: list[str]) -> list[tuple[str, str, str]]:
 
 
 def test_arrows_go_from_sender_to_receiver() -> None:
-    """Those of `messages --json`, which other tests hold against what the servers logged."""
+    """The reference is `messages --json`, which other tests check against the servers' logs."""
     expected = [
         (str(record["sender_id"]), str(record["receiver_id"]), record["message"])
         for record in run("messages", "--json", *ELECTION, *VOTES, FILE).records
@@ -53,7 +53,7 @@ def test_arrows_go_from_sender_to_receiver() -> None:
     assert len(expected) > 10
 
 
-def test_lines_name_frame_time_term_and_what_is_said() -> None:
+def test_lines_have_frame_time_term_and_summary() -> None:
     """In frame 61 server 3 refuses its vote in term 2 to server 2: the packet's last eight bytes are 0."""
     lines = run("ladder", *ELECTION, FILE).lines
     (line,) = (line for line in lines if line.split()[0] == "61")
@@ -76,7 +76,7 @@ def test_every_message_is_shown_or_folded(file: str) -> None:
     assert len(arrows(run("ladder", "--limit", "0", "--all", file).lines)) == sum(messages.values())
 
 
-def test_nothing_but_heartbeats_and_their_answers_is_folded() -> None:
+def test_only_heartbeats_and_their_responses_are_folded() -> None:
     lines = run("ladder", "--limit", "0", FILE).lines
     names = [name for _, _, name in arrows(lines)]
     wire = truth(FILE.removesuffix(".pcap"))["wire"][FILE]["messages"]
@@ -87,8 +87,8 @@ def test_nothing_but_heartbeats_and_their_answers_is_folded() -> None:
     assert sum("AppendEntries " in line and " +" in line for line in lines) == with_entries
 
 
-def test_a_heartbeat_that_says_something_new_is_shown(tmp_path: Path) -> None:
-    """Of two equal heartbeats the second is folded; another place in the log, or another term, is news."""
+def test_a_changed_heartbeat_is_shown(tmp_path: Path) -> None:
+    """The second of two equal heartbeats is folded, but not one with another log position or term."""
     script = Script()
     for term, last in ((2, 1), (2, 1), (2, 2), (3, 2), (3, 2)):
         script.append(1, 2, term, (2, last)).result(2, 1, term, last)
@@ -110,8 +110,8 @@ def test_a_heartbeat_that_says_something_new_is_shown(tmp_path: Path) -> None:
     ]
 
 
-def test_a_ladder_that_is_too_long_begins_where_most_is_to_be_seen() -> None:
-    """Server 1 is stopped at 02:47:18.3, by its log; before that leadership changed only as it was asked to."""
+def test_a_long_ladder_starts_at_the_most_notable_event() -> None:
+    """According to its log, server 1 is stopped at 02:47:18.3. All earlier leader changes were transfers."""
     done = run("ladder", "--limit", "20", FILE)
     assert "02:47:18" in done.lines[1]
     assert "RequestVote term 5" in done.out
@@ -135,7 +135,7 @@ def test_ladders_fit_a_terminal_of_80_columns(file: str) -> None:
     assert [line for line in done.lines if len(line) > 80 or line != line.rstrip()] == []
 
 
-def test_no_raft_and_nothing_that_fits_are_said_in_one_line() -> None:
+def test_empty_output_is_explained_in_one_line() -> None:
     for options in ([], ["--mermaid"]):
         done = run("ladder", *options, "tls13-cowsql-0.22.1.pcap")
         assert (done.out, done.code) == ("", 0)
@@ -146,7 +146,7 @@ def test_no_raft_and_nothing_that_fits_are_said_in_one_line() -> None:
 
 
 @pytest.mark.parametrize("wrong", [["--limit", "-1"], ["--limit", "many"], ["--from", "tomorrow"]])
-def test_wrong_usage_is_said(wrong: list[str]) -> None:
+def test_usage_errors_are_reported(wrong: list[str]) -> None:
     done = run("ladder", *wrong, FILE)
     assert (done.code, done.out) == (2, "")
     assert wrong[1] in done.err.splitlines()[-1]
@@ -158,7 +158,7 @@ STATEMENT = re.compile(
     r"sequenceDiagram|    participant S\d+ as [^#;\n]*(?:#\d+;[^#;\n]*)*|"
     r"    (?:S\d+--?>>S\d+|Note over S\d+(?:,S\d+)?): [^#;\n]*(?:#\d+;[^#;\n]*)*"
 )
-"""The statements that are used, as Mermaid's documentation of sequence diagrams gives them."""
+"""The statements in use, according to Mermaid's documentation of sequence diagrams."""
 
 
 def test_mermaid_has_the_same_messages() -> None:
@@ -174,7 +174,7 @@ def test_mermaid_has_the_same_messages() -> None:
     assert "02:47:06.036442, frame 61" in done.out
 
 
-def test_mermaid_is_made_of_its_statements(tmp_path: Path) -> None:
+def test_mermaid_output_has_only_valid_statements(tmp_path: Path) -> None:
     several = sorted(path.name for path in PCAPS.glob("s1-5n-cowsql-0.22.1.node*.pcap"))
     for files in (["s8-reorder10-canon-0.18.1.pcap"], several, [hostile.write(tmp_path / "hostile.pcap")]):
         for line in run("ladder", "--mermaid", *files).lines:

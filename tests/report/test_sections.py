@@ -1,4 +1,4 @@
-"""The table of sections: text and HTML say the same of the same facts."""
+"""The sections of the report show the same facts in text and HTML."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ FACTS = made.NOTHING._replace(
 
 
 def page(facts: ClusterFacts = FACTS) -> dict[str, list[list[str]]]:
-    """The cells of each table of the page, its head first."""
+    """Return the cells of each table of the page, header first."""
     parts = Tables(facts, Context(Clock(), (), ServerNames())).sections()
     return {
         part.key: [["".join(cell.itertext()) for cell in row] for row in part.content[0].iter("tr")] for part in parts
@@ -32,16 +32,16 @@ def text(title: str, facts: ClusterFacts = FACTS) -> list[str]:
     return lines[lines.index(title) + 2].split()
 
 
-def test_sections_have_a_topic_that_has_its_place_on_the_page() -> None:
+def test_every_section_has_a_known_topic() -> None:
     assert {section.topic for section in SECTIONS.values()} == set(TOPICS)
 
 
-def test_repairs_of_logs_are_on_the_page() -> None:
+def test_catch_ups_and_truncations_are_on_the_page() -> None:
     assert page()["catchups"][1][1:8] == ["1", "2", "7", "13", "104", "88", "yes"]
     assert page()["truncations"][1][1:6] == ["2", "1", "7", "107", "12"]
 
 
-def test_a_lag_that_is_not_known_is_not_called_0() -> None:
+def test_an_unknown_lag_is_not_shown_as_0() -> None:
     assert text("Replication")[-2] == "-"
     assert page()["replication"][1][-2] == NOTHING
 

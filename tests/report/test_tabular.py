@@ -109,7 +109,7 @@ def test_statements_have_no_content() -> None:
     assert not {"text", "parameters", "first_rows", "message"} & set(records(CLIENTS, "statements").types)
 
 
-def test_an_unknown_table_is_refused_with_the_names_of_all() -> None:
+def test_an_unknown_table_is_rejected_with_the_valid_names() -> None:
     with pytest.raises(ValueError, match=r"'message'.*messages, events, statements, findings"):
         records(FILE, "message")
 

@@ -1,4 +1,4 @@
-"""The report as text: what is said of facts that are made by hand, and that it fits where it is read."""
+"""The text report: its content for constructed facts, and its layout at several widths."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def text(
     style: Style | None = None,
     capture: CaptureFacts = CAPTURE,
 ) -> list[str]:
-    """The lines of a report; none of them is wider than the terminal, and none ends in blanks."""
+    """Return the lines of a report, and check their width and that none has trailing blanks."""
     lines = list(report_text(Report(capture, (facts,), findings), Clock(), style or Style(), width))
     assert all(len(line) <= (width or 80) for line in lines)
     assert [line for line in lines if line != line.rstrip()] == []
@@ -66,20 +66,20 @@ def words(line: str) -> list[str]:
 # Findings
 
 
-def test_findings_come_first_with_what_to_do_and_where_to_look() -> None:
+def test_findings_come_first_with_advice_and_frames() -> None:
     lines = text(findings=(FINDING, FINDING._replace(severity="note", evidence=(), text="Short.")))
     told = " ".join(line.strip() for line in section(lines, "Findings"))
-    assert lines[1:3] == ["", "Findings"]  # behind a line that says how the cluster is
+    assert lines[1:3] == ["", "Findings"]  # after the status line
     assert told.startswith("problem  Server 2 was silent for 3.2 s, after which 1 and 3 elected")
     assert "at that time. at 00:00:01.000, frames 11, 12, 13, 14, 15, 16 and 2 more note     Short. Look at" in told
     assert lines.index("a.pcap: 100 packets, 4.88 KiB") > len(section(lines, "Findings"))
 
 
-def test_nothing_to_say_is_one_line() -> None:
+def test_a_report_without_findings_says_so_in_one_line() -> None:
     assert text()[2] == "No problems found in the capture."
 
 
-def test_the_first_line_says_who_leads_and_how_many_more_may_fail() -> None:
+def test_the_first_line_has_the_leader_and_the_fault_tolerance() -> None:
     reigns = (Leadership(2, 1, at(0), at(10), "capture_end"),)
     servers = tuple(SERVERS[0]._replace(name=id_) for id_ in (1, 2, 3))
     facts = NOTHING._replace(servers=servers, leaders=reigns, end=at(10))
@@ -101,7 +101,7 @@ def test_the_first_line_says_who_leads_and_how_many_more_may_fail() -> None:
     )
 
 
-def test_a_terminal_gets_one_screen_and_the_way_to_the_rest() -> None:
+def test_a_terminal_gets_one_screen_and_a_hint_to_full() -> None:
     report = Report(CAPTURE, (NOTHING,), tuple(FINDING._replace(text=f"Finding {number}.") for number in range(9)))
     lines = list(report_text(report, Clock(), Style(), 80, full=False))
     assert len(lines) <= 24
@@ -109,7 +109,7 @@ def test_a_terminal_gets_one_screen_and_the_way_to_the_rest() -> None:
     assert lines[-1].startswith("--full shows")
 
 
-def test_servers_are_called_by_what_people_know_them_by() -> None:
+def test_servers_are_named_by_user_name_id_or_host() -> None:
     long = 3297041220608546238
     names = ServerNames({"1": "db-1", "10.0.0.3": "db-3"})
     names.learn([(long, ["10.0.0.2:9000"]), (1, ["10.0.0.1:9000"]), (3, ["10.0.0.3:9000"]), (4, ["10.0.0.4:9000"])])
@@ -120,7 +120,7 @@ def test_servers_are_called_by_what_people_know_them_by() -> None:
     )
 
 
-def test_servers_on_one_host_are_told_apart() -> None:
+def test_servers_on_one_host_are_named_by_address() -> None:
     first, second = 3297041220608546238, 3297041220608546239
     names = ServerNames().learn([(first, ["127.0.0.1:9001"]), (second, ["127.0.0.1:9002"])])
     assert (names.short(first), names.short(second)) == ("127.0.0.1:9001", "127.0.0.1:9002")
@@ -160,10 +160,10 @@ def test_findings_of_each_severity_have_a_colour() -> None:
     assert len({line.split("m")[0] for line in coloured}) == 3
 
 
-# Elections, and times without a leader
+# Elections and leaderless periods
 
 
-def test_an_election_says_who_was_asked_and_answered_what() -> None:
+def test_an_election_lists_requests_and_responses() -> None:
     row, *note = section(text(NOTHING._replace(elections=(ELECTION,))), "Elections")[1:]
     assert words(row) == ["00:00:02.000", "3", "7", "vote", "no", "heartbeats", "1", "of", "2", "won", "40"]
     assert " ".join(map(str.strip, note)) == (
@@ -172,7 +172,7 @@ def test_an_election_says_who_was_asked_and_answered_what() -> None:
     )
 
 
-def test_votes_that_are_told_with_their_election_are_no_rejections_of_their_own() -> None:
+def test_refused_votes_are_not_repeated_as_rejections() -> None:
     vote = Rejection("request_vote", 2, 3, 7, "log_behind", None, 9, at(2, 41))
     entries = Rejection("append_entries", 2, 3, 7, "no_such_entry", 12, 9, at(3, 50))
     lines = text(NOTHING._replace(elections=(ELECTION,), rejections=(vote, entries)))
@@ -181,7 +181,7 @@ def test_votes_that_are_told_with_their_election_are_no_rejections_of_their_own(
     assert [words(line)[-1] for line in section(lines, "Rejections")[1:]] == ["41", "50"]
 
 
-def test_silence_of_voters_is_told() -> None:
+def test_voters_without_a_response_are_listed() -> None:
     silent = ELECTION._replace(granted=(), refused=(), unread=(1,), leader=None, silent_seconds=None, outcome="unknown")
     notes = section(text(NOTHING._replace(elections=(silent,))), "Elections")[2:]
     assert (
@@ -190,7 +190,7 @@ def test_silence_of_voters_is_told() -> None:
     )
 
 
-def test_times_without_a_leader_have_a_cause_and_an_end() -> None:
+def test_leaderless_periods_have_a_cause_and_an_end() -> None:
     interval = Leaderless(at(3, 30), at(4.5, 44), "connection_lost", "elected", 2)
     (row,) = section(text(NOTHING._replace(leaderless=(interval,))), "Leaderless periods")[1:]
     assert row.split() == ["00:00:03.000", "1.5", "s", "connections", "closed", "2", "election", "30"]
@@ -200,7 +200,7 @@ def test_times_without_a_leader_have_a_cause_and_an_end() -> None:
 
 
 def test_replication_shows_lag_over_time() -> None:
-    """20 characters for 24 seconds: 0 at first, the most after 11 s, little of it at the end."""
+    """20 characters for 24 seconds: 0 at first, the maximum after 11 s, and little at the end."""
     lines = text(NOTHING._replace(replication=(REPLICATION,)), style=Style(blocks=True))
     row = section(lines, "Replication")[1]
     spark = "▁" + " " * 8 + "█" + " " * 9 + "▂"
@@ -209,8 +209,8 @@ def test_replication_shows_lag_over_time() -> None:
     assert after.strip().removesuffix("5").rstrip() == spark
 
 
-def test_entries_and_bytes_are_told_per_second_that_the_leader_led() -> None:
-    """From second 0 to 24 it led for 4 and 2 seconds: 1,200 / 6 = 200 entries and 2,048 / 6 = 341 bytes a second."""
+def test_rates_are_per_second_of_leadership() -> None:
+    """It was leader for 4 + 2 of 24 seconds: 1,200 / 6 = 200 entries and 2,048 / 6 = 341 bytes per second."""
     leaders = (
         Leadership(1, 1, at(0), at(4), "new_leader"),
         Leadership(2, 2, at(4), at(22), "new_leader"),
@@ -224,16 +224,16 @@ def test_entries_and_bytes_are_told_per_second_that_the_leader_led() -> None:
 
 
 @pytest.mark.parametrize("nanoseconds", [0, 275_000])
-def test_what_was_sent_at_one_moment_has_no_rate(nanoseconds: int) -> None:
-    """1,200 entries in 275 us would be 4,363,636 a second, which nobody sent."""
+def test_a_single_burst_has_no_rate(nanoseconds: int) -> None:
+    """1,200 entries in 275 us would give a meaningless 4,363,636 per second."""
     place = REPLICATION.place
     once = REPLICATION._replace(last=place._replace(time_ns=place.time_ns + nanoseconds))
     row = section(text(NOTHING._replace(replication=(once,))), "Replication")[1]
     assert words(row)[3:8] == ["1,200", "-", "2", "KiB", "-"]
 
 
-def test_data_that_was_not_captured_is_not_told_as_none() -> None:
-    """Of a capture with a snaplen of 96 bytes: entries are counted in headers, their data is cut off."""
+def test_uncaptured_data_is_not_shown_as_zero() -> None:
+    """With a snaplen of 96 bytes, the headers count the entries, but their data is cut off."""
     lines = run("report", "s1-snaplen96-canon-0.18.1.pcap").lines
     assert [words(row)[5:7] for row in section(lines, "Replication")[1:4]] == [["-", "-"]] * 3
 
@@ -246,8 +246,8 @@ def test_heartbeats_show_how_regular_they_are() -> None:
 
 
 @pytest.mark.skipif(shutil.which("tshark") is None, reason="tshark is not installed")
-def test_heartbeats_of_a_real_leader_are_those_that_tshark_times() -> None:
-    """From one packet that begins with the preamble of AppendEntries, whose type is 1, to the next."""
+def test_heartbeat_intervals_match_tshark() -> None:
+    """Measured between packets that start with the preamble of AppendEntries (type 1)."""
     file, leader, follower = "noise-canon-0.18.1.pcap", "10.77.77.3", "10.77.77.1"
     sent = f"ip.src == {leader} && ip.dst == {follower} && tcp.dstport == 9001 && tcp.len > 0"
     command = ["tshark", "-n", "-r", str(PCAPS / file), "-Y", sent, "-T", "fields"]
@@ -269,7 +269,7 @@ def test_heartbeats_of_a_real_leader_are_those_that_tshark_times() -> None:
 
 @pytest.mark.parametrize("host", ["10.177.177.11", "fd00:77::77:1"])
 def test_hosts_in_place_of_ids_leave_room_for_all_numbers(host: str) -> None:
-    """The sparkline gives way, then is left out; names and numbers stay whole."""
+    """The sparkline shrinks and is then dropped. Names and numbers stay complete."""
     fact = REPLICATION._replace(leader=f"{host}1", follower=f"{host}2")
     lines = text(NOTHING._replace(replication=(fact,)))
     for title in ("Replication", "Heartbeats"):
@@ -280,7 +280,7 @@ def test_hosts_in_place_of_ids_leave_room_for_all_numbers(host: str) -> None:
     assert "1,200" in section(lines, "Replication")[1]
 
 
-def test_two_long_names_are_both_told_by_their_ends() -> None:
+def test_long_names_in_a_pair_keep_their_ends() -> None:
     names = "rack-7-node-0001.example.org", "rack-7-node-0002.example.net"
     fact = REPLICATION._replace(leader=names[0], follower=names[1])
     for title in ("Replication", "Heartbeats"):
@@ -292,7 +292,7 @@ def test_two_long_names_are_both_told_by_their_ends() -> None:
         assert min(len(one), len(other)) > 5
 
 
-def test_letters_that_take_two_columns_are_counted_as_two() -> None:
+def test_wide_characters_count_as_two_columns() -> None:
     host = "\u6771\u4eac"
     _, *lines = table(["host", "role"], [[host, "voter"], ["ab", "voter"]], Style())
     assert lines == [f"  {host}  voter", "  ab    voter"]
@@ -300,7 +300,7 @@ def test_letters_that_take_two_columns_are_counted_as_two() -> None:
     assert max(map(len, wrapped(f"{host} " * 20, 40))) <= 25
 
 
-def test_a_small_lag_is_told_from_none() -> None:
+def test_a_small_lag_differs_from_zero() -> None:
     assert Style(blocks=True).sparkline([0, 1, 1000, None, 500]) == "▁▂█ ▅"
 
 
@@ -314,19 +314,19 @@ def test_sparklines_are_ascii_where_the_output_cannot_have_blocks() -> None:
     assert "#" in section(lines, "Replication")[1]
 
 
-def test_answer_times_stand_beside_those_of_stores_and_commits() -> None:
+def test_latency_has_response_disk_and_commit_times() -> None:
     row = section(text(NOTHING._replace(replication=(REPLICATION,))), "Latency")[1]
     times = ["12", "ms", "250", "ms", "2", "ms", "14", "ms", "250", "ms", "15", "ms"]
     assert words(row) == ["1", ">", "2", "498", "2", *times]
 
 
-def test_commits_that_only_the_next_heartbeat_shows_took_less_than_until_then() -> None:
+def test_a_commit_shown_only_by_the_next_heartbeat_has_an_upper_bound() -> None:
     late = REPLICATION._replace(commit_seconds=None, commit_at_most_seconds=milliseconds(182, 190))
     row = section(text(NOTHING._replace(replication=(late,))), "Latency")[1]
     assert words(row)[-3:] == ["<", "182", "ms"]
 
 
-def test_repairs_of_logs_are_told() -> None:
+def test_catch_ups_and_truncations_are_listed() -> None:
     unseen = CATCH_UP._replace(seconds=None)
     lines = text(NOTHING._replace(catch_ups=(CATCH_UP, unseen), truncations=(TRUNCATION,)))
     rows = section(lines, "Catch-ups")[1:]
@@ -336,7 +336,7 @@ def test_repairs_of_logs_are_told() -> None:
     assert words(row)[1:] == ["1", ">", "2", "7", "107-118", "12", "80"]
 
 
-def test_paths_with_trouble_are_shown_of_many() -> None:
+def test_of_many_paths_only_those_with_errors_are_shown() -> None:
     calm = PATH._replace(refused=0, resets=0, retransmissions=0)
     few = section(text(NOTHING._replace(paths=(PATH, calm))), "TCP connections")
     assert sum(" > " in line for line in few) == 2
@@ -366,8 +366,8 @@ def test_long_names_and_numbers_fit(width: int) -> None:
         assert len(line) <= width
 
 
-def test_numbers_are_left_out_where_there_is_no_room_rather_than_cut() -> None:
-    """Names, a text and the frame need 11, 4 and 5 characters, and each number 7; the mark of what is missing 2."""
+def test_numbers_are_dropped_rather_than_truncated() -> None:
+    """Names, text and frame need 11, 4 and 5 characters, each number 7, and the marker for dropped columns 2."""
     head = ("who", "first", "because", "second", "third", "frame")
     row = ("server-a > server-b", "1.25 ms", "of no reason", "2.5 MiB", "3.75 ms", "12345")
     right = frozenset({1, 3, 4, 5})
@@ -399,7 +399,7 @@ def test_terminals_without_blocks_get_ascii() -> None:
 # Who led
 
 
-def test_the_leader_of_a_time_is_the_one_whose_servers_logged_it() -> None:
+def test_the_leader_at_a_time_matches_the_logs() -> None:
     """Leaders 2, 1, 3, 1, 2 in the terms 2 to 6, as the run is described; the times are those of the JSON report."""
     file = "s5-canon-0.18.1.pcap"
     leaders = json.loads(run("report", "--json", file).out)["clusters"][0]["leaders"]
@@ -412,26 +412,26 @@ def test_the_leader_of_a_time_is_the_one_whose_servers_logged_it() -> None:
     assert f"(frame {leaders[1]['frame']})" in line.replace("\n  ", " ")
 
 
-def test_a_leader_that_is_cut_off_does_not_lead_beside_its_successor() -> None:
-    """Leader 1 of term 5 is cut off, and goes on alone while 3 leads in term 7, as the capture's description says."""
+def test_an_isolated_leader_is_not_shown_beside_its_successor() -> None:
+    """Leader 1 of term 5 is cut off and continues alone while 3 leads term 7, as pcaps/README.md says."""
     found = json.loads(run("report", "--json", "--at", "02:41:42", "s3-cowsql-0.22.1.pcap").out)
     assert (found["leader"], found["term"]) == (3, 7)
 
 
-def test_a_time_without_a_leader_names_the_ones_around_it() -> None:
-    """The leader of term 2 is cut off at 02:41:38; the next one speaks in term 5."""
+def test_a_leaderless_time_names_the_previous_and_next_leader() -> None:
+    """The leader of term 2 is cut off at 02:41:38. The next leader is in term 5."""
     out = " ".join(run("report", "--at", "02:41:38.9", "s3-cowsql-0.22.1.pcap").out.split())
     assert "none seen; previous leader: server 1 (term 2), until " in out
     assert "next leader: server 1 (term 5), from " in out
     assert json.loads(run("report", "--json", "--at", "02:41:38.9", "s3-cowsql-0.22.1.pcap").out)["leader"] is None
 
 
-def test_a_time_outside_the_capture_is_said_to_be_that() -> None:
+def test_a_time_outside_the_capture_is_reported() -> None:
     done = run("report", "--at", "2020-01-01T00:00", "s3-cowsql-0.22.1.pcap")
     assert "unknown, the capture covers only 2026-11-23 02:41:34 UTC" in " ".join(done.out.split())
     assert done.code == 0
 
 
-def test_server_in_brackets_behind_the_word_leader_gets_its_name() -> None:
+def test_a_server_in_parentheses_after_the_word_leader_gets_its_name() -> None:
     names = ServerNames({"7": "alpha"})
     assert names.shortened("capture on the leader (server 7)", [7]) == "capture on the leader (server alpha)"

@@ -1,4 +1,4 @@
-"""The timeline for Perfetto: well-formed by the rules of the Trace Event Format, and saying what the report says."""
+"""The Perfetto trace is valid in the Trace Event Format, and agrees with the report."""
 
 from __future__ import annotations
 
@@ -105,21 +105,21 @@ def test_slices_and_instants_name_the_frames_of_the_report() -> None:
         assert sorted(frames) == sorted(item["frame"] for item in items), prefix
 
 
-def test_times_count_from_the_begin_of_the_capture_in_microseconds() -> None:
-    """The first vote request, frame 13, is 5.379 ms behind the first packet, as tshark's frame.time_relative says."""
+def test_times_are_microseconds_since_the_capture_start() -> None:
+    """According to tshark's frame.time_relative, the first vote request (frame 13) is at 5.379 ms."""
     (vote,) = (event for event in trace("s4-64k-canon-0.18.1.pcap")["traceEvents"] if event["name"].startswith("vote"))
     assert vote["args"]["frame"] == 13
     assert vote["ts"] == 5379
 
 
-def test_frames_of_several_files_say_which_file() -> None:
+def test_frames_of_several_files_name_their_file() -> None:
     files = sorted(path.name for path in PCAPS.glob("s1-5n-cowsql-0.22.1.node*.pcap"))
     check_form(trace(*files))
     frames = [event["args"]["frame"] for event in trace(*files)["traceEvents"] if event["ph"] == "X"]
     assert all(1 <= int(frame.split(":")[0]) <= 5 for frame in frames)
 
 
-def test_lag_repairs_and_restarts_are_on_the_timeline() -> None:
+def test_lag_truncations_and_restarts_are_on_the_timeline() -> None:
     servers = (made.SERVERS[0]._replace(restarts=(made.at(6, 66),)), *made.SERVERS[1:])
     facts = made.NOTHING._replace(
         servers=servers,

@@ -33,7 +33,7 @@ FIELDS = (
 
 
 def shown(path: Path | str, *fields: str, only: str = "dqlite") -> list[list[str]]:
-    """The fields of each frame that has a message, after its number; passed over twice, as in Wireshark's window."""
+    """Return the fields of each frame with a message, in two passes as in Wireshark's GUI."""
     asked = [part for field in ("frame.number", *fields) for part in ("-e", field)]
     script = f"lua_script:{wireshark.path()}"
     output = tshark("-2", "-X", script, "-r", str(path), "-Y", only, "-T", "fields", *asked)
@@ -41,7 +41,7 @@ def shown(path: Path | str, *fields: str, only: str = "dqlite") -> list[list[str
 
 
 def expected(events: Iterable[ClientEvent]) -> list[list[str]]:
-    """The same from the stream engine."""
+    """Return the corresponding fields from the stream engine."""
     lines = []
     for event in events:
         if not isinstance(event, ClientExchange):
@@ -65,8 +65,8 @@ def test_statements_and_their_results_are_those_of_the_engine(file: str) -> None
     assert [line for line in found if any(line[1:5])] == [line for line in right if any(line[1:5])]
 
 
-def test_a_connection_that_began_before_is_known_from_its_first_statement_on() -> None:
-    """The first statement of each of the three shows what it is, and so is not shown itself."""
+def test_a_midstream_connection_is_recognized_after_its_first_statement() -> None:
+    """The first statement of each of the three identifies the protocol, and is not shown itself."""
     with open_capture([LXD]) as opened:
         right = expected(heard(item for item in opened if isinstance(item, Packet)))
     found = {line[0]: line for line in shown(LXD, *FIELDS)}
@@ -93,8 +93,8 @@ def test_every_message_shows_its_fields(tmp_path: Path) -> None:
         assert told == {name: str(fields[name]) for name in told}
 
 
-def test_what_a_client_calls_itself_and_its_welcome_are_shown(tmp_path: Path) -> None:
-    """Where a client has its id, a server has the length of its address."""
+def test_client_id_and_welcome_are_shown(tmp_path: Path) -> None:
+    """A client's id is at the offset of a server's address length."""
     talk = Talk().send(encode_request("CLIENT", {"id": 2000}))
     talk.answer(encode_response("WELCOME", {"heartbeat_timeout": 15000}))
     path = write(tmp_path / "client.pcap", talk.packets())

@@ -45,7 +45,7 @@ GOLDEN = [vector for vector in vectors.load("raft_message") if vector.fields["he
 
 
 def experts(shown: Iterable[Shown]) -> Counter[str]:
-    """How often each expert info is there, by its name in filters."""
+    """Count the expert infos by filter name."""
     found: Counter[str] = Counter()
     for each in shown:
         infos = (info for expert in each.item.all("_ws.expert") for info in expert.children)
@@ -55,7 +55,7 @@ def experts(shown: Iterable[Shown]) -> Counter[str]:
 
 HANDSHAKE = wire.encode_handshake("raft", 1, "10.0.0.1:9001")
 UNCLAIMED = 50000
-"""A port of no other protocol: what comes from port 40000 is SAP NI to Wireshark 4.4, until a handshake says more."""
+"""A port that no other dissector claims. Wireshark 4.4 takes port 40000 for SAP NI until a handshake is seen."""
 
 
 def transfers(*terms: int) -> list[bytes]:
@@ -94,7 +94,7 @@ def test_a_result_that_was_captured_before_its_request_has_a_negative_time(tmp_p
 def test_a_real_capture_shows_every_message_field_by_field(file: str) -> None:
     if "snaplen96" in file:
         found, expected = messages(dissected(PCAPS / file)), ours(captures.packets(file))
-        # What is cut off is nowhere; of a payload that was cut tshark has the beginning.
+        # Bytes beyond the snaplen are in neither; tshark has the start of a truncated payload.
         for record in chain(found, expected):
             for entry in record["entries"]:
                 del entry["data"], entry["configuration"]
@@ -114,9 +114,9 @@ def test_two_passes_show_the_same_as_one(file: str, options: tuple[str, ...]) ->
 
 
 def late_data(packets: Sequence[Packet], most_ms: int) -> list[Packet]:
-    """Segments with data are captured late, each by some time of its own, but for the first of a direction.
+    """Delay each data segment by a random time, except the first of a direction.
 
-    Wireshark does not know where a direction begins whose SYN comes behind its data.
+    Wireshark cannot find the start of a direction whose SYN comes after its data.
     """
     chance = random.Random(2)
     begun = set()
@@ -147,7 +147,7 @@ TRANSFORMATIONS: dict[str, Callable[[Sequence[Packet]], list[Packet]]] = {
 
 @thorough
 @pytest.mark.parametrize("name", TRANSFORMATIONS)
-def test_a_changed_capture_shows_the_same_messages(tmp_path: Path, name: str) -> None:
+def test_a_transformed_capture_shows_the_same_messages(tmp_path: Path, name: str) -> None:
     changed = TRANSFORMATIONS[name](captures.packets("s4-64k-canon-0.18.1.pcap"))
     assert_same(write(tmp_path / "changed.pcap", changed), changed)
 
@@ -158,7 +158,7 @@ def test_small_segments_that_come_late_and_in_a_tunnel_show_the_same_messages(tm
     assert_same(write(tmp_path / "small.pcap", changed), changed)
 
 
-def test_large_segments_that_are_sent_again_show_the_same_messages(tmp_path: Path) -> None:
+def test_retransmitted_large_segments_show_the_same_messages(tmp_path: Path) -> None:
     large = transformations.joined(scenarios.load("healthy").packets)
     changed = transformations.retransmitted(transformations.wrapping(large))
     assert_same(write(tmp_path / "large.pcap", changed), changed)
@@ -168,7 +168,7 @@ def test_large_segments_that_are_sent_again_show_the_same_messages(tmp_path: Pat
 
 
 def golden_packets(sizes: Iterable[Sequence[int]]) -> tuple[list[Packet], list[GoldenStream]]:
-    """Connections that carry all golden vectors, once for each way to cut them; the last also has each handshake."""
+    """Build connections with all golden vectors, one per segmentation. The last also has each handshake."""
     sizes = list(sizes)
     streams = [GoldenStream(HANDSHAKES[0], GOLDEN) for _ in sizes]
     streams += [GoldenStream(handshake, GOLDEN[:1]) for handshake in HANDSHAKES[1:]]
@@ -203,7 +203,7 @@ def test_golden_vectors_show_the_fields_that_were_encoded(
 
 
 def assert_encoded(record: dict[str, Any], vector: vectors.Vector) -> None:
-    """A record has the fields that went into a vector."""
+    """Check that a record has the fields that a vector encodes."""
     fields = vector.fields
     assert (record["type"], record["header_length"]) == (fields["type"], fields["header_length"])
     assert record["version"] == fields.get("version", 0)
@@ -246,7 +246,7 @@ def test_a_layout_can_be_preferred(tmp_path: Path) -> None:
 # --- How a connection is recognised ---
 
 
-def test_only_ports_that_are_named_are_recognised_when_the_preference_says_so(tmp_path: Path) -> None:
+def test_without_the_heuristic_only_configured_ports_are_dissected(tmp_path: Path) -> None:
     data = wire.encode_handshake("raft", 1, "10.0.0.1:9001") + wire.encode_message(table.TIMEOUT_NOW, {"term": 2})
     servers = [Address("10.0.0.2", port) for port in (9001, 9002, 9003)]
     frames = chain(*(Connection(server=server).whole(data) for server in servers))
@@ -255,8 +255,8 @@ def test_only_ports_that_are_named_are_recognised_when_the_preference_says_so(tm
     assert [record["stream"] for record in messages(shown)] == [0, 2]
 
 
-def test_a_connection_that_begins_otherwise_is_not_taken_for_raft(tmp_path: Path) -> None:
-    """Three numbers can be a message in every byte."""
+def test_a_connection_with_another_start_is_not_taken_for_raft(tmp_path: Path) -> None:
+    """Three arbitrary numbers can form a valid message."""
     (transfer,) = transfers(2)
     connection = Connection(Address("10.0.0.1", UNCLAIMED))
     greeted = [*connection.opening(), connection.data(0, b"HELLO\n"), connection.data(6, transfer)]
@@ -265,15 +265,15 @@ def test_a_connection_that_begins_otherwise_is_not_taken_for_raft(tmp_path: Path
 
 
 @thorough
-def test_what_is_inside_tls_is_what_the_servers_received() -> None:
+def test_decrypted_messages_are_those_that_the_servers_received() -> None:
     keys = ("-o", f"tls.keylog_file:{PCAPS / 'tls13-cowsql-0.22.1.keys'}")
     found = messages(dissected(PCAPS / "tls13-cowsql-0.22.1.pcap", *keys))
     received = {name: totals["received"] for name, totals in truth("tls13-cowsql-0.22.1")["message_totals"].items()}
     assert Counter(table.MESSAGE_NAMES[record["type"]] for record in found) == received
 
 
-def test_what_is_inside_tls_is_the_clear_text_where_there_are_secrets(tmp_path: Path) -> None:
-    """There are none for the first connection."""
+def test_decrypted_messages_equal_the_plaintext(tmp_path: Path) -> None:
+    """The first connection has no keys."""
     clear = scenarios.load("healthy").packets
     path = write(tmp_path / "tls.pcap", sealed(clear, tmp_path / "keys"))
     lines = (tmp_path / "keys").read_text().splitlines(keepends=True)
@@ -288,14 +288,14 @@ def test_what_is_inside_tls_is_the_clear_text_where_there_are_secrets(tmp_path: 
     assert found == expected
 
 
-def test_clients_of_dqlite_are_no_raft() -> None:
+def test_dqlite_clients_are_not_taken_for_raft() -> None:
     shown = dissected(PCAPS / "dq1-dqlite-1.18.6.node4.pcap", "-o", "craft.tcp_ports:9000")
     assert not messages(shown)
     assert {each.item.title.rpartition(" ")[2] for each in shown} <= set(table.DQLITE_REQUESTS.values())
     assert len(shown) > 5
 
 
-def test_raft_behind_an_http_upgrade_is_found(tmp_path: Path) -> None:
+def test_raft_after_an_http_upgrade_is_found(tmp_path: Path) -> None:
     vote = wire.encode_message(table.REQUEST_VOTE, {"term": 2, "candidate_id": 1})
     request = b"GET /internal/database HTTP/1.1\r\nHost: a\r\nUpgrade: dqlite\r\n\r\n"
     behind = wire.encode_handshake("dqlite", 1, "10.0.0.1:9001") + vote
@@ -329,7 +329,7 @@ def test_http_on_a_port_of_servers_is_left_to_wireshark(tmp_path: Path) -> None:
 # --- What is missing or wrong ---
 
 
-def test_a_capture_without_its_beginning_is_understood_from_the_next_message_on(tmp_path: Path) -> None:
+def test_a_midstream_capture_is_dissected_from_the_next_message(tmp_path: Path) -> None:
     whole = scenarios.load("healthy").packets
     (inside,) = (message.first.frame for message in captures.run(whole).messages if message.name == "InstallSnapshot")
     middle = whole[inside + 5 :]
@@ -338,7 +338,7 @@ def test_a_capture_without_its_beginning_is_understood_from_the_next_message_on(
     assert_same(path, packets, "-o", "craft.tcp_ports:9001")
 
 
-def test_behind_a_hole_messages_are_found_again(tmp_path: Path) -> None:
+def test_messages_are_found_again_after_a_gap(tmp_path: Path) -> None:
     packets = captures.packets("noise-canon-0.18.1.pcap")
     chance = random.Random(7)
     thin = transformations.numbered(packet for packet in packets if chance.random() > 0.02)
@@ -349,13 +349,13 @@ def test_behind_a_hole_messages_are_found_again(tmp_path: Path) -> None:
         return Counter(repr((record["type"], sorted(record["fields"].items()))) for record in records)
 
     sent, found = said(ours(packets)), said(messages(shown))
-    assert not found - sent  # nothing that nobody sent
+    assert not found - sent  # no invented messages
     assert found.total() > sent.total() * 0.9
     assert experts(shown)["craft.gap.note"] > 5
 
 
 def broken_connections() -> list[Packet]:
-    """Connections whose messages are damaged in every way that one byte, or the end, can be; half by a snaplen too."""
+    """Build connections with every single-byte corruption and truncation; half are also cut by a snaplen."""
     chance = random.Random(11)
     frames: list[Packet] = []
     for number in range(600 if EVERY else 50):
@@ -372,13 +372,13 @@ def broken_connections() -> list[Packet]:
     return transformations.numbered(frames)
 
 
-def test_damaged_messages_are_no_error_of_the_dissector(tmp_path: Path) -> None:
+def test_damaged_messages_cause_no_lua_error(tmp_path: Path) -> None:
     shown = dissected(write(tmp_path / "broken.pcap", broken_connections()), "-o", "craft.tcp_ports:9001")
     assert len(messages(shown)) > 50
     assert {"craft.malformed", "craft.odd_value", "craft.stale"} <= set(experts(shown))
 
 
-def test_huge_lengths_wait_for_nothing(tmp_path: Path) -> None:
+def test_huge_lengths_are_not_awaited(tmp_path: Path) -> None:
     snapshot = wire.encode_message(
         table.INSTALL_SNAPSHOT,
         {"term": 2, "last_index": 5, "last_term": 1},
@@ -399,7 +399,7 @@ def test_huge_lengths_wait_for_nothing(tmp_path: Path) -> None:
     assert [each.frame for each in found] == first_of_each
 
 
-def test_of_a_message_that_is_too_large_the_beginning_is_shown_and_what_follows_it(tmp_path: Path) -> None:
+def test_an_oversized_message_shows_its_start_and_the_next_message(tmp_path: Path) -> None:
     server = wire.ConfigurationServer(1, "10.0.0.1:9001", table.VOTER)
     fields = {"term": 2, "last_index": 5, "last_term": 1}
     snapshot = wire.encode_message(table.INSTALL_SNAPSHOT, fields, configuration=[server], data=bytes(5 << 18))
@@ -429,10 +429,10 @@ def test_many_entries_do_not_exhaust_the_tree(tmp_path: Path, most: int, entries
     assert experts(shown)["craft.many"] == 1
 
 
-# --- What is said beside the fields ---
+# --- Expert info and links ---
 
 
-def test_expert_infos_name_what_is_odd(tmp_path: Path) -> None:
+def test_expert_infos_flag_anomalies(tmp_path: Path) -> None:
     vote = wire.encode_message(table.REQUEST_VOTE, {"term": 2, "candidate_id": 1})
     result = wire.encode_message(table.APPEND_ENTRIES_RESULT, {"term": 2, "rejected": 7, "last_log_index": 3})
     success = wire.encode_message(table.APPEND_ENTRIES_RESULT, {"term": 2, "last_log_index": 3})
@@ -489,7 +489,7 @@ def test_response_times_are_those_of_the_analysis(tmp_path: Path, capture: str) 
     times: dict[tuple[object, object], list[float]] = {}
     for item in (each.item for each in shown):
         is_result = item.text("craft.type") == str(table.APPEND_ENTRIES_RESULT) and item.text("craft.response_time")
-        if is_result and item.number("craft.response_to") not in snapshots:  # which the analysis times for themselves
+        if is_result and item.number("craft.response_to") not in snapshots:  # the analysis times these separately
             pair = item.number("craft.receiver_id"), item.number("craft.sender_id")
             times.setdefault(pair, []).append(float(item.text("craft.response_time") or "nan"))
     (cluster,) = analyze(packets).clusters
@@ -504,7 +504,7 @@ def test_response_times_are_those_of_the_analysis(tmp_path: Path, capture: str) 
 
 
 def packet_list(path: Path, *options: str) -> list[str]:
-    """What the packet list says of each packet that is shown."""
+    """Return the packet list's columns for each displayed packet."""
     script = f"lua_script:{wireshark.path()}"
     return tshark("-X", script, "-r", str(path), "-T", "fields", "-e", "_ws.col.Info", *options).splitlines()
 
@@ -518,7 +518,7 @@ def test_the_packet_list_names_every_message_of_a_frame(tmp_path: Path) -> None:
     ]
 
 
-def test_the_packet_list_parts_a_message_that_ends_in_a_frame_from_the_next_one(tmp_path: Path) -> None:
+def test_the_packet_list_separates_a_finished_message_from_the_next(tmp_path: Path) -> None:
     begun = HANDSHAKE + wire.encode_message(table.APPEND_ENTRIES, {"term": 2}, entries=[(2, table.COMMAND, bytes(8))])
     data = begun + b"".join(transfers(3))
     path = write(tmp_path / "two.pcap", capture(Connection().whole(data, [len(begun) - 4, 1000])))
@@ -527,19 +527,19 @@ def test_the_packet_list_parts_a_message_that_ends_in_a_frame_from_the_next_one(
     ]
 
 
-def test_a_read_filter_shows_the_messages_that_it_lets_through(tmp_path: Path) -> None:
-    """Wireshark gives the number of a frame that the filter rejects to the next one."""
+def test_a_read_filter_shows_the_matching_messages(tmp_path: Path) -> None:
+    """Wireshark reuses the number of a frame that the filter rejects."""
     data = HANDSHAKE + b"".join(transfers(2, 3, 4))
     path = write(tmp_path / "read.pcap", capture(Connection().whole(data, [len(HANDSHAKE), 40, 40, 40])))
     assert packet_list(path, "-2", "-R", "craft.term == 3") == ["TimeoutNow term 3 last 0/0"]
 
 
-def test_the_filters_of_the_documentation_are_filters() -> None:
+def test_the_documented_filters_are_valid() -> None:
     guide = (ROOT / "docs" / "wireshark.md").read_text().partition("## Preferences")[0]
     reference = (ROOT / "docs" / "reference" / "filters.md").read_text()
     filters = re.findall(r"`(craft\.[^`]+)`", guide + reference)
     assert len(filters) > 60
-    # One that tshark does not know is an error.
+    # tshark fails on an unknown field.
     either = " or ".join(f"({each})" for each in filters)
     found = tshark("-X", f"lua_script:{wireshark.path()}", "-r", str(PCAPS / "odd100-canon-0.9.0.pcap"), "-Y", either)
     assert len(found.splitlines()) > 10

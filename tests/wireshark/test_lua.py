@@ -1,4 +1,4 @@
-"""The parts of the Wireshark dissector that need no Wireshark say what `wire` says, in every Lua that it may run on."""
+"""The pure parts of the dissector agree with `wire`, in every supported Lua version."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ lupa = pytest.importorskip("lupa", reason="lupa is not installed")
 
 LUA = Path(generate.__file__).with_name("lua")
 SNAPSHOT_HEAD = 40
-"""Bytes of InstallSnapshot before the configuration; the length of it is not known before."""
+"""Bytes of InstallSnapshot before the configuration, up to and including its length."""
 LUAS = ("lua52", "lua53", "lua54") if EVERY else ("lua54",)
 """Wireshark 4.0 has Lua 5.2, in which tshark runs the script in other tests; later releases have newer ones."""
 MESSAGES = vectors.load("raft_message")
@@ -42,7 +42,7 @@ local UInt64 = { new = function(low, high)
   return setmetatable({}, { __tostring = function() return in_decimal(low, high) end })
 end }
 """
-"""What Wireshark brings."""
+"""Stubs of Wireshark's API."""
 
 
 @cache
@@ -52,7 +52,7 @@ def runtime(version: str) -> Any:
 
 @cache
 def functions(version: str) -> dict[str, Callable[..., Any]]:
-    """The functions of the parts that are pure."""
+    """Load the functions of the pure parts."""
     parts = [(LUA / f"{name}.lua").read_text() for name in ("head", *PURE)]
     exports = ", ".join(f"{name} = {name}" for name in EXPORTED)
     script = "\n".join([parts[0], _STUBS, generate.tables(), *parts[1:], f"return {{ {exports} }}"])
@@ -62,7 +62,7 @@ def functions(version: str) -> dict[str, Callable[..., Any]]:
 
 
 def call(version: str, name: str, *arguments: Any) -> tuple[Any, ...]:
-    """What a function returns, as a tuple."""
+    """Return a Lua function's results as a tuple."""
     found = functions(version)[name](*arguments)
     return found if isinstance(found, tuple) else (found,)
 
@@ -89,11 +89,11 @@ def test_every_field_of_the_wire_table_has_a_filter() -> None:
     assert len(names) == len(generate.filters())
 
 
-# --- The same bytes say the same to both ---
+# --- Lua and Python agree ---
 
 
 def answer(function: Callable[..., Any], *arguments: Any) -> tuple[Any, bytes | None]:
-    """What a function returns, or None and what it finds malformed."""
+    """Return a function's result, or None and its error message."""
     try:
         return function(*arguments), None
     except wire.MalformedError as error:
@@ -101,13 +101,13 @@ def answer(function: Callable[..., Any], *arguments: Any) -> tuple[Any, bytes | 
 
 
 def exactly(length: float | None) -> float | None:
-    """A length as far as Lua can tell it: up to 2^53, and so many bytes nobody has."""
+    """Saturate a length at 2^53, as Lua does."""
     return None if length is None else min(length, 2.0**53)
 
 
 @st.composite
 def headers(draw: st.DrawFn) -> tuple[wire.Preamble, bytes]:
-    """A preamble and its header: those of a golden vector, most of them with some bytes changed, cut or added."""
+    """Generate a golden vector's preamble and header, usually with bytes changed, cut or added."""
     vector = draw(st.sampled_from(MESSAGES))
     data = bytearray(vector.data[: 16 + vector.fields["header_length"]])
     for _ in range(draw(st.integers(0, 3))):
@@ -128,7 +128,7 @@ def headers(draw: st.DrawFn) -> tuple[wire.Preamble, bytes]:
 @few(50)
 @given(headers())
 @example((wire.Preamble(type=3, version=0, header_length=2**63, reserved_zero=True), bytes(32)))
-def test_what_is_believed_of_a_header_is_the_same(version: str, case: tuple[wire.Preamble, bytes]) -> None:
+def test_header_plausibility_agrees(version: str, case: tuple[wire.Preamble, bytes]) -> None:
     preamble, header = case
     kind, layout_version, length, zero = preamble
     of_lua = float(length)  # as `u64` gives it
@@ -144,7 +144,7 @@ def test_what_is_believed_of_a_header_is_the_same(version: str, case: tuple[wire
 @pytest.mark.parametrize("version", LUAS)
 @few(50)
 @given(headers())
-def test_payload_and_layouts_of_a_header_are_the_same(version: str, case: tuple[wire.Preamble, bytes]) -> None:
+def test_payload_length_and_layouts_agree(version: str, case: tuple[wire.Preamble, bytes]) -> None:
     preamble, header = case
     if preamble.type not in table.MESSAGE_NAMES:
         return
@@ -162,7 +162,7 @@ def test_payload_and_layouts_of_a_header_are_the_same(version: str, case: tuple[
 @pytest.mark.parametrize("version", LUAS)
 @few(50)
 @given(st.sampled_from([v.data for v in vectors.load("configuration")]), st.data())
-def test_configurations_are_the_same(version: str, data: bytes, draw: st.DataObject) -> None:
+def test_configurations_agree(version: str, data: bytes, draw: st.DataObject) -> None:
     changed = bytearray(data)
     for _ in range(draw.draw(st.integers(0, 2))):
         changed[draw.draw(st.integers(0, len(changed) - 1))] = draw.draw(st.integers(0, 255))
@@ -183,7 +183,7 @@ _KINDS = {"dqlite_client": "client"}
 
 @st.composite
 def openings(draw: st.DrawFn) -> bytes:
-    """How a connection begins, often with some bytes changed, and what may follow."""
+    """Generate the first bytes of a connection, often corrupted, and what may follow."""
     http = [b"GET / HTTP/1.1\r\nUpgrade: dqlite\r\n\r\n", table.HTTP_UPGRADE_RESPONSE, b"\x16\x03\x01\x02\x00"]
     data = bytearray(draw(st.sampled_from([v.data for v in OPENINGS] + http)))
     for _ in range(draw(st.integers(0, 2))):
@@ -195,7 +195,7 @@ def openings(draw: st.DrawFn) -> bytes:
 @pytest.mark.parametrize("version", LUAS)
 @few(50)
 @given(openings(), st.integers(0, 60))
-def test_how_a_connection_begins_is_the_same(version: str, data: bytes, missing: int) -> None:
+def test_stream_classification_agrees(version: str, data: bytes, missing: int) -> None:
     expected = wire.recognise(data, missing)
     answer: list[Any] = [*call(version, "recognise", data, missing), None, None]
     kind, handshake, length = answer[:3]
@@ -211,7 +211,7 @@ def test_how_a_connection_begins_is_the_same(version: str, data: bytes, missing:
 @pytest.mark.parametrize("version", LUAS)
 @few(50)
 @given(openings())
-def test_what_is_wrong_with_a_handshake_is_the_same(version: str, data: bytes) -> None:
+def test_handshake_errors_agree(version: str, data: bytes) -> None:
     expected = wire.broken_handshake(data)
     found = call(version, "broken_handshake", data)
     if expected is None:
@@ -227,7 +227,7 @@ def test_what_is_wrong_with_a_handshake_is_the_same(version: str, data: bytes) -
 @given(st.lists(st.one_of(st.sampled_from([bytes(3), bytes(9), b"\1", b"\2", b"\3\0\2"]), st.binary(max_size=4))))
 @example([b"\x01", bytes(15)])
 @example([b"\x02\x00\x02", bytes(13)])
-def test_places_where_a_preamble_can_begin_are_the_same(version: str, parts: list[bytes]) -> None:
+def test_preamble_search_agrees(version: str, parts: list[bytes]) -> None:
     data = b"".join(parts)
     shape = re.compile(rb"(?=[\x01-\x06]\0[\0\x02]\0{5}.{4}\0{4})", re.DOTALL)
     found, start = [], 0

@@ -1,4 +1,4 @@
-"""Putting the dissector into Wireshark: the folder, versions, what is refused; and packets looked at in any order."""
+"""Installing and removing the dissector, and dissecting packets in any order."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A user who has never used Wireshark."""
+    """The home of a user who has never run Wireshark."""
     monkeypatch.setenv("HOME", str(tmp_path))
     for name in ("XDG_CONFIG_HOME", "XDG_DATA_HOME", "WIRESHARK_PLUGIN_DIR", "WIRESHARK_CONFIG_DIR"):
         monkeypatch.delenv(name, raising=False)
@@ -33,7 +33,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 def listed(home: Path) -> int:
-    """Packets of Raft that a plain tshark finds in a capture, without being told of any script."""
+    """Return the Raft packets that tshark finds without `-X lua_script`."""
     command = ["tshark", "-r", str(PCAPS / "odd100-canon-0.9.0.pcap"), "-Y", 'frame.protocols contains "craft"']
     run = subprocess.run(command, capture_output=True, text=True, check=True, env={"HOME": str(home), "PATH": PATH})
     return len(run.stdout.splitlines())
@@ -43,7 +43,7 @@ PATH = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin"
 
 
 @needs_tshark
-def test_what_is_installed_is_loaded_by_tshark(home: Path) -> None:
+def test_tshark_loads_the_installed_dissector(home: Path) -> None:
     target = wireshark.install()
     assert target.is_relative_to(home)
     assert listed(home) > 10
@@ -60,7 +60,7 @@ def test_fields_are_described_in_wireshark() -> None:
     assert {name: described[name] for name in of_texts} == of_texts
 
 
-def test_an_older_one_of_ours_is_replaced_and_removed(tmp_path: Path) -> None:
+def test_an_older_version_is_replaced_and_removed(tmp_path: Path) -> None:
     folder = tmp_path / "plugins"
     tshark = stand_in(folder)
     assert wireshark.plugin_folder(tshark) == folder
@@ -75,7 +75,7 @@ def test_an_older_one_of_ours_is_replaced_and_removed(tmp_path: Path) -> None:
     assert not list(folder.iterdir())
 
 
-def test_a_file_that_is_not_ours_is_left_alone(tmp_path: Path) -> None:
+def test_a_foreign_script_is_left_alone(tmp_path: Path) -> None:
     theirs = tmp_path / "craft.lua"
     theirs.write_text("-- a script about boats\n")
     with pytest.raises(wireshark.ForeignScriptError, match="not created by raft-dissect; move it away"):
@@ -85,7 +85,7 @@ def test_a_file_that_is_not_ours_is_left_alone(tmp_path: Path) -> None:
     assert theirs.read_text() == "-- a script about boats\n"
 
 
-def test_when_tshark_does_not_load_it_everything_is_as_before(tmp_path: Path) -> None:
+def test_a_failed_installation_is_rolled_back(tmp_path: Path) -> None:
     (tmp_path / "another.lua").write_text('Proto("craft", "C-Raft")\n')  # takes the name first
     with pytest.raises(wireshark.NotLoadedError, match="does not load"):
         wireshark.install(stand_in(tmp_path))
@@ -93,7 +93,7 @@ def test_when_tshark_does_not_load_it_everything_is_as_before(tmp_path: Path) ->
 
 
 @needs_tshark
-def test_one_that_is_installed_may_be_named_as_well(home: Path) -> None:
+def test_an_installed_dissector_can_also_be_given_with_x(home: Path) -> None:
     option = f"lua_script:{wireshark.install()}"
     command = ["tshark", "-X", option, "-r", str(PCAPS / "odd100-canon-0.9.0.pcap"), "-Y", "craft"]
     run = subprocess.run(command, capture_output=True, text=True, check=True, env={"HOME": str(home), "PATH": PATH})
@@ -104,7 +104,7 @@ def test_one_that_is_installed_may_be_named_as_well(home: Path) -> None:
 @thorough
 @needs_tshark
 @pytest.mark.usefixtures("home")
-def test_tshark_itself_does_not_load_it_behind_another_of_its_name() -> None:
+def test_a_protocol_name_conflict_fails_the_installation() -> None:
     folder = wireshark.plugin_folder()
     folder.mkdir(parents=True)
     (folder / "another.lua").write_text('Proto("craft", "C-Raft")\n')
@@ -112,7 +112,7 @@ def test_tshark_itself_does_not_load_it_behind_another_of_its_name() -> None:
         wireshark.install()
 
 
-def test_a_tshark_that_is_missing_too_old_or_another_program_is_said(tmp_path: Path) -> None:
+def test_a_missing_old_or_wrong_tshark_is_reported(tmp_path: Path) -> None:
     with pytest.raises(wireshark.TsharkMissingError, match="not installed"):
         wireshark.install(str(tmp_path / "tshark"))
     with pytest.raises(wireshark.TsharkTooOldError, match=r"version 3\.6\.2; 4\.0 or later"):
@@ -123,11 +123,11 @@ def test_a_tshark_that_is_missing_too_old_or_another_program_is_said(tmp_path: P
         wireshark.plugin_folder(program(tmp_path, "TShark (Wireshark) 4.2.0\nTemp: /tmp"))
 
 
-# --- Packets in any order, as Wireshark's window asks for them ---
+# --- Packets in any order, as the GUI requests them ---
 
 
 class Sharkd:
-    """Wireshark's engine without its window."""
+    """Wireshark's engine without the GUI."""
 
     def __init__(self) -> None:
         self._process = subprocess.Popen(
@@ -161,7 +161,7 @@ def lines(node: dict[str, Any]) -> list[str]:
 
 @needs_tshark
 @pytest.mark.skipif(shutil.which("sharkd") is None, reason="sharkd is not installed")
-def test_packets_look_the_same_in_whatever_order_they_are_looked_at(home: Path) -> None:
+def test_packets_are_dissected_the_same_in_any_order(home: Path) -> None:
     folder = home / ".local/lib/wireshark/plugins"
     folder.mkdir(parents=True)
     shutil.copy(wireshark.path(), folder)

@@ -1,4 +1,4 @@
-"""pyshark's captures: nothing is lost, nothing stays behind, and what is wrong is said."""
+"""pyshark captures lose no message, leak no process or file, and report errors."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ pytestmark = needs_pyshark
 
 SMALL = PCAPS / "odd100-canon-0.9.0.pcap"
 IN_SMALL = sum(totals["received"] for totals in truth("odd100-canon-0.9.0")["message_totals"].values())
-"""Messages in it, as its servers logged."""
+"""Its number of messages, according to the servers' logs."""
 
 
 @pytest.fixture(autouse=True)
@@ -52,7 +52,7 @@ def _prepared(monkeypatch: pytest.MonkeyPatch) -> None:
 
 @pytest.fixture(autouse=True)
 def nothing_stays_behind() -> Iterator[None]:
-    """Whatever a test does: afterwards no process runs and no file is open that was not before."""
+    """Check that a test leaks no process or file descriptor."""
     before = children(), open_files()
     yield
     assert (children(), open_files()) == before
@@ -66,7 +66,7 @@ def count(path: Path | str = SMALL, **options: Any) -> int:
 # --- Nothing is lost, nothing grows ---
 
 
-def test_of_many_messages_none_is_lost(tmp_path: Path) -> None:
+def test_no_message_is_lost_in_a_large_capture(tmp_path: Path) -> None:
     path = tmp_path / "heartbeats.pcap"
     sent = write_heartbeats(path, 1)
     with wireshark.file_capture(path, display_filter=None) as opened:
@@ -76,12 +76,12 @@ def test_of_many_messages_none_is_lost(tmp_path: Path) -> None:
 
 
 @thorough
-def test_ten_runs_over_thousands_of_packets_lose_nothing_and_leave_nothing(tmp_path: Path) -> None:
+def test_ten_runs_lose_and_leak_nothing(tmp_path: Path) -> None:
     connections = 100
     path = tmp_path / "heartbeats.pcap"
     sent = write_heartbeats(path, connections)
     held: list[tuple[int, int, set[int]]] = []
-    # Of each connection the handshake, and six times seven packets in which a heartbeat ends.
+    # Per connection: the handshake, and six times seven packets that end a heartbeat.
     for display_filter, expected in [(None, 100 * connections), *[("craft", connections * (1 + 6 * 7))] * 9]:
         indexes: list[int] = []
         packets = 0
@@ -95,7 +95,7 @@ def test_ten_runs_over_thousands_of_packets_lose_nothing_and_leave_nothing(tmp_p
         held.append((memory(), open_files(), children()))
     assert {files for _, files, _ in held} == {held[0][1]}
     assert not any(processes for _, _, processes in held)
-    # What the first runs take once is not what a run leaves behind.
+    # Warm up, so that one-time allocations do not count as leaks.
     assert held[-1][0] - held[2][0] < 1 << 20
 
 
@@ -112,7 +112,7 @@ def test_packets_can_be_kept() -> None:
     sizes=st.lists(st.integers(0, 40), max_size=8),
     cuts=st.lists(st.integers(1, 50), min_size=1, max_size=20),
 )
-def test_packets_are_the_same_wherever_the_output_of_tshark_is_cut(sizes: list[int], cuts: list[int]) -> None:
+def test_packets_are_the_same_for_any_chunking_of_the_xml(sizes: list[int], cuts: list[int]) -> None:
     from raft_dissect.wireshark.pyshark_captures import Cutter
 
     packets = [b"<packet>" + b"</pack>"[: size % 8] * size + b"</packet>" for size in sizes]
@@ -121,7 +121,7 @@ def test_packets_are_the_same_wherever_the_output_of_tshark_is_cut(sizes: list[i
     assert [packet for _, piece in pieces(output, cuts) for packet in cutter.cut(piece)] == packets
 
 
-# --- Everything ends ---
+# --- Cleanup ---
 
 
 def leave_early(packets: Any) -> None:
@@ -154,7 +154,7 @@ kept: list[Iterator[Any]] = []
 @pytest.mark.parametrize(
     "use", [keep_iterator, *(pytest.param(use, marks=thorough) for use in (leave_early, fail, stop_capture))]
 )
-def test_a_capture_that_is_not_read_to_its_end_is_ended(use: Callable[[Any], None]) -> None:
+def test_a_partly_read_capture_stops_its_processes(use: Callable[[Any], None]) -> None:
     before = children(), open_files()
     with suppress(KeyError), wireshark.file_capture(PCAPS / "s6-canon-0.18.1.pcap") as packets:
         use(packets)
@@ -164,7 +164,7 @@ def test_a_capture_that_is_not_read_to_its_end_is_ended(use: Callable[[Any], Non
     kept.clear()
 
 
-def test_a_capture_that_nobody_closes_is_ended_when_it_is_forgotten() -> None:
+def test_an_unclosed_capture_stops_when_it_is_garbage_collected() -> None:
     before = children()
     packets = iter(wireshark.file_capture(PCAPS / "s6-canon-0.18.1.pcap"))
     next(packets)
@@ -173,7 +173,7 @@ def test_a_capture_that_nobody_closes_is_ended_when_it_is_forgotten() -> None:
     assert children() == before
 
 
-def test_a_capture_is_read_where_an_event_loop_runs_and_again_in_another_thread() -> None:
+def test_a_capture_works_inside_an_event_loop_and_in_another_thread() -> None:
     async def inside() -> tuple[int, int]:
         with wireshark.file_capture(SMALL) as packets:
 
@@ -189,13 +189,13 @@ def test_a_capture_is_read_where_an_event_loop_runs_and_again_in_another_thread(
 
 
 def message_of(error: pytest.ExceptionInfo[Exception]) -> str:
-    """What is said, which must be one line."""
+    """Return an error's message, which must be one line."""
     text = str(error.value)
     assert "\n" not in text
     return text
 
 
-def test_a_file_that_is_cut_off_is_an_error_behind_its_messages(tmp_path: Path) -> None:
+def test_a_truncated_file_raises_after_its_messages(tmp_path: Path) -> None:
     path = tmp_path / "cut.pcap"
     path.write_bytes(SMALL.read_bytes()[:5_000])
     found: list[wireshark.ShownMessage] = []
@@ -212,13 +212,13 @@ def test_a_file_that_is_cut_off_is_an_error_behind_its_messages(tmp_path: Path) 
         pytest.param({"override_prefs": {"craft.no_such_preference": "1"}}, "unknown preference", marks=thorough),
     ],
 )
-def test_what_tshark_does_not_know_is_an_error(options: dict[str, Any], said: str) -> None:
+def test_input_that_tshark_rejects_is_an_error(options: dict[str, Any], said: str) -> None:
     with pytest.raises(wireshark.TsharkFailedError, match=said) as error:
         count(**options)
     assert message_of(error).startswith("tshark: ")
 
 
-def test_what_would_lose_messages_or_be_ignored_is_refused(tmp_path: Path) -> None:
+def test_unsupported_options_are_rejected(tmp_path: Path) -> None:
     for name in ("use_json", "use_ek", "include_raw", "only_summaries", "eventloop", "tshark_path", "capture_filter"):
         with pytest.raises(ValueError, match=f"{name} is not supported: "):
             count(SMALL, **{name: True})
@@ -230,7 +230,7 @@ def test_what_would_lose_messages_or_be_ignored_is_refused(tmp_path: Path) -> No
         wireshark.file_capture(tmp_path / "none.pcap")
 
 
-def test_a_tshark_that_is_missing_or_too_old_is_said(tmp_path: Path) -> None:
+def test_a_missing_or_old_tshark_is_reported(tmp_path: Path) -> None:
     with pytest.raises(wireshark.TsharkMissingError, match="not installed"):
         wireshark.file_capture(SMALL, tshark=str(tmp_path / "tshark"))
     old = program(tmp_path, "TShark (Wireshark) 3.6.2 (Git v3.6.2 packaged as 3.6.2-2)")
@@ -238,7 +238,7 @@ def test_a_tshark_that_is_missing_or_too_old_is_said(tmp_path: Path) -> None:
         wireshark.live_capture("lo", tshark=old)
 
 
-def test_a_tshark_that_loads_no_scripts_is_said_and_is_no_empty_capture(tmp_path: Path) -> None:
+def test_a_tshark_without_lua_is_an_error_and_not_an_empty_capture(tmp_path: Path) -> None:
     path = program(tmp_path, "TShark (Wireshark) 4.2.0 (Git v4.2.0)\nPersonal Lua Plugins: /nowhere")
     with pytest.raises(wireshark.NotLoadedError, match=r"Lua scripts disabled|disabled for root") as error:
         wireshark.file_capture(SMALL, tshark=path)
@@ -257,7 +257,7 @@ def test_a_tshark_that_dies_is_not_taken_for_one_without_scripts(tmp_path: Path)
     message_of(error)
 
 
-def test_the_dissector_may_be_installed_in_wireshark_as_well_but_no_other_release_of_it(
+def test_only_the_same_version_may_also_be_installed_as_a_plugin(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setattr(pyshark_setup, "_prepare", prepared_once.__wrapped__)
@@ -283,9 +283,7 @@ def test_tshark_itself_may_have_the_dissector_installed(tmp_path: Path, monkeypa
 
 
 @pytest.mark.parametrize("display_filter", ["craft", pytest.param(None, marks=thorough)])
-def test_a_dissector_that_fails_at_a_packet_is_an_error(
-    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, display_filter: str | None
-) -> None:
+def test_a_lua_error_raises(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, display_filter: str | None) -> None:
     broken, function = tmp_path / "craft.lua", "function SHOW.handshake(page, unit)\n"
     broken.write_text(wireshark.path().read_text().replace(function, f'{function}  error("no luck")\n'))
     tshark, _ = prepared_once("tshark")
@@ -296,8 +294,8 @@ def test_a_dissector_that_fails_at_a_packet_is_an_error(
 
 
 @pytest.mark.parametrize("release", [None, "0.5.3"])
-def test_a_pyshark_that_is_missing_or_too_old_is_said(tmp_path: Path, release: str | None) -> None:
-    # A Python that has nothing but this package, and perhaps that pyshark.
+def test_a_missing_or_old_pyshark_is_reported(tmp_path: Path, release: str | None) -> None:
+    # A Python with only this package, and optionally that pyshark.
     (tmp_path / "raft_dissect").symlink_to(Path(raft_dissect.__file__).parent)
     if release:
         (tmp_path / "pyshark").mkdir()
@@ -327,7 +325,7 @@ except wireshark.WiresharkError as error:
         assert line == f"PysharkMissingError pyshark is not installed: {install}"
 
 
-def test_pyshark_is_imported_by_captures_alone() -> None:
+def test_only_captures_import_pyshark() -> None:
     script = "import sys; from raft_dissect import wireshark; print('pyshark' in sys.modules, 'lxml' in sys.modules)"
     run = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert run.stdout.split() == ["False", "False"]
@@ -352,7 +350,7 @@ def test_an_interface_gives_messages_until_it_is_closed() -> None:
 
 
 @needs_root
-def test_an_interface_on_which_nothing_comes_is_waited_for_as_long_as_asked() -> None:
+def test_an_idle_interface_waits_until_the_timeout() -> None:
     with new_namespace(), wireshark.live_capture("lo") as packets:
         packets.sniff(timeout=1)
         assert len(packets) == 0
@@ -361,7 +359,7 @@ def test_an_interface_on_which_nothing_comes_is_waited_for_as_long_as_asked() ->
 
 
 @needs_root
-def test_an_interface_that_is_not_there_is_said() -> None:
+def test_an_unknown_interface_is_reported() -> None:
     with (
         new_namespace(),
         wireshark.live_capture(["lo", "none0"]) as packets,

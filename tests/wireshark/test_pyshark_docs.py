@@ -1,4 +1,4 @@
-"""Every example of the documentation of pyshark does what it shows."""
+"""The examples in the pyshark guide produce the output that it shows."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ EXAMPLES = re.findall(r"```python\n(.*?)```", (ROOT / "docs" / "pyshark.md").rea
 SHOWN = [example for example in EXAMPLES if example.startswith(">>>")]
 
 
-def test_the_examples_give_what_they_show(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_the_examples_print_the_documented_output(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(pyshark_setup, "_prepare", prepared_once)
     test = doctest.DocTestParser().get_doctest("\n".join(SHOWN), {}, "pyshark.md", "pyshark.md", 0)

@@ -47,7 +47,7 @@ def shown(path: Path | str, **options: Any) -> list[ShownMessage]:
 
 
 def record(message: Message, frame: int, sender: int | None) -> dict[str, Any]:
-    """All that a message says, but for what needs other packets."""
+    """Return the fields of a message that do not depend on other packets."""
     found = our_record(message) | {
         "frame": frame,
         "sender": sender,
@@ -77,7 +77,7 @@ def by_place(records: Iterable[dict[str, Any]]) -> list[dict[str, Any]]:
 
 
 def assert_same(path: Path, packets: Sequence[Packet]) -> None:
-    """See that the messages of a capture are those of the stream engine."""
+    """Check that a capture's messages equal those of the stream engine."""
     found = [
         record(each, each.place.frame, each.sender_id) | {"time_ns": each.place.time_ns}
         for each in shown(path, override_prefs=IN_ORDER)
@@ -97,7 +97,7 @@ def test_a_real_capture_gives_every_message_field_by_field(file: str) -> None:
     assert_same(PCAPS / file, captures.packets(file))
 
 
-def test_what_is_inside_tls_is_the_clear_text(tmp_path: Path) -> None:
+def test_decrypted_messages_equal_the_plaintext(tmp_path: Path) -> None:
     clear = scenarios.load("double-vote").packets
     path = write(tmp_path / "tls.pcap", sealed(clear, tmp_path / "keys"))
     found = shown(path, tls_keys=tmp_path / "keys", tls_ports=[9001])
@@ -114,7 +114,7 @@ def test_what_is_inside_tls_is_the_clear_text(tmp_path: Path) -> None:
     ],
     ids=["keys", "keys and port", "keys inside"],
 )
-def test_what_is_inside_tls_is_what_the_servers_received(file: str, options: dict[str, Any]) -> None:
+def test_decrypted_messages_are_those_that_the_servers_received(file: str, options: dict[str, Any]) -> None:
     received = {name: totals["received"] for name, totals in truth(TLS)["message_totals"].items()}
     assert Counter(each.name for each in shown(PCAPS / file, **options)) == received
 
@@ -129,7 +129,7 @@ def test_every_message_of_a_frame_is_given_in_its_order(tmp_path: Path) -> None:
     assert [each.fields["prev_log_index"] for each in found] == list(range(1, 41))
 
 
-def test_a_message_over_many_frames_is_given_whole_in_the_last(tmp_path: Path) -> None:
+def test_a_message_over_many_frames_is_complete_in_the_last(tmp_path: Path) -> None:
     data = bytes(range(256)) * 1024
     servers = (wire.ConfigurationServer(1, "10.0.0.1:9001", 1), wire.ConfigurationServer(2, "10.0.0.2:9001", 2))
     fields = {"term": 3, "last_index": 9, "last_term": 3, "conf_index": 1}
@@ -151,7 +151,7 @@ def test_more_entries_than_wireshark_shows_make_a_partial_message(tmp_path: Path
     assert found.partial
 
 
-def test_what_wireshark_knows_from_other_packets(tmp_path: Path) -> None:
+def test_senders_and_response_links_are_available(tmp_path: Path) -> None:
     servers = Address("10.0.0.1", 9001), Address("10.0.0.2", 9001)
     there = Connection(Address(servers[0].host, 40001), servers[1])
     back = Connection(Address(servers[1].host, 40002), servers[0])
@@ -171,11 +171,11 @@ def test_what_wireshark_knows_from_other_packets(tmp_path: Path) -> None:
     assert [(each.sender_id, each.receiver_id) for each in twice] == [(1, 2), (2, 1)]
     assert [(each.response_to, each.response_time_ns) for each in twice] == [(None, None), (9, 1_000_000)]
     assert [each.response_in for each in twice] == [10, None]
-    # The directions of a connection have numbers of their own, and tcp.stream is the half of them.
+    # Each direction has its own number, and tcp.stream is half of it.
     assert [each.stream.number for each in twice] == [0, 2]
 
 
-def test_a_layout_can_be_asked_for(tmp_path: Path) -> None:
+def test_a_layout_can_be_preferred(tmp_path: Path) -> None:
     # The same 40 bytes have no pre-votes in v0.9.15, and have them since v0.9.21.
     vote = wire.encode_message(table.REQUEST_VOTE, {"term": 2, "candidate_id": 1}, layout="c-0.9.15")
     frames = Connection().whole(wire.encode_handshake("raft", 1, "a:1") + vote)
@@ -186,7 +186,7 @@ def test_a_layout_can_be_asked_for(tmp_path: Path) -> None:
         assert ("pre_vote" in found.fields) is known
 
 
-def test_packets_of_other_modes_are_refused_instead_of_taken_for_empty() -> None:
+def test_packets_of_other_modes_are_rejected() -> None:
     from pyshark.packet.layers.json_layer import JsonLayer
     from pyshark.packet.packet import Packet
     from pyshark.packet.packet_summary import PacketSummary

@@ -1,4 +1,4 @@
-"""The dissector as a file: where it lies, that it is whole and current, and that nobody else can put another there."""
+"""The cached script file: its location, its integrity, and protection against other users."""
 
 from __future__ import annotations
 
@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 @pytest.fixture
 def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
-    """A user who has never asked for the script; the folder for temporary files is beside the home."""
+    """An empty home, with a temporary folder beside it."""
     home = tmp_path / "home"
     home.mkdir()
     (tmp_path / "temporary").mkdir()
@@ -27,7 +27,7 @@ def home(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return home
 
 
-def test_scripts_of_users_get_the_path_of_the_whole_script(home: Path) -> None:
+def test_path_gives_the_complete_script(home: Path) -> None:
     found = run("wireshark", "path")
     assert (found.err, found.code) == ("", 0)
     assert found.lines == [str(wireshark.path())] == [str(wireshark.SCRIPT)]
@@ -35,7 +35,7 @@ def test_scripts_of_users_get_the_path_of_the_whole_script(home: Path) -> None:
     assert wireshark.path().read_text() == script()
 
 
-def test_it_is_written_once_and_again_when_it_is_damaged(home: Path) -> None:
+def test_the_script_is_rewritten_only_if_damaged(home: Path) -> None:
     path = wireshark.path()
     assert path.is_relative_to(home)
     written = path.stat()
@@ -46,24 +46,24 @@ def test_it_is_written_once_and_again_when_it_is_damaged(home: Path) -> None:
 
 
 @pytest.mark.usefixtures("home")
-def test_who_asks_at_the_same_time_gets_it_whole() -> None:
+def test_concurrent_callers_get_the_complete_script() -> None:
     with ThreadPoolExecutor(8) as users:
         assert set(users.map(lambda _: wireshark.path().read_text(), range(20))) == {script()}
 
 
-def test_the_folder_for_caches_is_the_one_that_the_user_chose(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_xdg_cache_home_is_honoured(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setenv("XDG_CACHE_HOME", str(tmp_path / "mine"))
     assert wireshark.path().is_relative_to(tmp_path / "mine")
 
 
-def test_without_a_home_that_can_be_written_it_is_a_temporary_file(home: Path) -> None:
+def test_an_unwritable_home_falls_back_to_a_temporary_folder(home: Path) -> None:
     home.rmdir()
     home.write_text("no folder, which not even root can write into")
     assert wireshark.path().is_relative_to(home.parent / "temporary")
     assert wireshark.path().read_text() == script()
 
 
-def test_a_temporary_folder_that_others_can_write_is_refused(home: Path) -> None:
+def test_a_world_writable_temporary_folder_is_rejected(home: Path) -> None:
     home.rmdir()
     home.write_text("no folder")
     wireshark.path().parent.parent.chmod(0o777)
