@@ -85,3 +85,8 @@ def test_python_examples_run() -> None:
     assert len(re.findall(r"^\d.*'last_log_index'", done.stdout, re.MULTILINE)) == 4
     assert len(re.findall(r"^pushed .*'last_log_index'", done.stdout, re.MULTILINE)) == 4
     assert re.findall(r"^(\d) \d ", done.stdout, re.MULTILINE) == ["2", "3", "4", "5", "6"]
+
+
+def test_the_manual_has_at_most_40000_words() -> None:
+    manual = [page for page in PAGES if page.parent.name != "pcaps"]
+    assert sum(len(page.read_text().split()) for page in manual) <= 40_000
