@@ -47,3 +47,10 @@ def test_every_command_has_examples_that_work(command: str, tmp_path: Path) -> N
             (tmp_path / "public.pcapng").unlink(missing_ok=True)
             done = run(*(str(tmp_path / word) if "." in word or word == "out" else word for word in line.split()))
             assert done.code in (0, 1), done.err
+
+
+@pytest.mark.parametrize("command", ["report", "health", "events", "messages", "ladder", "audit", "sql", "databases"])
+def test_every_command_that_analyzes_files_has_the_common_options(command: str) -> None:
+    common = "--port --layout --tls-keys --tz --name --members --follow --via-tshark --quiet --no-progress"
+    expected = {*common.split(), "--mermaid" if command == "ladder" else "--json"}
+    assert expected <= set(re.findall(r"--[\w-]+", run(command, "--help").out))
