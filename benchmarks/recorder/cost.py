@@ -15,6 +15,8 @@ from tempfile import TemporaryDirectory
 from typing import TYPE_CHECKING
 
 from benchmarks.recorder.running import detecting, encrypted_cluster, occupied, recorder
+from raft_dissect.recorder.directory import Directory
+from raft_dissect.recorder.ring import read_segments
 
 if TYPE_CHECKING:
     from collections.abc import Callable
@@ -27,11 +29,13 @@ def main() -> int:
     parser.add_argument("--idle", type=int, default=2, help="idle minutes (default: 2)")
     parser.add_argument("--minutes", type=int, default=5, help="minutes under load (default: 5)")
     parser.add_argument("--rate", type=int, default=50, help="statements a second (default: 50)")
+    parser.add_argument("--heartbeat", type=int, default=150, help="milliseconds; dqlite's own is 500 (default: 150)")
     parser.add_argument("--dir", type=Path, help="record here, and keep it (default: a temporary directory)")
     parser.add_argument("options", nargs="*", help="after --: options for `record`")
     options = parser.parse_args()
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the cluster is removed
-    with TemporaryDirectory() as scratch, encrypted_cluster() as cluster, TemporaryDirectory() as temporary:
+    latency = f"-latency={options.heartbeat / 1.5:.0f}ms"
+    with TemporaryDirectory() as scratch, encrypted_cluster(latency) as cluster, TemporaryDirectory() as temporary:
         leader, folder, log = (
             cluster.servers[cluster.wait_for_leader()],
             options.dir or Path(temporary),
@@ -60,7 +64,8 @@ def _phase(name: str, minutes: int, minute: Callable[[], object], pid: int, fold
         minute()
         now, private = (_cpu_seconds(pid), time.monotonic()), _private_bytes(pid)
         share, last, peak = (now[0] - last[0]) / (now[1] - last[1]), now, max(peak, private)
-        sizes = f"{private / 1e6:.1f} MB private, {occupied(folder) / 1e6:.1f} MB on disk"
+        dropped = sum(segment.extent.dropped for segment in read_segments(Directory(folder)))
+        sizes = f"{private / 1e6:.1f} MB private, {occupied(folder) / 1e6:.1f} MB on disk with {dropped} drops"
         print(f"{name} minute {number}: {share:.2%} of a core, {sizes}", flush=True)
     return (last[0] - first[0]) / max(last[1] - first[1], 1), peak
 

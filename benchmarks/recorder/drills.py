@@ -25,7 +25,7 @@ from benchmarks.drills.scheduling import schedule
 from benchmarks.drills.situation import Situation
 from benchmarks.drills.situations import SITUATIONS
 from benchmarks.drills.watcher import Watcher
-from benchmarks.recorder.running import PROGRAM, prioritize, recorder, whole_bundles
+from benchmarks.recorder.running import PROGRAM, recorder, whole_bundles
 from raft_dissect import analyze
 from tests.support.rig.network import EDGE
 from tests.support.rig.servers import ServerError
@@ -60,7 +60,6 @@ class _RecordedDrill(recording._Drill):
     def _stop_watchers(self) -> float:
         self._recorder.terminate()
         end = super()._stop_watchers()
-        prioritize(self._recorder.pid)  # it waits only so long for its reports
         self._recorder.wait(120)
         return end
 
@@ -106,9 +105,10 @@ def _drill(parent: Path, fault: str, seed: int) -> bool:
 
 def _judge(folder: Path) -> bool:
     """Findings are the same if their kind and their servers are; durations differ with the end of each capture."""
-    findings = [finding for finding in analyze(folder / _WHOLE).findings if finding.severity != "note"]
-    expected = [(finding.kind, [str(server) for server in finding.servers]) for finding in findings[:1]]
     firsts = [manifest["first_finding"] for manifest in whole_bundles(folder / "recorder")]
+    # A restart is a warning while the server is down, and only a note afterwards.
+    findings = [finding for finding in analyze(folder / _WHOLE).findings if firsts or finding.severity != "note"]
+    expected = [(finding.kind, [str(server) for server in finding.servers]) for finding in findings[:1]]
     found = [first and (first["kind"], first["servers"]) for first in firsts]
     verdict = "FAILED" if found != expected else "ok" if found else "NO FINDING"
     print(f"{folder.name}: {verdict}: capture {json.dumps(expected)}, bundles {json.dumps(found)}", flush=True)

@@ -30,7 +30,6 @@ def main() -> int:
         folder, follower = disk / "recorder", leader % 3 + 1
         command = running.detecting(cluster.servers[leader].pid, folder, "--content")
         process = stack.enter_context(running.recorder(command, log))
-        running.prioritize(process.pid)
 
         def logged(text: str) -> None:
             wait_for(text, lambda: text in log.read_text(), 120)

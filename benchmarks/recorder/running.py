@@ -31,18 +31,18 @@ _START_SECONDS = 120
 
 
 @contextmanager
-def encrypted_cluster() -> Iterator[GoCluster]:
+def encrypted_cluster(*options: str) -> Iterator[GoCluster]:
     """Three go-dqlite nodes with TLS. Their data is in memory and they have priority, so that they stay healthy."""
     before, tempfile.tempdir = tempfile.tempdir, "/dev/shm"
     with GoCluster(traced=False) as cluster:
         tempfile.tempdir = before
-        cluster.start()
+        cluster.start(*options)
         for server in cluster.servers.values():
-            prioritize(server.pid)
+            _prioritize(server.pid)
         yield cluster
 
 
-def prioritize(session: int) -> None:
+def _prioritize(session: int) -> None:
     """Raise the weight of a session against the others."""
     with suppress(FileNotFoundError):
         Path(f"/proc/{session}/autogroup").write_text("-10")

@@ -113,7 +113,7 @@ def _run_loop(
     running: RunningTime,
     members: MemberList | None,
 ) -> None:
-    """Only the metrics show statements and the audit, so without them neither is evaluated."""
+    """Only the metrics show statements, the audit and the kernel's counters, so without them these are skipped."""
     dissection = Dissection(
         recorder.source,
         ports=options.port,
@@ -129,7 +129,7 @@ def _run_loop(
         (recorder, *metrics, SilenceAlarm(lambda: warn_of_silence(capture))),
         audits=bool(metrics),
         ports=options.port or (),
-        sources=capture.statistics,
+        sources=capture.statistics if metrics else tuple,
         now_ns=running.present_ns,
     ).run()
 

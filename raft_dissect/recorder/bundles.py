@@ -6,6 +6,7 @@ import errno
 import os
 import re
 import shutil
+from contextlib import suppress
 from itertools import count
 from typing import TYPE_CHECKING
 
@@ -23,7 +24,8 @@ _REMOVED = ".removed"
 
 def bundles_in(folder: Path) -> list[Path]:
     """The bundles in `incidents/` or `pending/`, oldest first. One that the user has renamed is no longer ours."""
-    return sorted(path for path in folder.iterdir() if _NAME.fullmatch(path.name) and path.is_dir())
+    paths = folder.iterdir() if folder.exists() else ()
+    return sorted(path for path in paths if _NAME.fullmatch(path.name) and path.is_dir())
 
 
 def remove_reports(bundle: Path) -> None:
@@ -83,6 +85,8 @@ class Bundles:
     def publish(self, name: str) -> Path:
         """Move a whole bundle into `incidents/`."""
         target = self.directory.incidents / name
+        with suppress(FileExistsError):
+            create_folder(self.directory.incidents)  # the user may have deleted it with all bundles
         os.rename(self.directory.pending / name, target)
         self._sizes[name] = folder_size(target)
         self._trim(0, 0)

@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.diagnosis.kinds import KINDS
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -35,7 +34,10 @@ class Signature(NamedTuple):
 
 
 class Incident:
-    """One period of trouble. Findings that begin while it is open belong to it."""
+    """One period of trouble. Findings that begin while it is open belong to it.
+
+    Some kinds, such as a failing disk, show no recovery. They keep it open until the timeout.
+    """
 
     def __init__(self, now_ns: int) -> None:
         self._opened_ns = self._changed_ns = now_ns
@@ -48,8 +50,7 @@ class Incident:
         self._findings += 1
         if self._findings > _MAX_FINDINGS:
             return False
-        if KINDS[finding.kind].tracks_end:
-            self._lasting.append(finding)
+        self._lasting.append(finding)
         return True
 
     def end(self, finding: Finding, now_ns: int) -> None:

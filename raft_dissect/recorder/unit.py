@@ -10,8 +10,8 @@ if TYPE_CHECKING:
 
 USER = "raft-dissect"
 CAPABILITIES = (
-    *("CAP_NET_RAW", "CAP_NET_ADMIN"),  # packets
-    *("CAP_BPF", "CAP_PERFMON", "CAP_SYS_RESOURCE", "CAP_IPC_LOCK"),  # the program in the kernel and its ring
+    "CAP_NET_RAW",  # packets
+    *("CAP_BPF", "CAP_PERFMON", "CAP_SYS_RESOURCE"),  # the program in the kernel and its ring
     *("CAP_SYS_PTRACE", "CAP_DAC_READ_SEARCH", "CAP_SYS_ADMIN"),  # the server's sockets, files and network namespace
     *("CAP_SETUID", "CAP_SETGID"),  # to give up all of these
 )
@@ -56,7 +56,7 @@ RestrictSUIDSGID=yes
 RestrictNamespaces=net
 RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK AF_PACKET
 SystemCallArchitectures=native
-SystemCallFilter=@system-service bpf perf_event_open
+SystemCallFilter=@system-service bpf
 SystemCallErrorNumber=EPERM
 
 [Install]

@@ -30,6 +30,7 @@ if TYPE_CHECKING:
     from pathlib import Path
 
     from raft_dissect.capture.capturing import LiveItem
+    from raft_dissect.live.metrics import MetricsView
 
 SETTINGS = Settings(
     keep_ns=600 * SECOND_NS,
@@ -95,13 +96,23 @@ class Replayed(Capturing):
         """There is nothing in the kernel."""
 
 
-def record(items: Iterable[Any], folder: Path, *, has_process: bool = False, **settings: Any) -> list[str]:
+def record(
+    items: Iterable[Any],
+    folder: Path,
+    *,
+    has_process: bool = False,
+    metrics: MetricsView | None = None,
+    **settings: Any,
+) -> list[str]:
     """Record items into a directory, with other `Settings` than the default ones. Returns the log."""
     directory, running, log = Directory(folder), RunningTime(), []
     with directory.locked(), patch.object(finisher, "_EXIT_SECONDS", math.inf):  # a busy machine must not matter
         capture = Replayed(items, has_process=has_process)
         recorder = Recorder(capture, directory, SETTINGS._replace(**settings), running, log.append)
-        Loop(Dissection(recorder.source, watch_sealed=True, time=running), [recorder]).run()
+        views = [recorder] if metrics is None else [recorder, metrics]
+        if metrics is not None:
+            metrics.recorder = lambda: recorder.state
+        Loop(Dissection(recorder.source, watch_sealed=True, time=running), views, audits=False).run()
     return log
 
 

@@ -38,11 +38,11 @@ class GoCluster(Rig[Server]):
         (self.folder / self.program).symlink_to(built_go("go_node.go"))
         return self
 
-    def start(self) -> None:
-        """Start the nodes 1, 2 and 3, and wait until all vote."""
+    def start(self, *options: str) -> None:
+        """Start the nodes 1, 2 and 3 with options of go_node.go, and wait until all vote."""
         for id_ in (1, 2, 3):
             folder = self.folder / str(id_)
-            command = [*self.network.command(id_), *self._environment, str(self.folder / self.program)]
+            command = [*self.network.command(id_), *self._environment, str(self.folder / self.program), *options]
             arguments = [str(folder), str(CERTIFICATE), self.address(id_), *([self.address(1)] if id_ > 1 else [])]
             self._start_in_namespace(id_, Server([*command, *arguments], folder))
         wait_for("three voters", lambda: list(self.members().values()) == [_VOTER] * 3)
