@@ -1,4 +1,4 @@
-"""What messages say about servers: who they are, who leads, in which term, what is rejected, which snapshots arrive.
+"""Reconstructs the state of a Raft cluster from its traffic: servers, terms, leaders, elections and replication.
 
 This package estimates, and merges identities, to give the most likely account. `audit/knowledge/` tracks similar state
 but keeps only what is proven, so the two are separate on purpose.

@@ -1,4 +1,4 @@
-"""From messages to facts about the cluster, in one pass; every tracker gets every message that tells it something."""
+"""Passes the messages of one cluster to the trackers in a single pass, and assembles their results into facts."""
 
 from __future__ import annotations
 
@@ -14,9 +14,9 @@ from raft_dissect.cluster.leadership.timeouts import election_timeout, pace_of, 
 from raft_dissect.cluster.leadership.transfers import Transfers
 from raft_dissect.cluster.network.evidence import Evidence
 from raft_dissect.cluster.network.paths import Paths
-from raft_dissect.cluster.network.reach import Reach
+from raft_dissect.cluster.network.reach import Reachability
 from raft_dissect.cluster.network.traffic import Flow, Flows
-from raft_dissect.cluster.network.unread import UnreadStreams, seen
+from raft_dissect.cluster.network.unread import UnreadStreams, mark_unread
 from raft_dissect.cluster.replication.facts import (
     catch_ups,
     lags_without_requests,
@@ -26,17 +26,17 @@ from raft_dissect.cluster.replication.facts import (
 )
 from raft_dissect.cluster.replication.logs import Logs
 from raft_dissect.cluster.replication.membership import Membership
-from raft_dissect.cluster.replication.steady import Steady
+from raft_dissect.cluster.replication.steady import SteadyState
 from raft_dissect.cluster.replication.tracker import Replication
 from raft_dissect.cluster.servers.compatibility import incompatibilities
-from raft_dissect.cluster.servers.duplicates import Doubles
+from raft_dissect.cluster.servers.duplicates import DuplicateDetector
 from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.cluster.state.backlogs import from_responses
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.server_states import Present
 from raft_dissect.cluster.state.visibility import Visibility
 from raft_dissect.cluster.state.writes import with_writes
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.cluster.thresholds import UNANSWERED_NS
 from raft_dissect.values import (
     Diagnostic,
@@ -62,21 +62,21 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 _AWAITED_NS = 30_000_000_000
-"""Nanoseconds for which something may be awaited that was sent or asked for before."""
+"""Snapshots and transfers can stay undecided for this long, so a poll includes this much extra history."""
 
 _NO_ANSWER = ("unanswered", "unacknowledged")
-"""How it shows that a server is not reached where the capture would have the answers."""
+"""Failures that prove nothing if the capture holds only one direction of each connection."""
 _REJECTIONS = 128
-"""Rejections that are given at least: one message may bring dozens, and they show who answers."""
+"""Minimum number of rejections in a poll. One message can cause dozens, and they show which servers respond."""
 
 
 class Analysis:
-    """Takes the events of the stream engine in their order, and knows at any time what they say about the cluster."""
+    """Consumes one cluster's events from the stream engine in order, and can report its facts at any time."""
 
     def __init__(self) -> None:
         self.servers = Servers()
         self.asked = 0
-        """Counts the events that may have told something new."""
+        """Number of events that may have changed the facts. Steady-state messages are not counted."""
         self.terms = Terms()
         self.logs = Logs()
         self.leaders = Leaders(self.servers)
@@ -86,21 +86,21 @@ class Analysis:
         self.transfers = Transfers(self)
         self.flows = Flows(self.servers)
         self.paths = Paths(self.servers)
-        self.reach = Reach(self.paths.has_left)
-        self.doubles = Doubles()
+        self.reach = Reachability(self.paths.has_left)
+        self.doubles = DuplicateDetector()
         self.unread = UnreadStreams()
-        # The terms come late: the others compare a message with what was known before it.
+        # `terms` runs late, because the trackers before it compare a message with the earlier terms.
         self._hooks = _hooks(
             self.elections, self.replication, self.transfers, self.terms, self.leaders, self.membership
         )
         self._leaderless: LeaderlessTimes[LeaderUnknownCause | None] = LeaderlessTimes(self.leaders)
         self._present = Present(self)
-        self._steady = Steady(self)
-        self._ways: dict[Stream, tuple[Server, Server, Flow]] = {}  # of open streams whose ends are known for good
+        self._steady = SteadyState(self)
+        self._directions: dict[Stream, tuple[Server, Server, Flow]] = {}  # open streams with identified ends
         self._term = 0
-        """That of the last message."""
-        self._rejected: tuple[object, tuple[Rejection, ...]] = None, ()
-        """The rejections that were given last, and what they depend on."""
+        """The term of the latest message."""
+        self._cached_rejections: tuple[object, tuple[Rejection, ...]] = None, ()
+        """The cache key and the result of the latest `_rejections` call."""
 
     def feed_rows(self, batch: MessageBatch, row: int, end: int) -> None:
         while row < end:
@@ -112,22 +112,22 @@ class Analysis:
                 self._messages(list(map(batch.shared, range(first, row))))
 
     def go_on(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Take rows of a batch, before `end`, as long as they tell nothing new; give the first that does."""
+        """Consume steady-state messages from `row` up to `end`, and return the first row that was not consumed."""
         return self._steady.take_rows(batch, row, end)
 
     def feed(self, event: Event) -> None:
-        """Take one event and give it to every tracker, also where nothing new can be in it."""
+        """Pass one event to the trackers, without using the fast path for steady-state messages."""
         if isinstance(event, HostNotice):
             self.reach.notice(event)
         elif isinstance(event, ProcessEvent):
             self.asked += 1
             self.reach.process(event)
         elif isinstance(event, Diagnostic) and event.message is None:
-            self._missing(event)
+            self._data_lost(event)
         else:
-            self._of_stream(event)
+            self._stream_event(event)
 
-    def _of_stream(self, event: Event) -> None:
+    def _stream_event(self, event: Event) -> None:
         self.asked += 1
         self._steady.end()
         if isinstance(event, Message):
@@ -140,7 +140,7 @@ class Analysis:
             if event.kind in ("closed", "reset"):
                 self.servers.restarts.left(event.stream, self.servers.receiver(event.stream), event.place)
         elif isinstance(event, StreamClosed):
-            self._ways.pop(event.stream, None)
+            self._directions.pop(event.stream, None)
             self.paths.closed(event.stream, event.place)
             self.doubles.closed(event.stream, event.place)
             if event.reason not in ("capture_end", "limit"):
@@ -151,14 +151,14 @@ class Analysis:
             self.replication.unfinished(event.message, self.servers.sender(stream), self.servers.receiver(stream))
 
     def state(self, now_ns: int) -> ClusterState | None:
-        """What each server is doing at a time, in nanoseconds since the epoch; None before the first message."""
-        self._steady.tell()
-        in_force = [one for one in self.membership.history.facts(now_ns) if one.committed is not False]
+        """Return each server's state at `now_ns` (nanoseconds since the epoch); None before the first message."""
+        self._steady.flush()
+        in_force = [fact for fact in self.membership.history.facts(now_ns) if fact.committed is not False]
         configuration = in_force[-1] if in_force else None
         return self._present.state(self.replication.progresses(), configuration, now_ns)
 
     def forget(self, before_ns: int) -> None:
-        """Forget what was over before a time, in nanoseconds since the epoch, so that memory stays bounded."""
+        """Drop the history before `before_ns` (nanoseconds since the epoch), to bound memory."""
         self._steady.end()
         self.terms.forget(before_ns)
         self.elections.forget(before_ns)
@@ -174,7 +174,7 @@ class Analysis:
     def knows(self, address: str) -> bool:
         return self.servers.identities.knows(address)
 
-    def _missing(self, event: Diagnostic) -> None:
+    def _data_lost(self, event: Diagnostic) -> None:
         if event.stream is not None and loses_messages(event):
             ends = self.servers.sender(event.stream), self.servers.receiver(event.stream)
             self.replication.lost(*ends)
@@ -183,35 +183,37 @@ class Analysis:
             self.replication.dropped()
 
     def _messages(self, messages: Sequence[Message]) -> None:
-        for message in messages:  # all are decoded first, so that this code stays in the processor's cache
+        for message in messages:  # decode all first: one tight loop is kinder to the CPU cache
             self._share_term(message.fields)
         for message in messages:
             self._message(message)
 
     def _message(self, message: Message) -> None:
         stream, type_ = message.stream, message.type
-        way = self._ways.get(stream)
-        sender, receiver, flow = self._way(message) if way is None or type_ == table.INSTALL_SNAPSHOT else way
+        direction = self._directions.get(stream)
+        sender, receiver, flow = (
+            self._direction(message) if direction is None or type_ == table.INSTALL_SNAPSHOT else direction
+        )
         sender.seen(message)
         self.doubles.opened(stream, sender, message.place)
         flow.count(table.MESSAGE_NAMES[type_], message.preamble.header_length, message.payload_length)
         for hook in self._hooks[type_]:
             hook(message, sender, receiver)
 
-    def _way(self, message: Message) -> tuple[Server, Server, Flow]:
-        """Who sends a message to whom, by all that is known with it: a snapshot or a request for votes may tell."""
+    def _direction(self, message: Message) -> tuple[Server, Server, Flow]:
+        """Return a message's sender, receiver and counters. A snapshot or vote request may itself identify a server."""
         stream, servers = message.stream, self.servers
         servers.identities.message(message)
         sender, receiver = servers.sender(stream), servers.receiver(stream)
-        servers.spoke(stream)
+        servers.mark_open(stream)
         self.paths.stream(stream, message.first)
-        way = sender, receiver, self.flows.of(message, sender, receiver)
+        direction = sender, receiver, self.flows.of(message, sender, receiver)
         if stream.handshake is not None and receiver.id is not None:
-            self._ways[stream] = way
-        return way
+            self._directions[stream] = direction
+        return direction
 
     def _share_term(self, fields: dict[str, int]) -> None:
-        """Let messages that follow one another in a term name it by the same object, which many facts keep."""
+        """Make consecutive messages of one term share a single int object, because many facts retain it."""
         term = fields.get("term", 0)
         if term != self._term:
             self._term = term
@@ -237,19 +239,19 @@ class Analysis:
         self.replication.closed(sender, receiver)
 
     def facts(self, end_ns: int, *, counted: bool = True, since_ns: int | None = None) -> ClusterFacts | None:
-        """What is known; None when there was no message. `end_ns` is the capture's last time in nanoseconds.
+        """Return the facts up to `end_ns` (nanoseconds since the epoch); None if there was no message.
 
-        Without `counted` there is only what happened: neither traffic nor replication, nor round trips. With `since_ns`
-        there is what happened since then, and the last of what had happened before.
+        If `counted` is false, the statistics are omitted: traffic, replication and round-trip times. With `since_ns`,
+        the history is limited to the facts since that time and the last few before it.
         """
-        self._steady.tell()
+        self._steady.flush()
         if not self.flows:
             return None
         end = Place(end_ns, 0)
         awaited_ns = None if since_ns is None else since_ns - _AWAITED_NS
-        reigns = self.leaders.reigns(since_ns)
+        leader_terms = self.leaders.leader_terms(since_ns)
         unseen = self.leaders.unseen(self.replication.unrequested(since_ns))
-        leaderships = self.leaders.leaderships(reigns, unseen, end, since_ns)
+        leaderships = self.leaders.leaderships(leader_terms, unseen, end, since_ns)
         paths = self.paths.facts(end, since_ns, timed=counted)
         elections = self.elections.elections(end, self.paths, since_ns)
         traffic = self.flows.traffic(counted=counted)
@@ -258,8 +260,8 @@ class Analysis:
         servers = self.servers.facts(since_ns)
         configurations = self.membership.history.facts(since_ns)
         changed_ns = None if since_ns is None else self._changed_ns(end_ns)
-        unreached = self.paths.tenants.as_it_was(self.reach.facts(self.paths.tenants.name_at))
-        unproven = [one for one in unreached if one.kind in _NO_ANSWER] if self.paths.are_one_way else []
+        unreached = self.paths.history.reattributed(self.reach.facts(self.paths.history.name_at))
+        unproven = [failure for failure in unreached if failure.kind in _NO_ANSWER] if self.paths.are_one_way else []
         is_led = bool(leaderships) and leaderships[-1].ended_by == "capture_end"
         is_dqlite = runs_dqlite(self.servers.all(), {server.family for server in servers})
         timeout = election_timeout(pace_of(progresses), self.elections.waits, is_dqlite=is_dqlite)
@@ -267,7 +269,7 @@ class Analysis:
         visibility = Visibility(servers, traffic, elections, unseen, paths, timeout.seconds, leaderships, unread)
         until = None if is_led else end
         gaps = self._leaderless.facts(
-            reigns, elections, until, visibility.cause, visibility.depends, changed_ns, unreached
+            leader_terms, elections, until, visibility.cause, visibility.depends, changed_ns, unreached
         )
         facts = ClusterFacts(
             servers,
@@ -281,11 +283,11 @@ class Analysis:
             configurations,
             traffic if counted else (),
             replicated(progresses, end, _shortest_round_trips(paths)) if counted else (),
-            seen(catch_ups(progresses, since_ns), unread),
+            mark_unread(catch_ups(progresses, since_ns), unread),
             truncations(progresses, since_ns),
             self.replication.silences.facts(self.servers.identified),
             paths=paths,
-            unreached=tuple([one for one in unreached if one not in unproven]) if unproven else unreached,
+            unreached=tuple([failure for failure in unreached if failure not in unproven]) if unproven else unreached,
             one_way=bool(unproven),
             end=end,
             incompatible=incompatibilities(self.servers.all(), traffic) if counted else (),
@@ -307,7 +309,7 @@ class Analysis:
         return Evidence(self.paths.observations, self.paths.topology(), Place(end_ns, 0), self._is_bulk)
 
     def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
-        """Whether a leader is sending a follower one long message, or waits for it to install a snapshot."""
+        """Whether a leader is sending a follower one long message, or is waiting for it to install a snapshot."""
         links = [link for link in self.paths.topology().links[sender] if link[:2] == (sender, receiver)]
         sent_ns = max((found.sent.last_ns for link in links for found in link.connections.open), default=0)
         return any(
@@ -317,27 +319,27 @@ class Analysis:
         )
 
     def _changed_ns(self, end_ns: int) -> int:
-        """Before this time elections and leaderships are as they were when the facts were asked for last."""
-        election, leadership = self.elections.renewed, self.leaders.renewed
+        """Return the time before which no election or leadership has changed since the previous poll."""
+        election, leadership = self.elections.first_rebuilt, self.leaders.first_rebuilt
         election_ns = end_ns if election is None else election.place.time_ns
-        # Up to where it began, a leadership that goes on changes nothing.
+        # An ongoing leadership does not affect the time up to its start.
         return min(election_ns, end_ns if leadership is None else leadership.first.time_ns + 1)
 
     def _rejections(self, since_ns: int | None) -> tuple[Rejection, ...]:
-        """The rejections in the order of the capture, under the names that servers have in the end."""
+        """Return the rejections in capture order, with the servers' current names."""
         found: list[tuple[Server, Server, Rejection]] = []
         for kept in (self.elections.rejections, self.replication.rejections):
-            found += lately(kept, _time_of, since_ns, _REJECTIONS)
+            found += tail_since(kept, _time_of, since_ns, _REJECTIONS)
         if since_ns is None:
             return _named(found)
         known = found, self.servers.identified
-        if known != self._rejected[0]:
-            self._rejected = known, _named(found)
-        return self._rejected[1]
+        if known != self._cached_rejections[0]:
+            self._cached_rejections = known, _named(found)
+        return self._cached_rejections[1]
 
 
 def _hooks(*trackers: Tracker) -> dict[int, list[Hook]]:
-    return {type_: [hook for one in trackers for hook in one.hooks(type_)] for type_ in table.MESSAGE_NAMES}
+    return {type_: [hook for tracker in trackers for hook in tracker.hooks(type_)] for type_ in table.MESSAGE_NAMES}
 
 
 def _time_of(rejection: tuple[Server, Server, Rejection]) -> int:
@@ -354,6 +356,6 @@ def _named(found: Iterable[tuple[Server, Server, Rejection]]) -> tuple[Rejection
 
 
 def _shortest_round_trips(paths: Iterable[PathFact]) -> dict[tuple[ServerName, ServerName], float]:
-    """The shortest round trip of TCP from the place of the capture, in seconds, by sender and receiver."""
+    """Return the minimum TCP round-trip time in seconds, as seen at the capture point, by sender and receiver."""
     trips = ((path.sender, path.receiver, path.round_trip_seconds) for path in paths)
     return {(sender, receiver): spread.min for sender, receiver, spread in trips if spread is not None}

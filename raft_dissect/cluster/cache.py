@@ -1,4 +1,4 @@
-"""Facts that are kept from one look to the next, and given again as long as nothing has changed that they say."""
+"""Caches facts between polls, so that only those whose inputs changed are rebuilt."""
 
 from __future__ import annotations
 
@@ -13,41 +13,42 @@ K = TypeVar("K")
 F = TypeVar("F")
 
 
-class Kept(Generic[K, F]):
-    """The facts that were asked for last, with what each of them depends on; all depend on how servers are called."""
+class FactCache(Generic[K, F]):
+    """The facts of the previous poll, each with a version. Renaming a server invalidates all of them."""
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self._identified = 0
-        self._facts: dict[K, tuple[object, F]] = {}  # by what they are about
-        self.renewed: F | None = None
-        """The first of the facts that were made anew when they were last asked for."""
+        self._facts: dict[K, tuple[object, F]] = {}  # item: (version, fact)
+        self.first_rebuilt: F | None = None
+        """The first fact that the latest `get` had to rebuild."""
 
-    def renew(self, item: K) -> None:
-        """The fact about an item is to be made anew, whatever it depends on."""
+    def invalidate(self, item: K) -> None:
+        """Force the next `get` to rebuild an item's fact, even if its version is unchanged."""
         self._facts.pop(item, None)
 
-    def of(self, items: Sequence[K], known: Iterable[object], make: Callable[[K], F], since_ns: int | None) -> list[F]:
-        """The facts about some items, which are the last ones since a time.
+    def get(
+        self, items: Sequence[K], versions: Iterable[object], make: Callable[[K], F], since_ns: int | None
+    ) -> list[F]:
+        """Return the fact of each item, calling `make` only where the cached one is outdated.
 
-        `known` is what each of them depends on. One is made anew when that is another than when it was made, and
-        whenever it is None. Without a time all are made, and none is kept: nobody will ask for them again, and they may
-        be very many.
+        `versions` has one value per item. A fact is rebuilt if its version has changed or is None. If `since_ns` is
+        None, the caller wants the whole history once, so nothing is cached.
         """
-        self.renewed = None
+        self.first_rebuilt = None
         if since_ns is None:
             return [make(item) for item in items]
         if self._identified != self._servers.identified:
             self._identified, self._facts = self._servers.identified, {}
         facts, found = self._facts, []
-        for item, now in zip(items, known, strict=True):
-            kept = facts.get(item)
-            if kept is None or now is None or kept[0] != now:
-                kept = facts[item] = now, make(item)
-                if self.renewed is None:
-                    self.renewed = kept[1]
-            found.append(kept[1])
+        for item, version in zip(items, versions, strict=True):
+            cached = facts.get(item)
+            if cached is None or version is None or cached[0] != version:
+                cached = facts[item] = version, make(item)
+                if self.first_rebuilt is None:
+                    self.first_rebuilt = cached[1]
+            found.append(cached[1])
         if len(facts) > len(found):
-            for item in facts.keys() - set(items):  # nobody would notice if those changed
+            for item in facts.keys() - set(items):  # changes to these items are no longer tracked
                 del facts[item]
         return found

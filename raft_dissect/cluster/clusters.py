@@ -1,4 +1,4 @@
-"""Several clusters in one capture kept apart: which cluster a stream belongs to, and one analysis for each of them."""
+"""Separates the clusters in a capture: assigns each stream to a cluster, and runs one analysis per cluster."""
 
 from __future__ import annotations
 
@@ -26,28 +26,28 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 _MAX_EVENTS = 4096
-"""First events of a cluster that are kept, to be analyzed again if it turns out to be one with another."""
+"""Maximum initial events retained per cluster. They are replayed if it has to be merged with another cluster."""
 _MAX_BYTES = 4 << 20
-"""Bytes of their headers, and of their payloads where these are kept."""
+"""Maximum size of those events: headers, and payloads if these are kept."""
 _MAX_ALL_BYTES = 32 << 20
-"""The same of all clusters together."""
+"""Maximum size of the retained events of all clusters together."""
 _MAX_ANONYMOUS = 1024
-"""Streams whose sender is looked for at the same time."""
+"""Maximum number of streams whose sender is still being identified."""
 _MAX_FAILURES = 1000
 _FAILURES = ("refused", "unanswered", "asking", "answered", "unacknowledged", "acknowledged", "unheard", "untaken")
-"""Latest connections that failed to open, which are told to every cluster: it knows where its servers are."""
+"""Transport events about reachability. Every cluster gets them, since only it knows its servers' addresses."""
 _EVENT_BYTES = 512
-"""What an event takes beside its header."""
+"""Estimated memory of an event, excluding its header."""
 
 
 class Listener(Protocol):
-    """Takes the events of one cluster in their order, as `Analysis` does."""
+    """A consumer of one cluster's events, such as `Analysis`."""
 
     def feed(self, event: Event) -> None:
-        """Take one event."""
+        """Consume one event."""
 
     def feed_rows(self, batch: MessageBatch, row: int, end: int) -> None:
-        """Take the rows of a batch from `row` on, before `end`; no objects are made of rows that are steady."""
+        """Consume the messages from `row` up to `end`. Steady-state rows need not be turned into objects."""
 
     def knows(self, address: str) -> bool:
         """Whether a server of the cluster is known to advertise an address."""
@@ -65,58 +65,58 @@ L = TypeVar("L", bound=Listener)
 
 
 class _Cluster(Generic[L]):
-    """Servers that belong together, as far as it is known."""
+    """A group of servers that are known to communicate with each other."""
 
     __slots__ = ("analysis", "full", "into", "log", "number", "parts", "size")
 
     def __init__(self, number: int, analysis: L) -> None:
         self.number = number
         self.parts = frozenset([number])
-        """The numbers of all clusters that turned out to be this one."""
+        """Its own number and those of the clusters that were merged into it."""
         self.analysis = analysis
         self.into: _Cluster[L] | None = None
-        """The cluster that this one turned out to be a part of."""
+        """The cluster that this one was merged into."""
         self.log: list[tuple[int, Event]] | None = []
-        """All of its events with their numbers; None when there were too many to keep."""
+        """The retained events with their sequence numbers; None once there were too many."""
         self.full = False
-        """Whether the log is as long as it may be, and lacks the last events."""
+        """Whether `log` has reached its limit, and so lacks the latest events."""
         self.size = 0
 
     @property
     def whole(self) -> bool:
-        """Whether all of its events are kept."""
+        """Whether `log` holds all events so far."""
         return self.log is not None and not self.full
 
     @property
     def root(self) -> _Cluster[L]:
-        """The cluster itself, or the one that it turned out to be a part of."""
+        """The cluster that this one was finally merged into, or itself."""
         return self if self.into is None else self.into.root
 
 
 class Clusters(Generic[L]):
-    """Takes the events of the stream engine in their order, and gives each to the analysis of its cluster.
+    """Routes the events of the stream engine to one listener per cluster.
 
-    Servers belong to one cluster when they talk to each other. A server is known by where it listens; which addresses
-    say that, and who sends where no handshake was captured, stands in docs/architecture.md.
+    Servers that exchange messages belong to the same cluster. A server is identified by its listening address.
+    docs/architecture.md explains how that address is found, and how senders are inferred without a handshake.
     """
 
     def __init__(self, make: Callable[[], L]) -> None:
-        """`make` gives what is to take the events of a new cluster."""
+        """`make` creates the listener for a new cluster."""
         self._make = make
         self._clusters: dict[Stream, _Cluster[L]] = {}
-        self._listening: dict[str, _Cluster[L]] = {}  # by address and port
-        self._ports: dict[str, set[int]] = {}  # host: where servers on it listen
-        self._anonymous: dict[Stream, _Cluster[L]] = {}  # streams whose sender is not known, in their order
-        self._ended: list[Stream] = []  # with the last batch, about which somebody may still ask
+        self._listening: dict[str, _Cluster[L]] = {}  # by "host:port"
+        self._ports: dict[str, set[int]] = {}  # host: its listening ports
+        self._anonymous: dict[Stream, _Cluster[L]] = {}  # streams with an unknown sender, oldest first
+        self._ended: list[Stream] = []  # closed in the latest batch; callers may still look them up
         self._live: list[_Cluster[L]] = []
         self._failures: deque[Event] = deque(maxlen=_MAX_FAILURES)
-        self._ordered: tuple[L, ...] | None = None  # what takes events, while that stays as it is
+        self._ordered: tuple[L, ...] | None = None  # cached result of `_in_order`
         self._made = 0
         self._events = 0
         self._logged = 0
 
     def feed_batch(self, batch: MessageBatch, row: int = 0) -> None:
-        """Take a batch, of its messages those from a row on."""
+        """Consume a batch, starting with the message at `row`."""
         if row == batch.rows and not batch.others:
             return
         for _, event in batch.others:
@@ -131,7 +131,7 @@ class Clusters(Generic[L]):
         self._forget_logs()
 
     def feed_rows(self, batch: MessageBatch, row: int, end: int) -> None:
-        """Take only the messages of a batch from a row on, before `end`."""
+        """Consume the messages from `row` up to `end`, and none of the batch's other events."""
         self._place_all(batch, row, end)
         if len(self._live) == 1 and not self._live[0].whole:
             self._live[0].analysis.feed_rows(batch, row, end)
@@ -140,13 +140,13 @@ class Clusters(Generic[L]):
             self._forget_logs()
 
     def only(self, batch: MessageBatch, row: int, end: int) -> L | None:
-        """What may take some messages of a batch directly: there is one cluster, and nothing to be noted of them."""
+        """Return the listener that can be fed these rows directly; None if they need routing or must be retained."""
         if len(self._live) != 1 or self._live[0].whole or not self._clusters.keys() >= set(batch.streams[row:end]):
             return None
         return self._live[0].analysis
 
     def _forget_logs(self) -> None:
-        """Forget logs that are too long, which will not be asked for again."""
+        """Discard the event logs that have overflowed, since they can no longer be replayed."""
         full = [cluster for cluster in self._live if cluster.full]
         if full or len(self._anonymous) > _MAX_ANONYMOUS:
             self._settle()
@@ -169,32 +169,32 @@ class Clusters(Generic[L]):
         self._rows(batch, row, batch.rows)
 
     def clusters(self) -> tuple[L, ...]:
-        """What took the events of each cluster, in the order in which they were seen first."""
+        """Finish merging clusters, and return their listeners in order of first appearance."""
         self._settle()
         return self._in_order()
 
     def present(self) -> tuple[L, ...]:
-        """The same as far as it is known now: some may yet turn out to be parts of one cluster."""
+        """Return the listeners of the clusters known so far. Some of these clusters may still be merged."""
         if len(self._live) > 1:
             self._join_anonymous()
         return self._in_order()
 
     def parts(self) -> tuple[frozenset[int], ...]:
-        """For each of them numbers that it keeps, with those of clusters that turned out to be parts of it."""
+        """Return a stable identity for each cluster: its own number and those of the clusters merged into it."""
         return tuple(cluster.parts for cluster in sorted(self._live, key=lambda cluster: cluster.number))
 
     def holding(self, stream: Stream) -> L | None:
-        """What takes the events of the cluster that a stream belongs to; None of a stream that has shown nothing."""
+        """Return the listener of a stream's cluster; None if the stream has not been assigned to one."""
         cluster = self._clusters.get(stream)
         return None if cluster is None else cluster.root.analysis
 
     def following(self, stream: Stream) -> Callable[[], L]:
-        """Gives at any later time what takes the events of the cluster of a stream, which was in the last batch."""
+        """Return a function that finds the listener of a stream in the latest batch, even after later merges."""
         cluster = self._clusters[stream]
         return lambda: cluster.root.analysis
 
     def find(self, stream: Stream) -> tuple[int, L] | None:
-        """The number of the cluster of an open stream, as they are ordered now, and what takes its events."""
+        """Return the current index and the listener of an open stream's cluster; None if it has none."""
         cluster = self._clusters.get(stream)
         if cluster is None:
             return None
@@ -202,15 +202,15 @@ class Clusters(Generic[L]):
         return self._in_order().index(analysis), analysis
 
     def number(self, analysis: L) -> int | None:
-        """The number of the cluster whose events something takes, as they are ordered now; None if it is replaced."""
+        """Return the current index of a listener's cluster; None if a merge has replaced the listener."""
         return next((number for number, each in enumerate(self._in_order()) if each is analysis), None)
 
     def _in_order(self) -> tuple[L, ...]:
         if self._ordered is None:
-            self._ordered = tuple(one.analysis for one in sorted(self._live, key=lambda cluster: cluster.number))
+            self._ordered = tuple(live.analysis for live in sorted(self._live, key=lambda cluster: cluster.number))
         return self._ordered
 
-    # Which cluster a stream belongs to
+    # Assigning streams to clusters
 
     def _place_all(self, batch: MessageBatch, row: int, end: int) -> None:
         streams = set(batch.streams[row:end])
@@ -236,7 +236,10 @@ class Clusters(Generic[L]):
             self._find_sender(stream, stream.destination.port)
 
     def _listens(self, end: Endpoint) -> None:
-        """A server listens there: streams from its host to the same port, whose sender is not known, may be its own."""
+        """Record a listening address.
+
+        It may identify the sender of anonymous streams from that host to the same port.
+        """
         ports = self._ports.setdefault(end.host, set())
         if end.port in ports:
             return
@@ -246,19 +249,19 @@ class Clusters(Generic[L]):
                 self._find_sender(stream, end.port)
 
     def _find_sender(self, stream: Stream, port: int) -> None:
-        """Take the server on the stream's host that listens on a port for its sender, if there is one."""
+        """If a server listens at `port` on the stream's source host, treat it as the sender."""
         sender = self._listening.get(str(Endpoint(stream.source.host, port)))
         if sender is not None and stream.source.host != stream.destination.host:
             cluster = self._anonymous.pop(stream)
             self._join({cluster.root, sender.root})
 
     def _settle(self) -> None:
-        """Find the senders that are still not known, for the last time."""
+        """Make a final attempt to identify the unknown senders."""
         self._join_anonymous()
         self._anonymous.clear()
 
     def _join_anonymous(self) -> None:
-        """Find the senders that are still not known, by where else servers listen, or by who answers."""
+        """Identify unknown senders by their host's only listening port, or by matching requests with responses."""
         for stream in list(self._anonymous):
             ports = self._ports.get(stream.source.host, set())
             if len(ports) == 1:
@@ -267,7 +270,7 @@ class Clusters(Generic[L]):
             self._match()
 
     def _match(self) -> None:
-        """Join the clusters of streams that answer each other, or that come from one candidate."""
+        """Merge clusters whose streams respond to each other, or carry the vote requests of one candidate."""
         log = sorted((event for cluster in self._live for event in cluster.log or ()), key=_order_of)
         messages = [message for _, message in log if isinstance(message, Message)]
         for stream, other in (*partners(messages), *same_candidate(messages)):
@@ -286,7 +289,7 @@ class Clusters(Generic[L]):
             others = {self._listening[key].root for key in keys if key is not None and key in self._listening}
             self._join({cluster.root, *others})
 
-    # What is done with events
+    # Routing events
 
     def _new(self) -> _Cluster[L]:
         cluster = _Cluster(self._made, self._make())
@@ -298,7 +301,7 @@ class Clusters(Generic[L]):
         return cluster
 
     def _join(self, clusters: set[_Cluster[L]]) -> _Cluster[L]:
-        """Make one cluster of several, as far as their events are still known, and give the first."""
+        """Merge clusters by replaying their events, and return the result. Those without a complete log stay apart."""
         ordered = sorted(clusters, key=lambda cluster: (cluster.whole, cluster.number))
         first, parts = ordered[0], [cluster for cluster in ordered[1:] if cluster.whole]
         if not parts:
@@ -322,7 +325,7 @@ class Clusters(Generic[L]):
         return first
 
     def _rows(self, batch: MessageBatch, row: int, end: int) -> None:
-        """Give rows of a batch to their clusters, as many at once as follow each other."""
+        """Route rows to their clusters, in runs of consecutive rows."""
         while row < end:
             cluster = self._cluster(batch.streams[row])
             if batch.headers[row] < 0:
@@ -359,7 +362,7 @@ class Clusters(Generic[L]):
                 cluster.analysis.feed(event)
 
     def _keep(self, cluster: _Cluster[L], events: Iterable[Event]) -> None:
-        """Keep events for the case that the cluster turns out to be one with another."""
+        """Retain events for replay, in case the cluster is merged with another."""
         for event in events:
             if not cluster.whole or cluster.log is None:
                 return
@@ -375,14 +378,14 @@ class Clusters(Generic[L]):
 
 
 def _stream_of(event: Event) -> Stream | None:
-    """The stream that an event tells a cluster of; None if it tells clusters nothing."""
+    """Return the stream that decides an event's cluster; None if the event belongs to no particular cluster."""
     if isinstance(event, Diagnostic):
         return None if event.message is None else event.message.stream
     return None if isinstance(event, (HostNotice, MemberList, ProcessEvent)) or _is_failure(event) else event.stream
 
 
 def _is_failure(event: Event) -> bool:
-    """Whether somebody could not be reached: nobody knows yet whether that is a server of a cluster."""
+    """Whether an event concerns the reachability of a host, which may or may not be a cluster member."""
     return isinstance(event, (HostNotice, ProcessEvent)) or (
         isinstance(event, TransportEvent) and event.kind in _FAILURES
     )

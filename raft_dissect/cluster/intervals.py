@@ -1,4 +1,4 @@
-"""What happened in some time, found among facts in the order of time without looking at all of them."""
+"""Time-range queries by binary search."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ _place_of = attrgetter("place")
 
 
 def between(facts: Sequence[F], first: Place, last: Place) -> Sequence[F]:
-    """Those of some facts, which are in the order of their places, from one place to another, both included."""
+    """Return the facts from `first` to `last`, inclusive. `facts` must be sorted by place."""
     return facts[bisect_left(facts, first, key=_place_of) : bisect_right(facts, last, key=_place_of)]
 
 
 class Spans:
-    """Times from a first to a last nanosecond, asked whether any of them has a moment in common with another one."""
+    """A set of time intervals in nanoseconds, with a fast test for overlap."""
 
     def __init__(self, spans: Iterable[tuple[int, int]]) -> None:
         ordered = sorted(spans)
         self._firsts = [first for first, _ in ordered]
-        self._latest = list(accumulate((last for _, last in ordered), max))  # of all up to each one
+        self._latest = list(accumulate((last for _, last in ordered), max))  # running maximum of the ends
 
     def touch(self, first_ns: int, last_ns: int) -> bool:
         number = bisect_right(self._firsts, last_ns)

@@ -1,4 +1,4 @@
-"""Which servers a fact is about."""
+"""Finds the servers that a fact refers to."""
 
 from __future__ import annotations
 
@@ -10,11 +10,11 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ServerName
 
 SUBJECTS = ("name", "server", "leader", "follower", "candidate", "target", "sender", "receiver", "by", "of")
-"""Attributes of facts that name servers."""
+"""The attributes of facts that hold server names."""
 
 
 def is_about(fact: object, is_meant: Callable[[ServerName], bool]) -> bool:
-    """Whether a fact is about a server that is meant, or about the cluster as a whole."""
+    """Whether a fact refers to a server that `is_meant` accepts, or to the cluster as a whole."""
     names = [*_names(fact)]
     return not names or any(map(is_meant, names))
 

@@ -1,4 +1,4 @@
-"""The last of what has happened, which costs the same to go through however much has happened before."""
+"""Selects the recent items of a history, at a cost that does not depend on its length."""
 
 from __future__ import annotations
 
@@ -8,21 +8,20 @@ from typing import TYPE_CHECKING, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Callable, Reversible
 
-LEAST = 4
-"""Older items that are given."""
+MIN_ITEMS = 4
+"""Number of latest items that are returned regardless of age."""
 T = TypeVar("T")
 
 
-def lately(items: Reversible[T], time_ns: Callable[[T], int], since_ns: int | None, least: int = 0) -> list[T]:
-    """Those of some items that are not older than a time, and some older ones; all of them if there is no time.
+def tail_since(items: Reversible[T], time_ns: Callable[[T], int], since_ns: int | None, least: int = 0) -> list[T]:
+    """Return the items since `since_ns`, but at least the last `MIN_ITEMS` or `least`; all if `since_ns` is None.
 
-    `LEAST` or more are given, if there are so many, or `least` where that is more. `items` are in the order in which
-    they were seen; `time_ns` says when something last happened to one.
+    `items` must be in capture order. `time_ns` returns the time of an item's latest change.
     """
     if since_ns is None:
         return list(items)
     latest = iter(reversed(items))
-    found = list(islice(latest, max(least, LEAST)))
+    found = list(islice(latest, max(least, MIN_ITEMS)))
     for item in latest:
         if time_ns(item) < since_ns:
             break

@@ -1,4 +1,4 @@
-"""What a tracker is: it says what to call with the messages of each type."""
+"""The interface of trackers, which subscribe to messages by type."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message
 
     Hook = Callable[[Message, Server, Server], None]
-    """Is called with a message, its sender and its receiver."""
+    """A callback that takes a message, its sender and its receiver."""
 
 
 class Tracker(Protocol):
     def hooks(self, type_: int) -> Iterable[Hook]:
-        """What to call with each message of a type, in this order; it is asked once for each type."""
+        """Return the callbacks for messages of one type, in call order. This is called once per type."""

@@ -1,4 +1,4 @@
-"""What happens in clusters, told when it is certain: the facts of the analysis, one by one, while packets come."""
+"""Turns the facts of the analysis into a stream of events, each emitted as soon as it is certain."""
 
 from raft_dissect.events.kinds import KINDS, ClusterEvent
 from raft_dissect.events.watch import Watch

@@ -1,4 +1,4 @@
-"""The events in the facts about one cluster: which can be told at a time, and which packet proves each."""
+"""Derives events from a cluster's facts: decides when each is certain, and which packet proves it."""
 
 from __future__ import annotations
 
@@ -14,79 +14,81 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, Leadership, ServerName, Transfer
     from raft_dissect.cluster.servers.registry import Servers
-    from raft_dissect.events.finished import Finished
+    from raft_dissect.events.finished import EmittedFacts
     from raft_dissect.values import Message
 
 _INSTANT_NS = 50_000_000
-"""Messages that were queued arrive within this time, and a deposed leader learns of its successor."""
+"""Queued messages arrive within this time, and a deposed leader learns of its successor within it."""
 _SILENCE_NS = 1_000_000_000
-"""Nanoseconds without anything new after which a round without a winner, or a leader without a message, is over."""
+"""A round without a winner, or a leader without a message, is over after this much silence."""
 _ANSWER_NS = 30_000_000_000
-"""Nanoseconds that a follower may take to install a snapshot before it is said to have left it unanswered."""
+"""A follower may take this long to install a snapshot before the snapshot counts as unanswered."""
 _SEEN_AT_ONCE = tuple((name, kind.each) for name, kind in KINDS.items() if kind.each)
-"""Events that are certain as soon as their facts are there, and the lists of these."""
+"""The event kinds that are certain as soon as their fact exists, each with its attribute of `ClusterFacts`."""
 _TRANSFER_NS = 5_000_000_000
-"""Nanoseconds after which the target of a transfer will not lead because of it any more."""
+"""After this time, a transfer can no longer make its target the leader."""
 
 
 class CertainEvent(NamedTuple):
-    """What can be told."""
+    """An event that is ready to be emitted, unless it is a duplicate."""
 
     kind: str
     place: Place
     fact: object
     key: tuple[object, ...]
-    """What tells it from all others of its kind."""
+    """Identifies the event among those of its kind."""
     name: tuple[object, ...] = ()
-    """What it has in common with the same at a later place: a stream with a hole is held back, and so what was told can
-    turn out to be proven by an earlier packet."""
+    """Identifies the event regardless of its place.
+
+    Delayed reassembly can reveal an earlier packet for the same one.
+    """
 
 
 class EndedLeadership(NamedTuple):
-    """A leadership of which it was told that it has ended."""
+    """A leadership whose end has been emitted."""
 
     leader: ServerName
     last: Place
-    """The last message before that."""
+    """Its last message at that time."""
     is_final: bool
-    """Whether another server leads, or the leader has stepped down: then it does not matter what is heard of it yet."""
+    """Whether it has a successor or has stepped down, so that further messages from it are irrelevant."""
 
 
 Endings = dict[int, dict["Place", EndedLeadership]]
-"""By term, and by the first message of the leader as it was when that was told."""
+"""The emitted ends by term, and then by the leader's first message as known at that time."""
 
 
-class Listening(NamedTuple):
-    """Until when it is known what was sent, and since when the kernel has not dropped any of it."""
+class Horizon(NamedTuple):
+    """The period in which the capture is complete: from the latest packet drop to the present."""
 
     now_ns: int
-    whole_ns: int
+    complete_ns: int
 
     def silence(self, last: Place) -> int:
-        """Nanoseconds in which certainly nothing came behind a place."""
-        return self.now_ns - max(last.time_ns, self.whole_ns)
+        """Return the nanoseconds of certain silence after `last`."""
+        return self.now_ns - max(last.time_ns, self.complete_ns)
 
 
 def certain_events(
-    facts: ClusterFacts, listening: Listening, endings: Endings, finished: Finished
+    facts: ClusterFacts, horizon: Horizon, endings: Endings, emitted: EmittedFacts
 ) -> Iterator[CertainEvent]:
-    """Everything that can be told at a time; some of it was told before.
+    """Yield all events that are certain by now, possibly including some that were emitted before.
 
-    `endings` are those that were told before, and `finished` the facts of which all was; both are brought up to date.
+    This also updates `endings`, the emitted ends of leaderships, and `emitted`, the facts with no events left.
     """
-    yield from _servers(facts, finished)
-    yield from _connections(facts, finished)
-    for change in finished.others("term_change", facts.term_changes):
+    yield from _servers(facts, emitted)
+    yield from _connections(facts, emitted)
+    for change in emitted.pending("term_change", facts.term_changes):
         yield CertainEvent("term_change", change.place, change, (change.place, change.new), (change.server, change.new))
-        finished.add("term_change", change)
-    yield from _elections(facts, listening, finished)
-    yield from _leaders(facts, listening, endings, finished)
+        emitted.add("term_change", change)
+    yield from _elections(facts, horizon, emitted)
+    yield from _leaders(facts, horizon, endings, emitted)
     yield from _configurations(facts)
-    yield from _seen_at_once(facts, finished)
+    yield from _seen_at_once(facts, emitted)
     yield from _replication(facts)
-    yield from _snapshots(facts, listening)
+    yield from _snapshots(facts, horizon)
     for transfer in facts.transfers:
-        if _is_over(transfer, listening):
+        if _is_over(transfer, horizon):
             yield CertainEvent("transfer_ended", transfer.led or transfer.place, transfer, (transfer.place,))
 
 
@@ -102,87 +104,87 @@ def _configurations(facts: ClusterFacts) -> Iterator[CertainEvent]:
         yield CertainEvent("address_changed", change.shown, change, (change.server, change.conf_index))
 
 
-def _seen_at_once(facts: ClusterFacts, finished: Finished) -> Iterator[CertainEvent]:
+def _seen_at_once(facts: ClusterFacts, emitted: EmittedFacts) -> Iterator[CertainEvent]:
     for name, each in _SEEN_AT_ONCE:
         found = getattr(facts, each)
-        if not found or not finished.others(name, found):
+        if not found or not emitted.pending(name, found):
             continue
-        seen: dict[Place, int] = dict.fromkeys([fact.place for fact in found], 0)  # one packet can hold many answers
+        seen: dict[Place, int] = dict.fromkeys([fact.place for fact in found], 0)  # one packet can hold many responses
         for fact in found:
             seen[fact.place] += 1
             yield CertainEvent(name, fact.place, fact, (fact.place, seen[fact.place]))
-            finished.add(name, fact)
+            emitted.add(name, fact)
 
 
-def _servers(facts: ClusterFacts, finished: Finished) -> Iterator[CertainEvent]:
+def _servers(facts: ClusterFacts, emitted: EmittedFacts) -> Iterator[CertainEvent]:
     for server in facts.servers:
         if server.first_seen is not None:
             yield CertainEvent("server", server.first_seen, server, (server.name, server.first_seen), (server.name,))
-        for place in finished.others(("restart", server.name), server.restarts) if server.restarts else ():
+        for place in emitted.pending(("restart", server.name), server.restarts) if server.restarts else ():
             yield CertainEvent("restart", place, Restart(server.name), (place,))
-            finished.add(("restart", server.name), place)
+            emitted.add(("restart", server.name), place)
 
 
-def _connections(facts: ClusterFacts, finished: Finished) -> Iterator[CertainEvent]:
-    for path in finished.others("path", facts.paths):
-        finished.add("path", path)
-        told = path.sender, path.receiver
-        for event in finished.others(told, path.events):
-            finished.add(told, event)
+def _connections(facts: ClusterFacts, emitted: EmittedFacts) -> Iterator[CertainEvent]:
+    for path in emitted.pending("path", facts.paths):
+        emitted.add("path", path)
+        pair = path.sender, path.receiver
+        for event in emitted.pending(pair, path.events):
+            emitted.add(pair, event)
             kind = f"connection_{event.kind}"
             if kind in KINDS:
                 connection = ConnectionChange(path.sender, path.receiver, event)
                 yield CertainEvent(kind, event.place, connection, (event.place, event.stream))
 
 
-def _elections(facts: ClusterFacts, listening: Listening, finished: Finished) -> Iterator[CertainEvent]:
-    latest: dict[object, Place] = {}  # by candidate: its last round
+def _elections(facts: ClusterFacts, horizon: Horizon, emitted: EmittedFacts) -> Iterator[CertainEvent]:
+    latest: dict[object, Place] = {}  # each candidate's latest round
     for election in facts.elections:
         latest[election.candidate] = election.place
     led = {leadership.term for leadership in facts.leaders}
-    for election in finished.others("election", facts.elections):
+    for election in emitted.pending("election", facts.elections):
         key = (election.place, election.term, election.pre_vote)
         yield CertainEvent("election_begun", election.place, election, key)
         last = election.last or election.place
         again = latest[election.candidate] > election.place
         decided = election.outcome == "won" or (election.term in led and not election.pre_vote)
-        if election.outcome != "unknown" and (decided or again or listening.silence(last) >= _SILENCE_NS):
+        if election.outcome != "unknown" and (decided or again or horizon.silence(last) >= _SILENCE_NS):
             yield CertainEvent("election_ended", last, election, key)
-            finished.add("election", election)
+            emitted.add("election", election)
 
 
-def _leaders(facts: ClusterFacts, listening: Listening, endings: Endings, finished: Finished) -> Iterator[CertainEvent]:
+def _leaders(facts: ClusterFacts, horizon: Horizon, endings: Endings, emitted: EmittedFacts) -> Iterator[CertainEvent]:
     newest = max([leadership.term for leadership in facts.leaders], default=0)
-    for leadership in finished.others("leader", facts.leaders):
+    for leadership in emitted.pending("leader", facts.leaders):
         if leadership.term not in endings and _is_stale(leadership, facts):
             continue
         key = (leadership.term, leadership.first)
         yield CertainEvent("leader", leadership.first, leadership, key, (leadership.term, leadership.leader))
-        told = endings.setdefault(leadership.term, {})
-        first = _told_as(leadership, told)
-        key, ended = (leadership.term, first), told.get(first)
+        reported = endings.setdefault(leadership.term, {})
+        first = _emitted_as(leadership, reported)
+        key, ended = (leadership.term, first), reported.get(first)
         if ended is not None and ended.is_final:
-            finished.add("leader", leadership)
+            emitted.add("leader", leadership)
             continue
         is_final = leadership.term < newest or leadership.ended_by in ("new_leader", "step_down")
         if ended is not None and leadership.last > ended.last and not is_final:
-            del told[first]
+            del reported[first]
             ended = None
             yield CertainEvent("leader_returned", leadership.last, leadership, (*key, leadership.last))
-        is_silent = leadership.ended_by != "capture_end" and listening.silence(leadership.last) >= _SILENCE_NS
+        is_silent = leadership.ended_by != "capture_end" and horizon.silence(leadership.last) >= _SILENCE_NS
         is_silent = is_silent and not _is_out_of_sight(leadership, facts)
         if is_final or (is_silent and ended is None):
-            told[first] = EndedLeadership(leadership.leader, leadership.last, is_final)
+            reported[first] = EndedLeadership(leadership.leader, leadership.last, is_final)
         if ended is None and (is_final or is_silent):
             place = leadership.last
             if is_final and leadership.ended is not None:
-                # What waited for a connection can show a leader when another one has long followed it.
+                # Queued messages can reveal a leader long after its successor took over.
                 place = max(leadership.ended, leadership.first)
             yield CertainEvent("leader_ended", place, leadership, (*key, leadership.last, is_final))
 
 
 def _is_out_of_sight(leadership: Leadership, facts: ClusterFacts) -> bool:
-    """Whether a leader's messages stopped because the watched follower exited."""
+    """Whether a leader's messages stopped only because the follower at the capture point exited."""
     exits = (absence for absence in facts.absences if absence.evidence == "exited" and absence.server == facts.vantage)
     return leadership.leader != facts.vantage and any(
         abs(absence.begun.time_ns - leadership.last.time_ns) <= FOLLOWING_NS for absence in exits
@@ -190,7 +192,7 @@ def _is_out_of_sight(leadership: Leadership, facts: ClusterFacts) -> bool:
 
 
 def _is_stale(leadership: Leadership, facts: ClusterFacts) -> bool:
-    """Whether a leader was only heard for an instant, from TCP's queue or on waking up, or that is not yet excluded."""
+    """Whether a leader's only messages may be a stale burst, from TCP's queue or from a process that just resumed."""
     if leadership.last.time_ns - leadership.first.time_ns >= _INSTANT_NS:
         return False
     if any(election.term == leadership.term for election in facts.elections):
@@ -204,9 +206,9 @@ def _is_stale(leadership: Leadership, facts: ClusterFacts) -> bool:
     return is_outdated or not is_answered
 
 
-def _told_as(leadership: Leadership, told: dict[Place, EndedLeadership]) -> Place:
-    """The first message of a leader as it was told to have ended: an earlier one may have come late."""
-    for first, ended in told.items():
+def _emitted_as(leadership: Leadership, reported: dict[Place, EndedLeadership]) -> Place:
+    """Return the first message under which a leadership's end was emitted. An earlier one may have arrived since."""
+    for first, ended in reported.items():
         if first > leadership.first and ended.leader == leadership.leader:
             return first
     return leadership.first
@@ -221,20 +223,20 @@ def _replication(facts: ClusterFacts) -> Iterator[CertainEvent]:
             yield CertainEvent("follower_returned", silence.ended, silence, (silence.place,))
 
 
-def _snapshots(facts: ClusterFacts, listening: Listening) -> Iterator[CertainEvent]:
+def _snapshots(facts: ClusterFacts, horizon: Horizon) -> Iterator[CertainEvent]:
     for snapshot in facts.snapshots:
         key = (snapshot.started,)
         yield CertainEvent("snapshot_begun", snapshot.started, snapshot, key)
         if snapshot.finished is not None:
             yield CertainEvent("snapshot_sent", snapshot.finished, snapshot, key)
         last = snapshot.answered or snapshot.finished or snapshot.started
-        waits = snapshot.outcome == "unanswered" and listening.silence(last) < _ANSWER_NS
+        waits = snapshot.outcome == "unanswered" and horizon.silence(last) < _ANSWER_NS
         if snapshot.outcome != "in_progress" and not waits:
             yield CertainEvent("snapshot_ended", last, snapshot, key)
 
 
 def begun_snapshot(message: Message, servers: Servers) -> Snapshot:
-    """The fact about an InstallSnapshot message that is still coming."""
+    """Return the fact for an InstallSnapshot message that is still being received."""
     fields = message.fields
     return Snapshot(
         servers.sender(message.stream).name,
@@ -250,9 +252,9 @@ def begun_snapshot(message: Message, servers: Servers) -> Snapshot:
     )
 
 
-def _is_over(transfer: Transfer, listening: Listening) -> bool:
-    """Whether the outcome of a transfer will not change any more."""
+def _is_over(transfer: Transfer, horizon: Horizon) -> bool:
+    """Whether the outcome of a transfer is final."""
     if transfer.outcome in ("unknown", "done"):
         return transfer.outcome == "done"
-    # While no other server leads, the target may yet get the votes that it lacks.
-    return transfer.reason == "other_leader" or listening.silence(transfer.place) >= _TRANSFER_NS
+    # Until another server leads, the target may still get the missing votes.
+    return transfer.reason == "other_leader" or horizon.silence(transfer.place) >= _TRANSFER_NS

@@ -5,9 +5,9 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.estimated.discovery import EstimatedClusters
-from raft_dissect.events.certain import Listening
+from raft_dissect.events.certain import Horizon
 from raft_dissect.events.kinds import ClusterEvent, EstimatedLeader
-from raft_dissect.events.missing import Missing
+from raft_dissect.events.missing import AbsenceEvents
 from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
@@ -23,14 +23,14 @@ _POLL_NS = SECOND_NS
 
 
 class EstimatedCluster:
-    """What was emitted for one cluster, and its facts at the last poll."""
+    """The events emitted so far for one estimated cluster, and its facts at the latest poll."""
 
     def __init__(self, facts: ClusterFacts) -> None:
-        from raft_dissect.events.findings import FindingEvents  # start-up counts: `Watch` always has this module
+        from raft_dissect.events.findings import FindingEvents  # imported late to keep start-up fast
 
         self.facts = facts
         self.findings: FindingEvents = FindingEvents()
-        self.missing = Missing()
+        self.missing = AbsenceEvents()
         self.leader_ns = 0
         """When the last emitted leadership began."""
 
@@ -45,11 +45,11 @@ class EstimatedWatch:
         self._due_ns = 0
 
     def note(self, batch: MessageBatch) -> None:
-        """Take the failed attempts of a batch."""
+        """Record the failed connection attempts in a batch."""
         self._found.feed(batch)
 
-    def poll(self, now_ns: int, whole_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
-        """Yield what has become certain; before `whole_ns` the capture may have dropped packets."""
+    def poll(self, now_ns: int, complete_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
+        """Yield the events that have become certain. Before `complete_ns`, the capture may have dropped packets."""
         if now_ns < self._due_ns and not is_last:
             return
         self._due_ns = now_ns - now_ns % _POLL_NS + _POLL_NS
@@ -64,11 +64,11 @@ class EstimatedWatch:
                 if leadership.first.time_ns > cluster.leader_ns:
                     cluster.leader_ns = leadership.first.time_ns
                     yield ClusterEvent("leader_estimated", leadership.first, EstimatedLeader(leadership.leader), number)
-            for event in cluster.missing.events(facts, Listening(now_ns, whole_ns)) if facts.confirmed else ():
+            for event in cluster.missing.events(facts, Horizon(now_ns, complete_ns)) if facts.confirmed else ():
                 yield ClusterEvent(event.kind, event.place, event.fact, number)
             yield from cluster.findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time, in nanoseconds since the epoch."""
+        """Drop the history before `before_ns` (nanoseconds since the epoch)."""
         self._found.forget(before_ns)
         self._dissection.forget(before_ns)

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     _Key = tuple[str, frozenset[ServerName]]
 
 _CERTAIN_NS = 3 * SECOND_NS
-"""A finding must stand this long: the next retransmission or vote request may still change the explanation."""
+"""A finding must persist this long: the next retransmission or vote request may still change the explanation."""
 _LIKE_LOSS = ("lost_one_way", "large_packets_lost")
 _LOSS_SHOWS_NS = 12 * SECOND_NS
 """Random loss can stall one direction as these faults do, until it has hit enough other segments to be recognized."""
@@ -30,7 +30,7 @@ _CLIENTS_GIVE_UP_NS = 20 * SECOND_NS
 """A client with a timeout has reconnected and written again by then."""
 _POLL_NS = SECOND_NS
 _NS_PER_FACT = SECOND_NS // 10
-"""A poll costs in proportion to the history, so the time between polls grows with it."""
+"""A poll's cost is proportional to the history, so each fact adds this much time between polls."""
 _MAX_REMEMBERED = 1000
 
 
@@ -54,7 +54,7 @@ class FindingEvents:
         return bool(self._pending) or any(KINDS[finding.kind].tracks_end for finding in self._open.values())
 
     def poll(self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool) -> Iterator[ClusterEvent]:
-        """Yield what changed since the last poll. The last poll of a capture waits for nothing."""
+        """Yield the findings that began or ended since the previous poll. With `is_last`, none is held back."""
         now = evidence.end
         history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
         self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
@@ -111,12 +111,12 @@ class FindingEvents:
             elif not KINDS[emitted.kind].tracks_end:
                 del self._open[key]  # it has left the history
             elif not any(finding.ended is None and key[1] & set(finding.servers) for finding in found):
-                # A better explanation replaces a finding silently; without one, the trouble is over.
+                # A better explanation replaces a finding silently. Without one, the fault is over.
                 yield self._end(key, emitted._replace(ended=now), Place(now.time_ns, 0), cluster)
 
 
 def _wait_ns(finding: Finding, facts: ClusterFacts) -> float:
-    """How long a finding must stand before it is emitted."""
+    """Return how long a finding must persist before it is emitted."""
     if finding.kind == "server_gone":
         # A server behind a firewall looks unreachable until it asks for votes, after two election timeouts at most.
         return max(_CERTAIN_NS, 2e9 * facts.election_timeout_seconds)
@@ -126,12 +126,12 @@ def _wait_ns(finding: Finding, facts: ClusterFacts) -> float:
 
 
 def _key(finding: Finding) -> _Key:
-    """What stays the same while a finding lasts."""
+    """Return the identity of a finding, which stays the same while it lasts."""
     return finding.kind, frozenset(() if finding.kind in ("no_leader", "partition") else finding.servers[:1])
 
 
 def _former_keys(finding: Finding, facts: ClusterFacts) -> Iterator[_Key]:
-    """Its key from before the id of its server was known."""
+    """Yield the key that a finding had before its server's id was known."""
     server = facts.server(finding.servers[0]) if finding.servers else None
     if server is not None and server.host is not None:
         yield finding.kind, frozenset([server.host])

@@ -1,4 +1,4 @@
-"""Facts of which there is nothing left to tell, so that a look does not go through them again."""
+"""Remembers the facts whose events have all been emitted, so that later polls can skip them."""
 
 from __future__ import annotations
 
@@ -9,23 +9,23 @@ if TYPE_CHECKING:
 
 F = TypeVar("F")
 _FEW = 64
-"""Facts of a kind that may be kept although they are not given any more."""
+"""Outdated facts per kind that are tolerated before they are purged."""
 
 
-class Finished:
-    """Knows the facts of one cluster of which all was told, as long as each is given again as the same object."""
+class EmittedFacts:
+    """The fully emitted facts of one cluster. They are compared by identity, which `FactCache` preserves."""
 
     def __init__(self) -> None:
         self._facts: dict[object, dict[int, object]] = {}
 
-    def others(self, kind: object, facts: Sequence[F]) -> list[F]:
-        """Those of all facts of a kind of which something may be left to tell."""
-        finished = self._facts.setdefault(kind, {})
-        if len(finished) > _FEW + 2 * len(facts):
+    def pending(self, kind: object, facts: Sequence[F]) -> list[F]:
+        """Return the facts that may still have events to emit. `facts` must be all current facts of this kind."""
+        emitted = self._facts.setdefault(kind, {})
+        if len(emitted) > _FEW + 2 * len(facts):
             given = set(map(id, facts))
-            finished = self._facts[kind] = {one: fact for one, fact in finished.items() if one in given}
-        return [fact for fact in facts if id(fact) not in finished]
+            emitted = self._facts[kind] = {key: fact for key, fact in emitted.items() if key in given}
+        return [fact for fact in facts if id(fact) not in emitted]
 
     def add(self, kind: object, fact: object) -> None:
-        """All was told of a fact that `others` gave."""
+        """Mark a fact from `pending` as fully emitted."""
         self._facts[kind][id(fact)] = fact

@@ -1,7 +1,7 @@
-"""Repetitions folded for people: of what happens again and again the first are told, and then how many more there were.
+"""Folds repetitive events in text output: the first few are shown, and the rest are summarized as counts.
 
-What lasts is never folded away: that a cluster has lost its leader for longer than it takes to elect another, and that
-it has one again; and the same of a majority, of a server and of a follower.
+A lasting loss is never folded, and neither is its recovery. This applies to the loss of a leader for longer than an
+election takes, and to the loss of a quorum, a server or a follower.
 """
 
 from __future__ import annotations
@@ -22,40 +22,40 @@ if TYPE_CHECKING:
     from raft_dissect.events.kinds import ClusterEvent
     from raft_dissect.values import Place
 
-_TOLD = 20
-"""Events of one kind about the same servers that are told before others are counted."""
+_MAX_SHOWN = 20
+"""Number of events of one kind about the same servers that are shown before folding starts."""
 _PAUSE_NS = 600_000_000_000
-"""Nanoseconds without any after which they are told again."""
+"""Folding of similar events stops after this long without one."""
 LASTING_NS = 10_000_000_000
-"""Nanoseconds after which a loss is told, however many there were before."""
+"""A loss that lasts this long is shown, however many preceded it."""
 _MINUTE_NS = 60_000_000_000
 _MINUTES = 10
-"""Minutes of which each has a count of its own; after them ten have one together."""
+"""After this many one-minute summaries in a row, each summary covers this many minutes."""
 RECOVERIES = {
     **dict.fromkeys(("leader", "leader_returned"), "leader_ended"),
     **{name: BEGINNINGS[name] for name in ("quorum_back", "server_back", "follower_returned")},
 }
-"""By the events that make up for a loss, the loss."""
+"""Maps each kind of recovery to the kind of loss that it ends."""
 LOSSES = frozenset(RECOVERIES.values())
-_ALIKE = ("kind", *SUBJECTS)
-"""Attributes of facts that tell which events are alike."""
+_GROUP_BY = ("kind", *SUBJECTS)
+"""Events are similar if their facts agree in these attributes."""
 
 
 class Repetitions(NamedTuple):
-    """Events that were not told one by one."""
+    """A summary of folded events."""
 
     time_ns: int
-    """Up to when they are counted, in nanoseconds since the epoch."""
+    """The end of the summarized period, in nanoseconds since the epoch."""
     minutes: int
-    """For how long."""
+    """The length of the period."""
     kinds: Counter[str]
-    """How many there were of each of `KINDS`."""
+    """Number of folded events of each kind."""
     first: Place
     last: Place
 
 
 class _Count:
-    """`Repetitions` that are still counted."""
+    """A `Repetitions` summary that is still being counted."""
 
     __slots__ = ("first", "kinds", "last", "minutes", "time_ns")
 
@@ -66,7 +66,7 @@ class _Count:
         self.first = self.last = place
 
     def add(self, kind: str, place: Place) -> None:
-        """Count one more."""
+        """Count one event."""
         self.kinds[kind] += 1
         if place < self.first:
             self.first = place
@@ -76,27 +76,27 @@ class _Count:
 
 class _Loss(NamedTuple):
     event: ClusterEvent
-    is_told: bool
+    is_shown: bool
 
 
 class Folding:
-    """Takes events as they are told, and says which of them a person needs to see."""
+    """Decides which events to show to a person, and counts the others."""
 
     def __init__(self) -> None:
-        self._alike: dict[tuple[object, ...], tuple[int, int]] = {}  # how many there were, and when the last one was
+        self._alike: dict[tuple[object, ...], tuple[int, int]] = {}  # (count, time of the latest)
         self._losses: dict[tuple[object, ...], _Loss] = {}
-        self._terms: dict[int, int] = {}  # by cluster: the last one that had a leader
+        self._terms: dict[int, int] = {}  # cluster: its highest term with a leader
         self._counted: _Count | None = None
         self._in_a_row = 0
-        """Counts that were told without a pause."""
-        self._told_ns = 0
-        """Up to when there was a count last."""
+        """Number of summaries since the last long pause."""
+        self._summarized_ns = 0
+        """The time of the latest summary."""
         self._forgot_ns = 0
 
     def tells(self, kind: str, place: Place, *about: object) -> bool:
-        """Whether to tell something that is no event of a cluster, such as a finding: few like it were told.
+        """Whether to show an item that is not a cluster event, such as an audit finding. If not, it is counted.
 
-        Those are alike that are about the same. What is not told is counted.
+        Items are similar if they have the same `kind` and `about`.
         """
         if self._is_new((kind, *about), place):
             return True
@@ -104,7 +104,7 @@ class Folding:
         return False
 
     def take(self, event: ClusterEvent) -> Iterator[ClusterEvent]:
-        """What there is to tell at once when something happens."""
+        """Consume an event, and yield the events to show now. These can include a loss that was held back."""
         fact: type = type(event.fact)
         alike = event.kind, event.cluster, _subject_of(fact)(event.fact)
         is_new = self._is_new(alike, event.place)
@@ -113,58 +113,58 @@ class Folding:
         if event.kind in RECOVERIES:
             loss = self._losses.pop(topic_of(event), None)
             if loss is not None and event.place.time_ns - loss.event.place.time_ns >= LASTING_NS:
-                yield from () if loss.is_told else (loss.event,)
+                yield from () if loss.is_shown else (loss.event,)
                 is_new = True
-            elif loss is not None and not loss.is_told:
+            elif loss is not None and not loss.is_shown:
                 self._count(loss.event.kind, loss.event.place)
-        elif event.kind in LOSSES and not self._is_followed(event):
+        elif event.kind in LOSSES and not self._has_successor(event):
             loss = self._losses.setdefault(topic_of(event), _Loss(event, is_new))
             if loss.event is event and not is_new:
-                return  # it is told if it lasts
+                return  # held back, and shown only if it lasts
         if is_new:
             yield event
         else:
             self._count(event.kind, event.place)
 
     def due_ns(self) -> int:
-        """When `pass_to` will have something to tell, if nothing happens before."""
-        due = [loss.event.place.time_ns + LASTING_NS for loss in self._losses.values() if not loss.is_told]
+        """Return when `pass_to` will next yield something, unless another event comes first."""
+        due = [loss.event.place.time_ns + LASTING_NS for loss in self._losses.values() if not loss.is_shown]
         if self._counted is not None:
             due.append(self._counted.time_ns)
         return min(due, default=NEVER_NS)
 
     def pass_to(self, now_ns: int, *, is_over: bool = False) -> Iterator[ClusterEvent | Repetitions]:
-        """What there is to tell when time has passed; when it `is_over`, also what would have waited."""
+        """Advance the clock, and yield the lasting losses and summaries that are due. `is_over` flushes everything."""
         for topic, loss in list(self._losses.items()):
-            if not loss.is_told and (is_over or now_ns - loss.event.place.time_ns >= LASTING_NS):
-                self._losses[topic] = loss._replace(is_told=True)
+            if not loss.is_shown and (is_over or now_ns - loss.event.place.time_ns >= LASTING_NS):
+                self._losses[topic] = loss._replace(is_shown=True)
                 yield loss.event
         counted = self._counted
         if counted is not None and (is_over or now_ns >= counted.time_ns):
-            self._counted, self._told_ns = None, now_ns
+            self._counted, self._summarized_ns = None, now_ns
             self._in_a_row += 1
             until_ns = min(now_ns, counted.time_ns)
             yield Repetitions(until_ns, counted.minutes, counted.kinds, counted.first, counted.last)
         if now_ns - self._forgot_ns >= _PAUSE_NS:
             self._forgot_ns = now_ns
-            self._alike = {key: one for key, one in self._alike.items() if now_ns - one[1] < _PAUSE_NS}
+            self._alike = {key: entry for key, entry in self._alike.items() if now_ns - entry[1] < _PAUSE_NS}
 
     def _is_new(self, alike: tuple[object, ...], place: Place) -> bool:
-        """Whether few of those that are alike came before."""
+        """Count an event, and return whether few enough similar ones preceded it."""
         times, last_ns = self._alike.get(alike, (0, 0))
         if place.time_ns - last_ns >= _PAUSE_NS:
             times = 0
         self._alike[alike] = times + 1, place.time_ns
-        return times < _TOLD
+        return times < _MAX_SHOWN
 
-    def _is_followed(self, event: ClusterEvent) -> bool:
-        """Whether somebody leads a later term than the leader that was lost."""
+    def _has_successor(self, event: ClusterEvent) -> bool:
+        """Whether a later term than that of the lost leader already has a leader."""
         return isinstance(event.fact, Leadership) and event.fact.term < self._terms.get(event.cluster, 0)
 
     def _count(self, kind: str, place: Place) -> None:
         counted = self._counted
         if counted is None:
-            if place.time_ns - self._told_ns >= _PAUSE_NS:
+            if place.time_ns - self._summarized_ns >= _PAUSE_NS:
                 self._in_a_row = 0
             minutes = 1 if self._in_a_row < _MINUTES else _MINUTES
             counted = self._counted = _Count(place, minutes)
@@ -173,13 +173,13 @@ class Folding:
 
 @cache
 def _subject_of(fact: type) -> Callable[[object], object]:
-    """Gives of facts of a type what is the same in those that are alike."""
-    names = [name for name in _ALIKE if hasattr(fact, name)]
+    """Return a function that extracts the grouping attributes from facts of one type."""
+    names = [name for name in _GROUP_BY if hasattr(fact, name)]
     return attrgetter(*names) if names else type
 
 
 def topic_of(event: ClusterEvent) -> tuple[object, ...]:
-    """What is lost with an event, or there again."""
+    """Return the key that a loss shares with its recovery."""
     fact = event.fact
     about = None if isinstance(fact, Leadership) else getattr(fact, "follower", getattr(fact, "server", None))
     return RECOVERIES.get(event.kind, event.kind), event.cluster, about

@@ -1,4 +1,4 @@
-"""Goes through a capture and looks at its beats; over those at which nothing can have become certain it goes on."""
+"""Drives `Watch` through a capture, and skips the ticks at which no event can become certain."""
 
 from __future__ import annotations
 
@@ -19,28 +19,28 @@ if TYPE_CHECKING:
     from raft_dissect.events.watch import Watch
     from raft_dissect.values.batches import MessageBatch
 
-    Look = tuple[int, list[ClusterEvent]]
-    """A beat, and what was told at it."""
+    Poll = tuple[int, list[ClusterEvent]]
+    """The time of a poll, and its events."""
 
 
 class Following:
-    """Feeds what `Dissection.beats` gives with `together`, and tells the same as a look at each beat."""
+    """Consumes `Dissection.beats(together=True)`, and emits the same events as a poll at every tick would."""
 
     def __init__(
         self, clusters: Clusters[Analysis], watch: Watch, dissection: Dissection, folding: Folding | None = None
     ) -> None:
-        """`folding` takes what is told, and wants some beats for what it holds back."""
+        """`folding` is the consumer of the events, if any. It needs a poll whenever its held-back output is due."""
         self._clusters = clusters
         self._watch = watch
         self._dissection = dissection
         self._folding = folding
         self._next_ns = 0
-        """The first beat that has not passed; 0 before the first packet."""
+        """The time of the next tick; 0 before the first packet."""
 
-    def take(self, batch: MessageBatch, beat_ns: int | None) -> Iterator[Look]:
-        """Take a batch, and give the looks up to its end."""
+    def take(self, batch: MessageBatch, beat_ns: int | None) -> Iterator[Poll]:
+        """Consume a batch, and yield the polls up to its end."""
         if beat_ns is None:
-            yield from self._go_on(batch)
+            yield from self._take_ticks(batch)
             return
         self._clusters.feed_batch(batch)
         self._watch.note(batch)
@@ -49,18 +49,18 @@ class Following:
             yield beat_ns, self._watch.look(beat_ns, arriving)
         self._next_ns = beat_ns + BEAT_NS
 
-    def _go_on(self, batch: MessageBatch) -> Iterator[Look]:
-        """Take messages beat by beat, or many beats at once while nothing happens in them."""
+    def _take_ticks(self, batch: MessageBatch) -> Iterator[Poll]:
+        """Consume a batch that may span several ticks: tick by tick, or many at once while the traffic is steady."""
         now_ns = self._dissection.statistics.last_ns or 0
         last_ns = now_ns - now_ns % BEAT_NS
         ordinary = batch.rows if batch.ordinary < 0 else batch.ordinary
-        begin = row = 0  # where the present beat has begun, and the first message that was not taken
-        leapt = True
+        begin = row = 0  # first row of the current tick; first unconsumed row
+        skipped = True
         while 0 < self._next_ns <= last_ns:
-            if leapt and begin == row and self._due() > self._next_ns:
+            if skipped and begin == row and self._due() > self._next_ns:
                 former = row
-                begin, row = self._leap(batch, row, ordinary, last_ns)
-                leapt = row > former
+                begin, row = self._skip_ticks(batch, row, ordinary, last_ns)
+                skipped = row > former
             end = bisect_left(batch.times, self._next_ns, row, ordinary)
             if end > begin:
                 self._clusters.feed_rows(batch, row, end)
@@ -69,13 +69,13 @@ class Following:
             yield from self._pass_to(min(batch.times[row], last_ns) if row < ordinary else last_ns)
         self._clusters.feed_batch(batch, row)
         self._watch.note(batch, begin)
-        if now_ns:  # a diagnostic can precede the first packet, and beats must not be counted from 1970
+        if now_ns:  # a diagnostic can precede the first packet, and ticks must not start in 1970
             self._next_ns = last_ns + BEAT_NS
 
-    def _leap(self, batch: MessageBatch, row: int, end: int, last_ns: int) -> tuple[int, int]:
-        """Take messages from a row on while nothing can be told of them.
+    def _skip_ticks(self, batch: MessageBatch, row: int, end: int, last_ns: int) -> tuple[int, int]:
+        """Consume steady-state messages from `row` on, for as long as no poll is due.
 
-        Give where the beat has begun that comes next, and the first row that was not taken.
+        Return the first row of the next tick, and the first unconsumed row.
         """
         if row == end:
             return row, row
@@ -89,7 +89,7 @@ class Following:
         if row < end:
             until_ns = batch.times[row] - batch.times[row] % BEAT_NS
         begin = bisect_left(batch.times, until_ns, first, row)
-        first = bisect_left(batch.times, until_ns - PAUSE_NS, first, begin)  # all have spoken since then
+        first = bisect_left(batch.times, until_ns - PAUSE_NS, first, begin)  # every sender has sent since then
         while first < begin:
             beat_ns = batch.times[first] - batch.times[first] % BEAT_NS + BEAT_NS
             second = bisect_left(batch.times, beat_ns, first, begin)
@@ -98,8 +98,8 @@ class Following:
         self._next_ns = until_ns + BEAT_NS * (row < end)
         return begin, row
 
-    def _pass_to(self, time_ns: int) -> Iterator[Look]:
-        """Look at the beats up to a time, but for those at which there is nothing to find."""
+    def _pass_to(self, time_ns: int) -> Iterator[Poll]:
+        """Advance to `time_ns`, and poll at the ticks at which a poll is due."""
         behind_ns = time_ns - time_ns % BEAT_NS + BEAT_NS
         while self._next_ns < behind_ns:
             due_ns = self._due()
@@ -110,7 +110,7 @@ class Following:
                 self._next_ns = min(due_ns + -due_ns % BEAT_NS, behind_ns)
 
     def _due(self) -> int:
-        """The time of the next beat at which there may be something to find."""
+        """Return the earliest time at which a poll may find something."""
         return min(self._watch.due_ns(), self._due_folded())
 
     def _due_folded(self) -> int:

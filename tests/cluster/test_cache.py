@@ -87,7 +87,7 @@ def test_who_looks_again_and_again_finds_what_a_first_look_finds(path) -> None:
 
 @pytest.mark.parametrize("seed", range(40 if EVERY else 8))
 def test_the_same_while_leaders_change_all_the_time(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tail, "LEAST", STEPS)  # else a first look lacks what had happened before
+    monkeypatch.setattr(tail, "MIN_ITEMS", STEPS)  # else a first look lacks what had happened before
     assert_same_at_any_look(flapping(seed).packets(), looks=12)
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.network.reach import Reach
+from raft_dissect.cluster.network.reach import Reachability
 from raft_dissect.cluster.thresholds import MIN_REFUSALS
 from raft_dissect.util.addresses import split
 from raft_dissect.util.units import SECOND_NS
@@ -33,7 +33,7 @@ class EstimatedClusters:
     """Collects failed attempts, which belong to no cluster yet, and groups hosts into clusters on request."""
 
     def __init__(self) -> None:
-        self.reach = Reach()
+        self.reach = Reachability()
         self.changes = 0
         """Counts the failed attempts."""
         self._known: list[EstimatedAnalysis] = []

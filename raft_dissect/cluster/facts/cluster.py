@@ -32,7 +32,7 @@ from raft_dissect.values import Place
 
 
 class ClusterFacts(NamedTuple):
-    """All that is known about one cluster."""
+    """The results of the analysis of one cluster."""
 
     servers: tuple[ServerFact, ...]
     leaders: tuple[Leadership, ...]
@@ -58,18 +58,18 @@ class ClusterFacts(NamedTuple):
     address_changes: tuple[AddressChange, ...] = ()
     writes: tuple[Written, ...] = ()
     one_way: bool = False
-    """Whether the capture lacks what TCP answers, so that it is not known who could not be reached."""
+    """Whether the capture lacks the reverse direction of TCP connections, so that reachability is unknown."""
     end: Place | None = None
     """The last packet of the capture."""
     election_timeout_seconds: float = C_RAFT
-    """Without a leader for so long, or up to twice as long, servers ask for votes."""
+    """The estimated election timeout. Servers start an election after one to two timeouts without a leader."""
     election_timeout_bounds: tuple[float, float | None] = (0.0, None)
     """Lower and upper bound of that estimate, in seconds; the upper one is None without heartbeats and elections."""
     link_faults: tuple[LinkFault, ...] = ()
     rosters: tuple[Roster, ...] = ()
     backlogs: tuple[Backlog, ...] = ()
     vantage: ServerName | None = None
-    """The server at which the capture was taken; None if it was taken elsewhere, or that cannot be told."""
+    """The server at which the capture was taken; None if it was taken elsewhere, or if that is unknown."""
     sees_tcp: bool = True
     """False for `--process` without an interface, which shows neither ACKs nor retransmissions."""
     estimated: bool = False
@@ -81,12 +81,12 @@ class ClusterFacts(NamedTuple):
     last_write: Place | None = None
     """The latest committed entry or successful write of a client; None if clients' writes have kept failing since."""
     client_latencies: tuple[tuple[ServerName, float], ...] = ()
-    """For each server, the median of the seconds that its clients waited for their latest 1000 commits."""
+    """For each server, its clients' median latency in seconds over their latest 1000 commits."""
 
     @property
     def configuration(self) -> ConfigurationFact | None:
         """The last configuration that was not rolled back; None when none was seen."""
-        return next((one for one in reversed(self.configurations) if one.committed is not False), None)
+        return next((fact for fact in reversed(self.configurations) if fact.committed is not False), None)
 
     def server(self, name: ServerName) -> ServerFact | None:
         """Return the server with this name; None if the cluster has none."""
@@ -109,13 +109,17 @@ class ClusterFacts(NamedTuple):
         """
         if any(gap.first.time_ns < time_ns < gap.last.time_ns for gap in self.leaderless):
             return None
-        begun = (one for one in self.leaders if one.first.time_ns <= time_ns)
-        leading = (one for one in begun if time_ns <= one.last.time_ns or one.ended_by == "capture_end")
+        begun = (leadership for leadership in self.leaders if leadership.first.time_ns <= time_ns)
+        leading = (
+            leadership
+            for leadership in begun
+            if time_ns <= leadership.last.time_ns or leadership.ended_by == "capture_end"
+        )
         return max(leading, key=attrgetter("term"), default=None)
 
     @property
     def releases(self) -> dict[str, list[ServerName]]:
-        """The servers by the releases that write what they wrote."""
+        """The servers, grouped by the range of releases that matches their wire format."""
         releases: dict[str, list[ServerName]] = {}
         for server in self.servers:
             if server.releases:

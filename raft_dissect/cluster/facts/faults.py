@@ -13,47 +13,56 @@ LinkFaultKind = Literal["rejected", "filtered", "blocked", "mtu", "loss", "forgo
 
 
 class Absence(NamedTuple):
-    """A time in which a server was missing.
+    """A period in which a server was missing.
 
-    `down`: its process does not run. `gone`: its host acknowledges nothing. `hung`: its host acknowledges requests, but
-    the server does not respond. `cut_off`: it runs, but a link between it and the leader is blocked. `unresponsive`: it
-    does not respond, and the capture cannot tell a failed process from a failed network.
+    - `down`: its process is not running.
+    - `gone`: its host acknowledges nothing.
+    - `hung`: its host acknowledges requests, but the server does not respond.
+    - `cut_off`: it is running, but a link between it and the leader is blocked.
+    - `unresponsive`: it does not respond, and the capture cannot distinguish a process failure from a network failure.
     """
 
     server: ServerName
     kind: AbsenceKind
     place: Place
-    """The first packet that shows it."""
+    """The first packet that shows the absence."""
     begun: Place
-    """Since when it was missing; its frame is 0 where no packet says so."""
+    """The start of the absence; its frame is 0 if no packet marks it."""
     ended: Place | None
-    """When it was back; None if it was not."""
+    """When the server returned; None if it did not."""
     reached: Place | None = None
-    """When what others send arrived again at a server that was `gone`: TCP waits long before it tries again."""
+    """When packets first reached a `gone` server again. TCP's backoff can delay this well beyond its return."""
     evidence: AbsenceEvidence = "silence"
-    """What shows it. `refused`, `closed`, `exited`: its host refused connections, it closed all its connections, or the
-    followed process exited. `isolated`: the capture's host reached no other host either. `campaign`: it asks for votes
-    while another server leads. `handshake`: its TLS handshakes with the leader are aborted."""
+    """How the absence was detected.
+
+    - `refused`, `closed`, `exited`: its host refused connections, it closed all its connections, or the traced process
+      exited.
+    - `isolated`: the capturing host reached no other host either.
+    - `campaign`: it requests votes while another server leads.
+    - `handshake`: its TLS handshakes with the leader are aborted.
+    """
     unwatched: Place | None = None
     """The last evidence, if the server may have returned after it without the capture showing that."""
 
     @property
     def seconds(self) -> float | None:
-        """None if it was not back."""
+        """The duration; None if the server did not return."""
         return None if self.ended is None else (self.ended.time_ns - self.begun.time_ns) / 1e9
 
     def overlaps(self, first: Place, last: Place) -> bool:
-        """Whether the server was missing at any moment between two."""
+        """Whether the server was missing at any time from `first` to `last`."""
         return self.begun.time_ns <= last.time_ns and (self.ended is None or self.ended.time_ns >= first.time_ns)
 
 
 class LinkFault(NamedTuple):
-    """A time in which packets from one server to another were lost, while the receiver's host was up.
+    """A period in which packets from one server to another were lost, while the receiver's host was up.
 
-    `rejected`: a firewall answered with ICMP errors. `filtered`: connection attempts got no response. `blocked`: an
-    established connection delivered nothing. `mtu`: large segments were lost while small ones arrived. `loss`: segments
-    of any size were lost at random, and arrived when retransmitted. `forgotten`: established connections delivered
-    nothing while new ones worked.
+    - `rejected`: a firewall responded with ICMP errors.
+    - `filtered`: connection attempts got no response.
+    - `blocked`: an established connection delivered nothing.
+    - `mtu`: large segments were lost while small ones arrived.
+    - `loss`: segments of any size were lost at random, and arrived when retransmitted.
+    - `forgotten`: established connections delivered nothing while new ones worked.
     """
 
     sender: ServerName

@@ -44,7 +44,7 @@ RejectionKind = Literal["append_entries", "request_vote", "pre_vote", "install_s
 
 
 class TermChange(NamedTuple):
-    """A server's own term, as its messages prove it; a pre-vote proves none."""
+    """A change of a server's current term, as proven by its messages. Pre-votes prove no term."""
 
     server: ServerName
     old: int | None
@@ -56,68 +56,74 @@ class TermChange(NamedTuple):
 
 
 class Leadership(NamedTuple):
-    """One server's time as leader of a term."""
+    """The period in which one server led one term."""
 
     term: int
     leader: ServerName
     first: Place
     """Its first message as leader."""
     last: Place
-    """Its last one."""
+    """Its last message as leader."""
     ended_by: LeaderEnd
     ended: Place | None = None
-    """The packet that shows it; None where the capture's end or silence is all there is."""
+    """The packet that shows the end; None if the capture ended or the leader only fell silent."""
 
     @property
     def seconds(self) -> float:
-        """From its first to its last message as leader."""
+        """The time from its first to its last message as leader."""
         return (self.last.time_ns - self.first.time_ns) / 1e9
 
 
 class UnseenLeader(NamedTuple):
-    """A leader whose messages are not in the capture, although followers' answers to them are."""
+    """A leader that is known only from its followers' responses, because its own messages were not captured."""
 
     term: int
     leader: ServerName
     first: Place
-    """The first answer."""
+    """The first response."""
     last: Place
-    """The last one."""
+    """The last response."""
 
 
 class LeaderUnknown(NamedTuple):
-    """A time in which no leader is in the capture, although there may have been one."""
+    """A period in which the capture shows no leader, although there may have been one."""
 
     first: Place
     last: Place
     cause: LeaderUnknownCause
-    """What is missing: the capture has the messages of one server alone; or not those of a leader that was answered in
-    this time; or nothing from before, when somebody may have led already; or it was made at one server, and
-    a majority of the others could have a leader that this one does not hear; or a voter says that it has one; or
-    what the last leader sent could not be read for most of this time."""
+    """Why the leader is unknown.
+
+    - `one_sender`: the capture holds the messages of only one server.
+    - `unseen_leader`: followers responded to a leader whose messages were not captured.
+    - `begun_midway`: the capture started late, and a leader may already have been elected.
+    - `one_place`: the capture was taken at one server, and the others could have a leader that it cannot reach.
+    - `voter_has_leader`: a voter refused its vote because it has a leader.
+    - `unreadable`: the last leader's traffic could not be decoded for most of the period.
+    - `dropped`: the capture dropped packets.
+    """
 
     @property
     def seconds(self) -> float:
-        """How long it lasted."""
+        """The duration."""
         return (self.last.time_ns - self.first.time_ns) / 1e9
 
 
 class Leaderless(NamedTuple):
-    """A time in which there was no leader."""
+    """A period in which the cluster had no leader."""
 
     first: Place
     last: Place
     cause: LeaderlessCause = "unknown"
-    """Why the leader before was heard of no more."""
+    """Why the previous leader stopped sending."""
     ended_by: LeaderlessEnd = "capture_end"
     elections: int = 0
-    """Rounds of real votes in this time."""
+    """Election rounds in this period, excluding pre-votes."""
     begins: bool = False
-    """Whether it begins where the capture does."""
+    """Whether the period starts with the capture."""
 
     @property
     def seconds(self) -> float:
-        """How long it lasted."""
+        """The duration."""
         return (self.last.time_ns - self.first.time_ns) / 1e9
 
 
@@ -129,72 +135,74 @@ class Refusal(NamedTuple):
 
 
 class Election(NamedTuple):
-    """One round of one candidate: a pre-vote or a real vote."""
+    """One candidate's round of pre-votes or votes."""
 
     term: int
     candidate: ServerName
     pre_vote: bool
     requests: tuple[ServerName, ...]
-    """The servers that were asked."""
+    """The servers that were asked for a vote."""
     granted: tuple[ServerName, ...]
     refused: tuple[Refusal, ...]
     unread: tuple[ServerName, ...]
-    """The servers whose answer is in the capture, but not the part of it that holds the vote."""
+    """The servers whose response was truncated before the field with the vote."""
     outcome: ElectionOutcome
     seconds: float
-    """From the first request to the last answer, or to the first message of the leader."""
+    """The time from the first request to the last response, or to the winner's first message as leader."""
     cause: ElectionCause
     place: Place
     leader: ServerName | None = None
-    """Whom the candidate had followed; None when that is not known, or when it had no leader."""
+    """The candidate's previous leader; None if it had none, or if that is unknown."""
     silent_seconds: float | None = None
-    """From the last message of that leader to the candidate, until the first request."""
+    """The time from that leader's last message to the candidate until the first vote request."""
     retransmissions: int = 0
-    """Segments from that leader to the candidate that were sent again in that time."""
+    """TCP retransmissions from that leader to the candidate during that silence."""
     last: Place | None = None
-    """The last answer, or the first message of the leader that the round made."""
+    """The last response, or the winner's first message as leader."""
 
 
 class Rejection(NamedTuple):
-    """A request that was answered with a no."""
+    """A request that its receiver rejected."""
 
     kind: RejectionKind
     by: ServerName
     of: ServerName
     term: int
-    """In the answer."""
+    """The term in the response."""
     reason: RefusalReason
     rejected: int | None
-    """The index that is refused; None for votes."""
+    """The rejected log index; None for votes."""
     last_log_index: int | None
     place: Place
 
 
 class Transfer(NamedTuple):
-    """One leadership transfer: a TimeoutNow message and what became of it."""
+    """One leadership transfer: a TimeoutNow message and its outcome."""
 
     leader: ServerName
     target: ServerName
     term: int
     outcome: TransferOutcome
     seconds: float | None
-    """Until the target's first message as leader."""
+    """The time until the target's first message as leader."""
     place: Place
     reason: TransferReason | None = None
-    """Why it is not done; None when it is, and when its outcome is unknown.
+    """Why the transfer did not succeed; None if it did, or if the outcome is unknown.
 
-    Of one that was ignored: the target had not acknowledged the leader's last entry when it was asked; its own
-    configuration says that it is no voter; its term was later already; a connection between the two ended. Of one
-    that failed: more voters refused than granted; the old leader led on; the next leader was another server.
+    An `ignored` transfer: the target had not acknowledged the leader's last entry, was not a voter in its own
+    configuration, already had a later term, or lost a connection with the leader.
+
+    A `failed` transfer: more voters refused than granted their vote, the old leader stayed in office, or another server
+    became leader.
     """
     refused: tuple[Refusal, ...] = ()
-    """The answers that made it fail, when those did."""
+    """The refused votes, if they made the transfer fail."""
     led: Place | None = None
-    """The target's first message as leader; None unless it is done."""
+    """The target's first message as leader; None unless the transfer succeeded."""
 
 
 def leader_at(leaders: Sequence[Leadership], place: Place) -> Leadership | None:
-    """Who of those in the order of their first messages led at a place, or had its last message there."""
+    """Return the latest leadership whose messages span `place`. `leaders` must be sorted by first message."""
     begun = bisect_right(leaders, place, key=attrgetter("first"))
     for number in range(begun - 1, -1, -1):
         if place <= leaders[number].last:

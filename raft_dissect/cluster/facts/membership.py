@@ -10,24 +10,24 @@ ConfigurationChange = Literal["bootstrap", "added", "promoted", "demoted", "remo
 
 
 class ConfigurationFact(NamedTuple):
-    """A configuration that was seen, in a change entry or in a snapshot."""
+    """A cluster configuration from a log entry or a snapshot."""
 
     conf_index: int
     """Index of the log entry that holds it."""
     term: int | None
-    """Of that entry; None when it was seen in a snapshot only."""
+    """The term of that entry; None if the configuration was seen only in a snapshot."""
     servers: tuple[wire.ConfigurationServer, ...]
     change: ConfigurationChange | None
-    """Against the committed configuration before it, or the one before it that may be; None when that is unknown."""
+    """The difference from the previous configuration that was not rolled back; None if that is unknown."""
     place: Place
     committed: bool | None = None
-    """Whether it is known to be committed; False when another entry was committed at its index, None if unknown."""
+    """True if it was committed, False if another entry was committed at its index, None if unknown."""
     decided_at: Place | None = None
-    """The first packet that proves either."""
+    """The first packet that proves the commit or the rollback."""
 
 
 class AddressChange(NamedTuple):
-    """A configuration that gives a server another address than the one that it had."""
+    """A configuration that changes a server's address."""
 
     server: ServerName
     old: str
@@ -36,7 +36,7 @@ class AddressChange(NamedTuple):
     """Index of the log entry that holds the configuration."""
     place: Place
     shown: Place
-    """The first packet that shows the change: what was before it may be seen later."""
+    """The packet from which both addresses are known. The old one may be captured after the new one."""
 
 
 class Roster(NamedTuple):

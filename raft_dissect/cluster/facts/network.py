@@ -11,22 +11,22 @@ UnreachedKind = Literal[
     "refused", "unanswered", "unacknowledged", "untaken", "unresolved", "unreachable", "rejected", "too_big"
 ]
 FIRST_EVENTS = 1000
-"""Events of a path that are given however many follow."""
+"""Number of initial events of a path that are always retained."""
 _BRIEF_SECONDS = 0.05
-"""No server that runs ends a connection so soon."""
+"""A running server does not close a connection this soon."""
 
 
 class PathEvent(NamedTuple):
-    """What happened to the TCP connections from one server to another."""
+    """An event on the TCP connections from one server to another."""
 
     kind: PathEventKind
     times: int
-    """How often, between `place` and `last`: more than one for retransmissions and attempts that follow each other."""
+    """Occurrences from `place` to `last`. Consecutive retransmissions and connection attempts are merged."""
     place: Place
     last: Place
     stream: int | None
     shut_seconds: float = 0.0
-    """For how long at a stretch a window was zero, at least: up to the last answer to a probe."""
+    """A lower bound of the longest zero-window period, measured up to the last response to a window probe."""
 
 
 class PathFact(NamedTuple):
@@ -36,89 +36,88 @@ class PathFact(NamedTuple):
     receiver: ServerName
     opened: int
     refused: int
-    """Attempts that were answered with RST."""
+    """Connection attempts that were answered with RST."""
     unanswered: int
-    """Attempts that were not answered at all."""
+    """Connection attempts without a response."""
     resets: int
     closed: int
-    """Those that ended with FIN."""
+    """Connections that ended with FIN."""
     segments: int
-    """Segments with data from the sender, copies of the capture not counted."""
+    """Segments with payload from the sender, excluding duplicates made by the capture."""
     retransmissions: int
-    """Those of them of which the receiver may have had everything already."""
+    """Segments whose entire payload the receiver may already have had."""
     zero_windows: int
-    """How often the receiver said that it takes no more."""
+    """Number of times that the receiver advertised a zero window."""
     round_trip_seconds: Spread | None
-    """From a segment with data to its acknowledgement, at the place of the capture."""
+    """The time from a segment with payload to its ACK, at the capture point."""
     events: tuple[PathEvent, ...]
-    """In the order of time; of very many the first 1000, and the last thousands."""
+    """In chronological order. If there are very many, only the first 1000 and the last few thousand are retained."""
     place: Place
     whole_since: Place | None = None
-    """From here on all events of its connections are given, if older ones are not; None if all are."""
+    """If older connection events were dropped, the place from which `events` is complete; otherwise None."""
     whole_until: Place | None = None
-    """Up to here all are given as well, if those that are not came later."""
+    """If events were dropped from the middle, the place up to which `events` is complete as well."""
 
     @property
     def first_events(self) -> tuple[PathEvent, ...]:
-        """The first 1000 of its events."""
+        """The first 1000 events."""
         return self.events[:FIRST_EVENTS]
 
     def lives(self) -> dict[int | None, float]:
-        """Seconds that each connection lasted which was seen to begin and to end, by its stream."""
+        """Return the lifetime in seconds of each connection whose start and end were captured, by stream number."""
         begun = {event.stream: event.last for event in self.events if event.kind == "opened"}
         ended = (event for event in self.events if event.kind in ("reset", "closed") and event.stream in begun)
         return {event.stream: (event.place.time_ns - begun[event.stream].time_ns) / 1e9 for event in ended}
 
     def brief(self) -> set[int | None]:
-        """The streams of the connections that ended at once: a proxy took them, behind which nobody listens."""
+        """Return the streams that ended immediately, as they do at a proxy without a running backend."""
         return {stream for stream, seconds in self.lives().items() if seconds <= _BRIEF_SECONDS}
 
 
 class Unreached(NamedTuple):
-    """A time in which nothing got through from one server to another, and how that shows.
+    """A period in which one server could not reach another.
 
-    `refused`: the host answers, and nobody listens there. `unanswered`: nothing answers attempts to connect.
-    `unacknowledged`: the connection is there, and what is sent on it is sent again and again. `untaken`: the receiver's
-    machine acknowledges, and says that its process takes nothing (a window of zero). `unresolved`: nobody
-    answers for the address (ARP). With ICMP somebody says that the host is `unreachable`, that a firewall `rejected` a
-    connection, or that a packet is `too_big` for the way.
+    - `refused`: the host responds, but nothing listens on the port.
+    - `unanswered`: connection attempts get no response.
+    - `unacknowledged`: segments of an established connection are retransmitted without an ACK.
+    - `untaken`: the host advertises a zero window, because the process does not read.
+    - `unresolved`: ARP requests get no reply.
+    - `unreachable`, `rejected`, `too_big`: ICMP reports an unreachable host, a firewall, or an exceeded path MTU.
     """
 
     sender: ServerName
     receiver: ServerName
     kind: UnreachedKind
     address: str
-    """Where the receiver was looked for: host and port, or the host alone."""
+    """The address that was tried: host and port, or only the host."""
     times: int
-    """Attempts to connect, segments, requests or errors."""
+    """Number of connection attempts, segments, ARP requests or ICMP errors."""
     place: Place
     last: Place
     ended: Place | None
-    """The acknowledgement of what was `unacknowledged`, or the answer to an attempt that was long `unanswered`; None of
-    anything else, and if it never came."""
+    """The ACK that ended `unacknowledged`, or the late response that ended `unanswered`; otherwise None."""
     alive: bool
-    """Whether anything came from the receiver's host in that time."""
+    """Whether the receiver's host sent any packet during the period."""
     heard: Place | None
-    """When anything last came from there before it; its frame is 0. None if that is not known."""
+    """When the receiver's host last sent a packet before the period, with frame 0; None if unknown."""
     size: int | None
-    """Bytes of data in the segment that was not acknowledged; 0 when not even acknowledgements arrive."""
+    """Bytes of payload in the unacknowledged segment; 0 if even bare ACKs are lost."""
     by: str | None
     """The host that sent the ICMP errors."""
     mtu: int | None
-    """Bytes of the largest packet that would pass, as such an error says."""
+    """The path MTU in bytes, from an ICMP error."""
     back: Place | None = None
-    """When anything came from the receiver's host again, if what was `unacknowledged` ended; or when another server was
-    made a member at its address."""
+    """When the receiver's host sent packets again after `unacknowledged`, or a new member took over its address."""
     elsewhere: bool = False
-    """Whether the receiver listened at another address by then, as it had said itself."""
+    """Whether the receiver had already advertised a different listening address."""
 
 
 class Traffic(NamedTuple):
-    """What one server sent to another."""
+    """The messages that one server sent to another."""
 
     sender: ServerName
     receiver: ServerName
     messages: dict[str, int]
-    """How many of each name, in the order of names."""
+    """Message counts by type name, sorted by name."""
     bytes: int
     first: Place

@@ -12,7 +12,7 @@ BacklogEvidence = Literal["entries", "surplus", "resent", "saturated", "snapshot
 
 
 class Snapshot(NamedTuple):
-    """One InstallSnapshot message and what became of it."""
+    """One InstallSnapshot message and its outcome."""
 
     leader: ServerName
     follower: ServerName
@@ -20,158 +20,160 @@ class Snapshot(NamedTuple):
     last_index: int | None
     last_term: int | None
     bytes: int | None
-    """Size of the snapshot; None when the part of the message that says so was not captured."""
+    """The size of the snapshot; None if its length field was not captured."""
     started: Place
     finished: Place | None
-    """None when its end was never seen."""
+    """The last packet of the message; None if it was not captured."""
     answered: Place | None
     outcome: SnapshotOutcome
 
     @property
     def seconds(self) -> float | None:
-        """From the first to the last packet of the message."""
+        """The time from the first to the last packet of the message."""
         return None if self.finished is None else (self.finished.time_ns - self.started.time_ns) / 1e9
 
     @property
     def bytes_per_second(self) -> int | None:
-        """How fast it was sent; None when its size or its end is not known."""
+        """The transfer rate; None if the size or the end is unknown."""
         return round(self.bytes / self.seconds) if self.bytes is not None and self.seconds else None
 
 
 class Lag(NamedTuple):
-    """How far a follower was behind what its leader had sent to anybody, at most, in one interval of the capture."""
+    """A follower's maximum lag in one interval, relative to the last entry that its leader sent to any server."""
 
     place: Place
-    """The packet at which it was furthest behind."""
+    """The packet at which the lag was largest."""
     entries: int
     bytes: int | None
-    """Of those entries; None when their size is not in the capture."""
+    """The size of those entries; None if it is unknown."""
 
 
 class CatchUp(NamedTuple):
-    """A follower that refused entries, and how its leader brought it up to date."""
+    """The recovery of a follower's log, from its first rejected AppendEntries until it is up to date."""
 
     leader: ServerName
     follower: ServerName
     term: int
     rejections: int
-    """The steps in which the leader looked for the last entry that both have."""
+    """Rejections while the leader probed for the last matching entry."""
     matched: int | None
-    """Index of that entry; None when none was accepted."""
+    """The index of the last matching entry; None if the follower accepted no request."""
     behind: int | None
-    """Entries from there to the end of the leader's log at that time."""
+    """Entries from that index to the end of the leader's log at that time."""
     snapshot: bool
-    """Whether a snapshot was sent on the way."""
+    """Whether the leader sent a snapshot during the catch-up."""
     seconds: float | None
-    """From the first rejection until the follower had what the leader had; None when that was not seen."""
+    """The time from the first rejection until the follower had caught up; None if that was not captured."""
     place: Place
     """The first rejection."""
     finished: Place | None
     unread: bool = False
-    """Whether its end may be where nothing could be read, or in answers to requests that the capture lacks."""
+    """Whether its end may be hidden in undecodable traffic, or in responses to requests that were not captured."""
     lost: int = 0
-    """Entries that it had acknowledged to anybody, and has no more though the leader still has them."""
+    """Entries that the follower had acknowledged earlier and no longer has, although the leader still has them."""
 
 
 class Truncation(NamedTuple):
-    """Entries that a follower had acknowledged, and that its leader replaced by others."""
+    """Entries that a follower had acknowledged, and that its leader then overwrote."""
 
     follower: ServerName
     leader: ServerName
     term: int
     first_index: int
-    """The first entry that was replaced."""
+    """The index of the first overwritten entry."""
     entries: int
-    """Up to the last one that the follower was known to have."""
+    """Number of entries from there to the known end of the follower's log."""
     place: Place
-    """The message that replaces it."""
+    """The request that overwrote them."""
 
 
 class Silence(NamedTuple):
-    """A time in which a follower answered nothing, though its leader went on to send to it."""
+    """A period in which a follower did not respond, although its leader kept sending requests."""
 
     follower: ServerName
     leader: ServerName
     term: int
     seconds: float
-    """From the first request without an answer until the follower was heard again, or else to the last request."""
+    """The time from the first unanswered request to the follower's next message, or else to the last request."""
     place: Place
-    """The request that shows it, at least two seconds behind the first one without an answer."""
+    """The request that proves the silence, at least two seconds after the first unanswered one."""
     ended: Place | None
-    """The first message of the follower after that; None if there was none."""
+    """The follower's next message; None if there was none."""
 
 
 class ReplicationFact(NamedTuple):
-    """What one server, as leader, replicated to another; all terms together."""
+    """Replication statistics for one leader and one follower, summed over all terms."""
 
     leader: ServerName
     follower: ServerName
     requests: int
     """AppendEntries messages, heartbeats included."""
     heartbeats: int
-    """Those without entries."""
+    """Requests without entries."""
     answered: int
     unanswered: int
-    """Requests that got no answer although nothing in the protocol allows to leave them without one."""
+    """Requests without a response, although the protocol required one."""
     entries: int
-    """Entries that were sent, each time that they were sent."""
+    """Entries sent, including repeats."""
     bytes: int
-    """Their data."""
+    """The total size of their data."""
     again: int
-    """Entries that had been sent to this follower before."""
+    """Entries that had already been sent to this follower."""
     types: Mapping[str, int]
     """Entries by type."""
     sizes: Spread | None
     """Bytes of data per entry."""
     heartbeat_seconds: Spread | None
-    """Between one AppendEntries message to this follower and the next, in the same term."""
+    """The interval between consecutive AppendEntries messages of one term to this follower."""
     ack_seconds: Spread | None
-    """From the last packet of a request to the first packet of its answer, at the place of the capture."""
+    """The time from the last packet of a request to the first packet of its response, at the capture point."""
     network_seconds: float | None
-    """The share of the network in that, which is the shortest round trip of TCP from there to the follower and back."""
+    """The network's share of `ack_seconds`: the minimum TCP round-trip time from the capture point to the follower."""
     follower_seconds: Spread | None
-    """What is left of `ack_seconds`: the follower's own time, which is its disk's above all."""
+    """`ack_seconds` minus `network_seconds`: the follower's processing time, mostly disk writes."""
     store_seconds: Spread | None
-    """The same as `ack_seconds`, of requests with new entries alone: the follower stores them before it answers."""
+    """`ack_seconds` of only the requests with new entries, which the follower persists before it responds."""
     commit_seconds: Spread | None
-    """From the first time that the leader sent an entry to anybody until it was committed; None if the bounds below
-    leave too much room."""
+    """The time from first sending an entry to its commit; None if the two bounds below are too far apart."""
     commit_at_least_seconds: Spread | None
-    """The same until the last packet that shows the entry not yet committed."""
+    """Lower bound of the commit latency: the time until the last packet that shows the entry as uncommitted."""
     commit_at_most_seconds: Spread | None
-    """The same until the first packet that shows the entry committed, which can be the leader's next heartbeat."""
+    """Upper bound of the commit latency: the time until a packet shows the commit, possibly the next heartbeat."""
     lag: tuple[Lag, ...]
-    """In the order of time, for at most 200 intervals of equal length; intervals without messages are left out."""
+    """The lag in up to 200 equal intervals, in chronological order. Intervals without messages are omitted."""
     place: Place
     """The first request."""
     last: Place
     behind: Lag | None = None
-    """What the leader had sent to anybody a second before the end, and the follower has not acknowledged."""
+    """The final lag, if the oldest unacknowledged entry was sent at least a second before the end."""
     behind_since_ns: int | None = None
-    """When the oldest of those entries was sent, or the first request if that was earlier than the capture shows."""
+    """When that entry was first sent, or the time of the first captured request if that is later."""
 
 
 class Backlog(NamedTuple):
-    """A follower that is still behind its leader at the end, so that it does not count towards fault tolerance.
+    """A follower that is still behind its leader at the end, and so does not count towards fault tolerance.
 
-    `entries`: its acknowledgements show it. The others are estimates inside TLS. `surplus`: it is sent much more than
-    another follower. `resent`: each transfer to it is at least as large as the one before. `saturated`: its connection
-    has had a backlog without a pause. `snapshots`: it alone is sent one large transfer after another.
+    With the evidence `entries`, its acknowledgements show the lag. The other kinds are estimates for TLS:
+
+    - `surplus`: it is sent much more than another follower.
+    - `resent`: each transfer to it is at least as large as the previous one.
+    - `saturated`: its connection has been continuously backlogged.
+    - `snapshots`: it is the only follower that is sent one large transfer after another.
     """
 
     follower: ServerName
     leader: ServerName
     evidence: BacklogEvidence
     place: Place
-    """Since when the capture shows it."""
+    """The first packet that shows the backlog."""
     entries: int | None = None
-    """The lag; None inside TLS."""
+    """The lag in entries; None for TLS."""
     entries_per_second: float | None = None
-    """The trend of the lag, which is negative while the follower catches up; None if there is too little to tell."""
+    """The trend of the lag, negative while the follower catches up; None if there are too few samples."""
     bytes: int | None = None
-    """The size of those entries, or inside TLS what it was sent since `place`; None if that is unknown."""
+    """The size of those entries, or for TLS the bytes sent to the follower since `place`; None if unknown."""
     usual_bytes: int | None = None
-    """What a follower that is up to date was sent in the same time."""
+    """Bytes sent to an up-to-date follower in the same period."""
     times: int | None = None
     """The number of transfers."""
     writes: int | None = None
@@ -179,36 +181,36 @@ class Backlog(NamedTuple):
 
     @property
     def seconds_left(self) -> float | None:
-        """The time until it has caught up if the trend holds; None if it never does, or that is unknown."""
+        """The time to catch up if the trend holds; None if the lag is not shrinking, or is unknown."""
         if self.entries is None or self.entries_per_second is None or self.entries_per_second >= 0:
             return None
         return self.entries / -self.entries_per_second
 
 
 class Written(NamedTuple):
-    """What leaders replicated of one table or index of a database, in the entries that were looked at."""
+    """The replicated writes to one table or index of a database, within the sampled entries."""
 
     database: str
     table: str | None
-    """Its name, or that of the table to which the index belongs; None if the capture does not say."""
+    """The table's name, or the name of the table that the index belongs to; None if unknown."""
     index_name: str | None
     kind: Literal["table", "index", "other"]
-    """`other` pages are neither: free ones, or of large values of unknown rows."""
+    """`other` covers free pages, and overflow pages of unknown rows."""
     page: int
-    """The topmost page that is known of it, which is its `rootpage` if none above it is missing."""
+    """The highest known page of its b-tree. This is its `rootpage` unless a page above it was not captured."""
     entries: int
-    """Those that changed it."""
+    """Sampled entries that changed it."""
     of_entries: int
-    """Those that were looked at: the first ones of the capture that change a database."""
+    """The size of the sample, which consists of the first captured entries that change a database."""
     pages: int
     bytes: int
-    """Of the pages."""
+    """The total size of the pages."""
     changed_bytes: int | None
-    """How many of these were other than before, estimated from the pages that were seen before; None without any."""
+    """Bytes that actually changed, estimated from pages with a known earlier version; None if there are none."""
     row: str | None
-    """The first text in the row that was written most often, where it was asked for."""
+    """The first text value of the most frequently written row, if values were requested."""
     row_entries: int
     place: Place
     """The first message that writes to it."""
     likely_table: str | None = None
-    """Where the capture does not name it: the table that this probably is, or that the index probably belongs to."""
+    """The probable name of the table, if the capture does not contain it."""

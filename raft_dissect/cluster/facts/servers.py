@@ -5,7 +5,7 @@ from typing import Literal, NamedTuple
 from raft_dissect.values import Place
 
 ServerName = int | str
-"""A server's id, or the host that it speaks from as long as its id is unknown."""
+"""A server's id, or its host while the id is unknown."""
 KnownBy = Literal["handshake", "configuration", "inferred"]
 Consequence = Literal["refused", "read_beyond_end"]
 
@@ -15,49 +15,49 @@ class ServerFact(NamedTuple):
 
     name: ServerName
     addresses: tuple[str, ...]
-    """What it advertises, or else where it was seen."""
+    """The addresses that it advertises, or else the host at which it was seen."""
     roles: tuple[str | int, ...]
-    """In the configurations that were seen, oldest first."""
+    """Its roles in the captured configurations, oldest first."""
     family: Literal["canonical", "cowsql", "dqlite", "unknown"]
-    """Of its layouts; cowsql/raft v0.17.2 and v0.17.3 write like canonical/raft v0.18 and are not told from it."""
+    """The implementation, by wire format. cowsql/raft v0.17.2 and v0.17.3 are indistinguishable from canonical/raft."""
     releases: str
-    """The releases that write what it wrote, as far as the bytes can tell them apart; empty if it wrote nothing."""
+    """The releases that match its wire format; empty if it sent nothing."""
     first_seen: Place | None
-    """None when it was never seen to send anything: it stands in a configuration, or others write to it."""
+    """Its first message; None if it is known only from a configuration or as a receiver."""
     last_seen: Place | None
     known_by: KnownBy | None = None
-    """How its id is known; None when it is not."""
+    """The source of its id; None if the id is unknown."""
     restarts: tuple[Place, ...] = ()
-    """The first packets of a server that packets prove to have been started anew."""
+    """The first packet after each proven restart."""
     host: str | None = None
-    """The host that its last connection came from; None if it opened none."""
+    """The source host of its latest connection; None if it opened none."""
 
     @property
     def id(self) -> int | None:
-        """None as long as it is not known."""
+        """The server's id; None if it is unknown."""
         return self.name if isinstance(self.name, int) else None
 
 
 class TwoHosts(NamedTuple):
-    """Two hosts that spoke as one server at the same time."""
+    """Two hosts that used the same server id at the same time."""
 
     server: ServerName
     hosts: tuple[str, str]
-    """The one that was there first is the first."""
+    """In order of appearance."""
     place: Place
-    """When the second one began to speak."""
+    """The second host's first message."""
 
 
 class Incompatibility(NamedTuple):
-    """A pair of servers whose releases cannot work together: one cannot decode what the other writes."""
+    """Two servers with incompatible releases: one cannot decode the other's messages."""
 
     writer: ServerName
     reader: ServerName
     messages: tuple[str, ...]
-    """The kinds of messages that the writer sent, and that the reader cannot decode."""
+    """The message types that the writer sent and the reader cannot decode."""
     consequence: Consequence
-    """What the reader does with them: close the connection, or read beyond the end of the message."""
+    """The reader's reaction: it closes the connection, or reads beyond the end of the message."""
     certain: bool
-    """Whether no release that writes what the reader wrote can decode them; else only some cannot."""
+    """Whether all releases that match the reader's wire format are affected, rather than only some."""
     place: Place
     """The first message from the writer to the reader."""

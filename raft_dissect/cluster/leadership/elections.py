@@ -1,4 +1,4 @@
-"""Elections: rounds of pre-votes and votes, who granted, who refused and as far as the wire tells why."""
+"""Tracks election rounds: which servers granted or refused their vote, and the likely reason for each refusal."""
 
 from __future__ import annotations
 
@@ -9,11 +9,11 @@ from itertools import repeat
 from operator import attrgetter
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.cluster.cache import Kept
+from raft_dissect.cluster.cache import FactCache
 from raft_dissect.cluster.facts import Election, Refusal, Rejection
 from raft_dissect.cluster.leadership.rounds import Request, Round
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -30,24 +30,24 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _PENDING_NS = 1_000_000_000
-"""Nanoseconds before the capture's end in which an election without answers may still have gone on."""
+"""A round without responses may still be in progress if it began this close to the end of the capture."""
 
 _QUEUED_NS = 50_000_000
-"""Nanoseconds; an election timeout is longer, so requests closer to each other were waiting together."""
+"""Requests that are closer together than this were queued: no election timeout is so short."""
 
 _MAX_WAITING = 256
-"""Requests of one pair that wait for an answer; the oldest is given up first."""
+"""Maximum unanswered requests per pair of servers. The oldest are dropped."""
 
 _MAX_WAITS = 100
-"""The latest waits that are kept for the estimate of the election timeout."""
+"""Number of recent waits that are used to estimate the election timeout."""
 
 _MOST_GROUPS = 256
-"""Groups of servers that rounds have in common."""
+"""Maximum number of interned tuples of servers."""
 
 _TERMS_KEPT = 16
-"""Terms before the last one in which somebody asked for votes, of which votes are remembered however old they are."""
+"""Votes in this many terms before the highest requested one are retained, regardless of age."""
 _LATE_NS = 200_000_000
-"""Nanoseconds from a request to its answer after which the answer was waiting, and may be older than it looks."""
+"""A response that takes longer than this was queued, and may reflect an earlier state of the voter."""
 
 
 _NO_ROUNDS: Mapping[int, Round] = {}
@@ -55,10 +55,10 @@ _NO_VOTES: Mapping[int, Server] = {}
 
 
 class Elections:
-    """Follows votes: a request on one connection, its answer on another one, the other way round."""
+    """Matches vote requests with their results, which arrive on a separate connection in the opposite direction."""
 
     def __init__(self, servers: Servers, terms: Terms, leaders: Leaders, logs: Logs, membership: Membership) -> None:
-        self._kept: Kept[Round, Election] = Kept(servers)
+        self._cache: FactCache[Round, Election] = FactCache(servers)
         self._terms = terms
         self._membership = membership
         self._leaders = leaders
@@ -66,19 +66,19 @@ class Elections:
         self._rounds: list[Round] = []
         self._latest: dict[tuple[Server, bool], dict[int, Round]] = {}  # by candidate and pre-vote, and by term
         self._open: dict[tuple[Server, Server], list[Request]] = {}
-        self._groups: dict[tuple[Server, ...], tuple[Server, ...]] = {}  # those who were asked, or granted, together
-        self._votes: dict[Server, dict[int, Server]] = {}  # voter: the candidate that it granted a vote, by term
-        self._is_watched = False
-        self._changed: set[int] = set()  # terms of which rounds may be other than when they were asked for last
-        self._campaigned: dict[Server, int] = {}  # candidate: the highest term that it asked for
-        self._following: dict[Server, tuple[Server, Place]] = {}  # follower: leader that it last answered
-        self._heard: dict[tuple[Server, Server], Place] = {}  # (follower, leader): the leader's last message to it
+        self._groups: dict[tuple[Server, ...], tuple[Server, ...]] = {}  # interned tuples of voters
+        self._votes: dict[Server, dict[int, Server]] = {}  # voter: the candidate that it voted for, by term
+        self._is_polled = False
+        self._changed: set[int] = set()  # terms whose rounds may have changed since the previous poll
+        self._campaigned: dict[Server, int] = {}  # candidate: its highest requested term
+        self._following: dict[Server, tuple[Server, Place]] = {}  # follower: the leader that it last responded to
+        self._last_request: dict[tuple[Server, Server], Place] = {}  # by (follower, leader)
         self._snapshots: dict[Server, tuple[Server, int, Place]] = {}  # follower: leader, last index, end
         self._lost: dict[tuple[Server, Server], Place] = {}  # (leader, follower): end of the leader's connection
         self.rejections: list[tuple[Server, Server, Rejection]] = []
         self.waits: list[float] = []
-        """Seconds from a leader's last message, or a failed round, to a server's next round; in ascending order."""
-        self._waits: deque[float] = deque()  # the same, oldest first
+        """Seconds from a leader's last message, or from a failed round, to a server's next round; sorted ascending."""
+        self._waits: deque[float] = deque()  # the same values, oldest first
 
     def hooks(self, type_: int) -> Iterator[Hook]:
         if type_ in FROM_LEADERS:
@@ -93,8 +93,8 @@ class Elections:
             yield self._result
 
     def _from_leader(self, message: Message, leader: Server, follower: Server) -> None:
-        self.heard(follower, leader, message.place)
-        if self._is_watched:
+        self.record_request(follower, leader, message.place)
+        if self._is_polled:
             self._led(message)
 
     def _snapshot(self, message: Message, leader: Server, follower: Server) -> None:
@@ -103,26 +103,26 @@ class Elections:
     def _from_follower(self, message: Message, follower: Server, leader: Server) -> None:
         term = message.fields.get("term", 0)
         if term >= self._terms.current(follower) and self._leaders.leads(leader, term):
-            self.followed(follower, leader, message.place)
+            self.record_response(follower, leader, message.place)
 
     def _led(self, message: Message) -> None:
-        """Somebody leads a term, and perhaps nobody was known to; `Leaders` learns it after this."""
+        """Invalidate a term's rounds if this is the first known message of its leader. This runs before `Leaders`."""
         term = message.fields.get("term", 0)
         first = self._leaders.first_of(term)
         if first is None or message.place < first[1]:
-            self._changes(term)
+            self._invalidate(term)
 
-    def _changes(self, term: int) -> None:
-        """The rounds of a term may be other than when they were asked for last, if they ever were."""
-        if self._is_watched:
+    def _invalidate(self, term: int) -> None:
+        """Mark the cached rounds of a term as outdated."""
+        if self._is_polled:
             self._changed.add(term)
 
-    def heard(self, follower: Server, leader: Server, place: Place) -> None:
-        before = self._heard.get((follower, leader))
+    def record_request(self, follower: Server, leader: Server, place: Place) -> None:
+        before = self._last_request.get((follower, leader))
         if before is None or place > before:
-            self._heard[follower, leader] = place
+            self._last_request[follower, leader] = place
 
-    def followed(self, follower: Server, leader: Server, place: Place) -> None:
+    def record_response(self, follower: Server, leader: Server, place: Place) -> None:
         self._following[follower] = (leader, place)
 
     def closed(self, sender: Server, receiver: Server, place: Place) -> None:
@@ -132,33 +132,33 @@ class Elections:
                 request.doubts += 1
 
     def opened(self, sender: Server, receiver: Server) -> None:
-        """A server opened a connection, perhaps because it was started anew: then it knows no leader.
+        """Record a new connection. Its sender may have restarted, in which case it has no leader.
 
-        What it had asked for on the one before may never have arrived.
+        Its requests on the previous connection may never have arrived.
         """
         for request in self._open.get((sender, receiver), ()):
             request.doubts += 1
         following = self._following.get(sender)
-        if following is not None and self._was_left(sender, following[0]):
+        if following is not None and self._follower_exited(sender, following[0]):
             del self._following[sender]
 
-    def _was_left(self, follower: Server, leader: Server) -> bool:
-        """Whether a leader's connection to a follower ended, and the leader went on: so the follower ended."""
-        lost, heard = self._lost.get((leader, follower)), self._leaders.last_of(leader)
-        return lost is not None and heard is not None and heard > lost
+    def _follower_exited(self, follower: Server, leader: Server) -> bool:
+        """Whether the follower must have exited: the leader kept sending after their connection ended."""
+        lost, last = self._lost.get((leader, follower)), self._leaders.last_of(leader)
+        return lost is not None and last is not None and last > lost
 
     def _request(self, message: Message, candidate: Server, voter: Server) -> None:
         fields = message.fields
         term = fields.get("term")
         if term is None:
             return
-        # A request may have waited for a connection, while its candidate has begun to follow somebody in that term.
+        # The request may have been queued while the candidate became a follower in that term.
         is_over = candidate in self._following and self._terms.current(candidate) >= term
         place, pre_vote = message.place, bool(fields.get("pre_vote"))
         round_ = self._last_round(candidate, term, pre_vote) if is_over else None
         round_ = round_ or self._round(message, candidate, voter, term, pre_vote)
         round_.asked_ns = place.time_ns
-        self._changes(term)
+        self._invalidate(term)
         if voter not in round_.requests:
             round_.requests = self._joined(round_.requests, voter)
         waiting = self._open.setdefault((candidate, voter), [])
@@ -172,14 +172,14 @@ class Elections:
         self._logs.advertised(candidate, fields)
 
     def _joined(self, group: tuple[Server, ...], server: Server) -> tuple[Server, ...]:
-        """A group and one server more, as the same object in all rounds: a storm has thousands that are alike."""
+        """Return `group` plus `server` as an interned tuple: an election storm has thousands of equal ones."""
         joined = (*group, server)
         if len(self._groups) >= _MOST_GROUPS:
             self._groups.clear()
         return self._groups.setdefault(joined, joined)
 
     def _round(self, message: Message, candidate: Server, voter: Server, term: int, pre_vote: bool) -> Round:
-        """The round of a request: nobody is asked twice in one, unless requests waited for an unreachable voter."""
+        """Return a request's round. A second request to the same voter starts a new one, unless it was queued."""
         rounds = self._latest.setdefault((candidate, pre_vote), {})
         round_ = rounds.get(term)
         again = round_ is not None and voter in round_.requests
@@ -196,7 +196,7 @@ class Elections:
         return round_
 
     def _follow(self, round_: Round, following: tuple[Server, Place] | None, before: Round | None) -> None:
-        """Say whom the candidate of a round had followed, and for how long that leader had been silent to it."""
+        """Record the candidate's previous leader, and how long that leader had been silent."""
         candidate = round_.candidate
         if following is not None:
             round_.leader = following[0]
@@ -204,10 +204,10 @@ class Elections:
             round_.leader = before.leader
         if round_.leader is None:
             return
-        heard = self._heard.get((candidate, round_.leader))
-        if heard is None:
+        last = self._last_request.get((candidate, round_.leader))
+        if last is None:
             return
-        round_.silence_ns = max(round_.first.time_ns - heard.time_ns, 0)
+        round_.silence_ns = max(round_.first.time_ns - last.time_ns, 0)
         if following is not None:
             if round_.cause != "transfer":
                 self._add_wait(round_.silence_ns / 1e9)
@@ -220,7 +220,7 @@ class Elections:
         insort(self.waits, seconds)
 
     def _before(self, candidate: Server, term: int) -> Round | None:
-        """The round that a round in a term goes on from, if the candidate went on for want of a winner."""
+        """Return the candidate's previous round, if this one continues an election that it has not won."""
         for of_term, pre_vote in ((term, True), (term, False), (term - 1, False)):
             before = self._last_round(candidate, of_term, pre_vote)
             if before is not None and not self._leaders.leads(candidate, of_term):
@@ -231,7 +231,7 @@ class Elections:
         return self._latest.get((candidate, pre_vote), _NO_ROUNDS).get(term)
 
     def _vote(self, voter: Server, term: int) -> Server | None:
-        """Whom a server voted for in a term: a candidate has its own vote, unless it had granted it before."""
+        """Return whom a server voted for in a term. A candidate votes for itself, unless it had already voted."""
         granted = self._votes.get(voter, _NO_VOTES).get(term)
         return voter if granted is None and self._last_round(voter, term, False) is not None else granted
 
@@ -243,18 +243,18 @@ class Elections:
         if following is not None:
             lost = self._lost.get((following[0], candidate))
             return "connection_lost" if lost is not None and lost > following[1] else "heartbeats_absent"
-        # A candidate goes on until somebody wins: a round without news has the cause of the one before it.
-        anybody_led = self._leaders.any_seen or self._logs.highest(candidate)  # it acknowledged what a leader sent
+        # A candidate retries until there is a winner, so a retry inherits the cause of the previous round.
+        anybody_led = self._leaders.any_seen or self._logs.highest(candidate)  # an acknowledgement implies a leader
         nobody_led: ElectionCause = "unknown" if anybody_led else "start"
         return nobody_led if before is None or before.cause == "start" else before.cause
 
     def _result(self, message: Message, voter: Server, candidate: Server) -> None:
         request = self._match(message, voter, candidate)
         fields = message.fields
-        too_late = request is not None and self._goes_on_without(request, candidate, message.place)
+        too_late = request is not None and self._is_too_late(request, candidate, message.place)
         round_ = None if request is None or too_late else request.round
         if round_ is not None:
-            self._changes(round_.term)
+            self._invalidate(round_.term)
         granted = fields.get("vote_granted")
         if granted is None:
             if round_ is not None:
@@ -276,12 +276,12 @@ class Elections:
         rejection = Rejection(kind, voter.name, candidate.name, fields["term"], reason, None, None, message.place)
         self.rejections.append((voter, candidate, rejection))
 
-    def _goes_on_without(self, request: Request, candidate: Server, answered: Place) -> bool:
-        """Whether an answer waited, for a lost connection for instance, until its candidate followed somebody."""
+    def _is_too_late(self, request: Request, candidate: Server, answered: Place) -> bool:
+        """Whether a result was delayed, for example by a lost connection, until the candidate had become a follower."""
         return candidate in self._following and (request.is_over or answered.time_ns - request.place.time_ns > _LATE_NS)
 
     def _match(self, message: Message, voter: Server, candidate: Server) -> Request | None:
-        """The request that a result answers: requests of one pair are answered in order, some never."""
+        """Remove and return the request that a result answers. Results arrive in order, but some never do."""
         waiting = self._open.get((candidate, voter), [])
         fields = message.fields
         found = _answered(waiting, fields) if waiting else None
@@ -293,19 +293,22 @@ class Elections:
         return found
 
     def _reason(self, message: Message, request: Request | None, voter: Server, candidate: Server) -> RefusalReason:
-        """Why a vote was refused, as far as the terms say, or what the voter is known to know when it answers."""
+        """Infer why a vote was refused, from the terms or else from the voter's known state."""
         term = message.fields["term"]
         if request is None:
             return "unknown"
         if term > request.term:
             return "stale_term"
-        if not request.round.pre_vote and term < request.term:  # then it did not take over the higher term
+        if not request.round.pre_vote and term < request.term:  # it did not adopt the higher term
             return "unknown" if request.disrupts else "has_leader"
         at_once = message.place.time_ns - request.place.time_ns <= _LATE_NS
         return self._own_reason(request, voter, candidate, at_once)
 
     def _own_reason(self, request: Request, voter: Server, candidate: Server, at_once: bool) -> RefusalReason:
-        """Why a voter refuses that has the term of the request: what it is known to know, if it answers at once."""
+        """Infer a refusal's reason from the voter's state.
+
+        Most of that state is reliable only if it responded at once.
+        """
         real = not request.round.pre_vote
         if at_once and real and self._is_installing(request, voter):
             return "busy"
@@ -321,10 +324,10 @@ class Elections:
         return "log_behind" if last is not None and last > request.last else "unknown"
 
     def _is_installing(self, request: Request, voter: Server) -> bool:
-        """Whether a voter that may refuse for no leader's sake was given a snapshot that it has not acknowledged yet.
+        """Whether the voter was sent a snapshot that it has not acknowledged, which explains a refusal in a transfer.
 
-        Only a transfer may ask it then. The leader that sent the snapshot transfers to a server that has its whole
-        log, so that log is not behind; and it was the voter's log that was, or it would need no snapshot.
+        A transfer overrides the voter's loyalty to its leader. The target has the leader's whole log, and the voter
+        needed a snapshot, so the target's log cannot be the reason either.
         """
         snapshot = self._snapshots.get(voter)
         if snapshot is None or not request.disrupts:
@@ -334,50 +337,56 @@ class Elections:
         return sent_by_last and place < request.place and last_index > self._logs.highest(voter)
 
     def _is_no_voter(self, request: Request, voter: Server) -> bool:
-        """Whether the voter's own configuration says so, and it knows no leader, which it would refuse for before."""
+        """Whether the voter's own configuration excludes it from voting.
+
+        Having a leader takes precedence as a reason.
+        """
         if not request.disrupts and self._knows_leader(voter):
             return False
         return self._membership.is_no_voter(voter, self._logs.highest(voter))
 
     def _knows_leader(self, voter: Server) -> bool:
-        """Whether the voter's last messages show that it leads or follows; who campaigns leads no earlier term."""
+        """Whether the voter is a leader or a follower. A server that campaigns no longer leads an earlier term."""
         term = self._terms.current(voter)
         leads = self._leaders.leads(voter, term) and self._campaigned.get(voter, 0) <= term
         return leads or voter in self._following
 
     def campaigns(self, server: Server) -> int:
-        """The highest term for which a server asked for votes or pre-votes; 0 if it followed somebody since."""
+        """Return the highest term that a server campaigned for; 0 if it has become a follower since."""
         return 0 if server in self._following else self._campaigned.get(server, 0)
 
     def forget(self, before_ns: int) -> None:
-        """Forget the rounds that were over before a time, and the votes in their terms."""
-        self._rounds = [one for one in self._rounds if _last_of(one) >= before_ns]
-        kept = {one.term for one in self._rounds}
+        """Drop the rounds that ended before `before_ns`, and the votes of their terms."""
+        self._rounds = [round_ for round_ in self._rounds if _last_of(round_) >= before_ns]
+        kept = {round_.term for round_ in self._rounds}
         least = max(self._campaigned.values(), default=0) - _TERMS_KEPT
         by_term: list[dict[int, Any]] = [*self._latest.values(), *self._votes.values()]
         for of_term in by_term:
             for term in [term for term in of_term if term < least and term not in kept]:
                 del of_term[term]
-        self.rejections[:] = [one for one in self.rejections if one[2].place.time_ns >= before_ns]
+        self.rejections[:] = [entry for entry in self.rejections if entry[2].place.time_ns >= before_ns]
 
     def elections(self, end: Place, paths: Paths, since_ns: int | None = None) -> tuple[Election, ...]:
-        """Every round, or the last ones since a time, in the order of the capture; `end` is its end."""
-        rounds = sorted(lately(self._rounds, _last_of, since_ns), key=_first_of)
+        """Return the rounds in capture order; with `since_ns`, only the recent ones.
+
+        `end` is the end of the capture.
+        """
+        rounds = sorted(tail_since(self._rounds, _last_of, since_ns), key=_first_of)
         for round_ in rounds:
             if round_.term in self._changed:
-                self._kept.renew(round_)
-        found = self._kept.of(
+                self._cache.invalidate(round_)
+        found = self._cache.get(
             rounds, repeat(True, len(rounds)), lambda round_: self._election(round_, end, paths), since_ns
         )
         if since_ns is not None:
-            self._is_watched = True
-            self._changed = {one.term for one in found if one.outcome == "unknown"}
+            self._is_polled = True
+            self._changed = {election.term for election in found if election.outcome == "unknown"}
         return tuple(found)
 
     @property
-    def renewed(self) -> Election | None:
-        """The first election that is not as it was when they were asked for before."""
-        return self._kept.renewed
+    def first_rebuilt(self) -> Election | None:
+        """The earliest election that has changed since the previous poll."""
+        return self._cache.first_rebuilt
 
     def _election(self, round_: Round, end: Place, paths: Paths) -> Election:
         outcome, last = self._outcome(round_)
@@ -429,27 +438,27 @@ def _is_retry(round_: Round, before: Round) -> bool:
 
 
 def _answered(waiting: Sequence[Request], fields: Mapping[str, int]) -> Request | None:
-    """The waiting request that a result with these fields most likely answers."""
+    """Return the pending request that a result with these fields most likely answers."""
     flag, term = fields.get("pre_vote"), fields.get("term")
     if len(waiting) == 1:
         return waiting[0] if flag is None or waiting[0].round.pre_vote == flag else None
     fitting = [r for r in waiting if flag is None or r.round.pre_vote == flag]
     exact = [r for r in fitting if r.term == term]
     if exact and (flag or fields.get("vote_granted")):
-        return min(exact, key=_doubts_of)  # a vote that is granted is in the term of its request
-    # A voter takes over a higher term, unless it refuses for its leader's sake.
+        return min(exact, key=_doubts_of)  # a granted vote carries the term of its request
+    # A voter adopts a higher term, unless it refuses because it has a leader.
     possible = [r for r in fitting if r.term <= (term or 0)]
     return min(possible or fitting, key=_doubts_of, default=None)
 
 
 def _names(servers: Sequence[Server]) -> tuple[ServerName, ...]:
-    """The names of servers, of which several may have turned out to be one."""
+    """Return the servers' names, without the duplicates that result from merging servers."""
     return _shared(*map(_name_of, servers)) if servers else ()
 
 
 @lru_cache
 def _shared(*names: ServerName) -> tuple[ServerName, ...]:
-    """The same object for all that are equal: in a storm the same servers vote again and again."""
+    """Return an interned tuple of the distinct names: in an election storm, the same servers vote in every round."""
     return tuple(dict.fromkeys(names))
 
 
@@ -466,7 +475,7 @@ def _last_of(round_: Round) -> int:
 
 
 def _retransmissions(round_: Round, paths: Paths) -> int:
-    """The segments that the leader sent the candidate again while it was silent to it."""
+    """Count the TCP retransmissions from the previous leader to the candidate during the silence."""
     if round_.leader is None or round_.silence_ns < 0:
         return 0
     end = round_.first.time_ns

@@ -1,10 +1,10 @@
-# The types of what leader_term.py defines, for its compiled form.
+# C types for leader_term.py.
 
 import cython
 
 cdef long long _LONG_NS, _AT_ONCE_NS
 
-cdef class Reign:
+cdef class LeaderTerm:
     cdef public object term
     cdef public object leader
     cdef public object first
@@ -22,4 +22,4 @@ cdef class Reign:
     cdef object _last
 
     @cython.locals(silence="long long")
-    cpdef heard(self, long long time_ns, long long frame, long file)
+    cpdef record_message(self, long long time_ns, long long frame, long file)

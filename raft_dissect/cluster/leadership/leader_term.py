@@ -1,4 +1,4 @@
-"""One server's time as leader of one term, which every message of the leader changes."""
+"""The mutable state of one server's leadership of one term. It is compiled, since every leader message updates it."""
 
 from __future__ import annotations
 
@@ -10,14 +10,14 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server
 
 _LONG_NS = 1_000_000_000
-"""Nanoseconds of silence that are longer than any pause of a leader that can be heard."""
+"""A connected leader never pauses for this long."""
 _AT_ONCE_NS = 50_000_000
-"""Nanoseconds in which all comes that waited for a connection; heartbeats are further apart."""
+"""Queued messages arrive within this time of each other. Heartbeats are further apart."""
 _NO_PAUSES: list[tuple[Place, Place]] = []
-"""Those of all reigns without any, as nearly all are in a storm of elections; nothing is put into it."""
+"""Shared by all leader terms without pauses, to save memory in an election storm. It must stay empty."""
 
 
-class Reign:
+class LeaderTerm:
     __slots__ = (
         "_last",
         "back_ns",
@@ -42,21 +42,21 @@ class Reign:
         self.first = place
         self.last_ns, self.last_frame, self.last_file = place
         self._last = place
-        """The last message when that was last asked for."""
+        """Cached value of `last`."""
         self.longest_ns = 0
         """The longest silence between two of its messages."""
         self.closed: Place | None = None
-        """When a connection of the leader ended after its last message."""
+        """When one of the leader's connections ended, if that was after its last message."""
         self.over: Place | None = None
-        """When the leader showed that it leads no more: with a later term, or by asking for votes."""
+        """When it was seen to have stepped down: it used a later term, or requested votes."""
         self.missed = False
-        """Whether somebody asked for votes because nobody had heard of the leader since its last message."""
+        """Whether a follower started an election because the leader has been silent since its last message."""
         self.pauses = _NO_PAUSES
-        """The times in which it was missed, each up to its next message."""
+        """The silences that caused an election, as pairs of the last message before and the first after."""
         self.succeeded = False
         """Whether another server leads a later term."""
         self.before: Place | None = None
-        """Its last message before the last long silence."""
+        """Its last message before the latest long silence."""
         self.back_ns = 0
         """When that silence ended."""
 
@@ -65,27 +65,27 @@ class Reign:
         place = self._last
         if place.time_ns != self.last_ns or place.frame != self.last_frame or place.file != self.last_file:
             place = self._last = Place(self.last_ns, self.last_frame, self.last_file)
-        return place  # several facts name it: it is made once for all of them
+        return place  # several facts share this object
 
     @property
     def shown(self) -> Place:
-        """The last message with which it showed that it leads.
+        """The last message that proves that it was still the leader.
 
-        What waits in TCP for a lost connection comes all at once, when its sender may have long ceased to lead.
+        Messages that TCP had queued arrive in one burst, possibly long after their sender was deposed.
         """
         is_over = self.succeeded or self.over is not None
         if is_over and self.before is not None and self.last_ns - self.back_ns < _AT_ONCE_NS:
             return self.before
         return self.last
 
-    def heard(self, time_ns: int, frame: int, file: int) -> None:
-        """Take note of a message of the leader, which leads still."""
+    def record_message(self, time_ns: int, frame: int, file: int) -> None:
+        """Record a message that the server sent as leader."""
         silence = time_ns - self.last_ns
         if silence < 0 or (not silence and (frame, file) <= (self.last_frame, self.last_file)):
             return
         if silence >= _LONG_NS or self.missed:
             if self.succeeded:
-                return  # it was sent before another one led
+                return  # a delayed message from before its successor's term
             self.before, self.back_ns = self.last, time_ns
         if silence > self.longest_ns:
             self.longest_ns = silence

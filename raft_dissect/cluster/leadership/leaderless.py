@@ -1,4 +1,4 @@
-"""The times in which no leader was heard of, and why."""
+"""Finds the periods without a visible leader, and their causes."""
 
 from __future__ import annotations
 
@@ -15,47 +15,47 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import Election, LeaderlessCause, LeaderlessEnd, Unreached
-    from raft_dissect.cluster.leadership.leader_term import Reign
+    from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.leadership.leaders import Leaders
 
 J = TypeVar("J")
 _PAUSES = 16
-"""The last pauses of a leader that are given where the last times are asked for."""
+"""Number of a leader's latest pauses that a poll includes."""
 _STARTING_NS = 1_000_000_000
-"""Nanoseconds in which servers that are started together may miss one another."""
+"""Servers that start together may refuse each other's connections for this long."""
 
 
 class _Presence(NamedTuple):
-    """A time in which a leader was heard of."""
+    """A period in which a leader was sending."""
 
     first: Place
     last: Place
-    reign: Reign
+    leader_term: LeaderTerm
 
 
 class _Gap(NamedTuple):
-    """A time from the last message of one leader to the first of the next."""
+    """The period from one leader's last message to the next leader's first."""
 
     first: Place
     last: Place
-    reign: Reign | None
-    """Of the leader before; None at the beginning of the capture."""
+    leader_term: LeaderTerm | None
+    """The preceding leadership; None at the start of the capture."""
     ended_by: LeaderlessEnd
 
 
 class LeaderlessTimes(Generic[J]):
-    """Finds the times without a leader between the reigns, and why nobody was heard of."""
+    """Finds the gaps between leaderships, and caches them between polls."""
 
     def __init__(self, leaders: Leaders) -> None:
         self._leaders = leaders
         self._found: list[tuple[Leaderless, J]] = []
-        self._before: list[Reign | None] = []
-        """Of the leader before each of those."""
+        self._before: list[LeaderTerm | None] = []
+        """The leadership that precedes each gap in `_found`."""
         self._depends: object = None
 
     def facts(
         self,
-        reigns: Sequence[Reign],
+        leader_terms: Sequence[LeaderTerm],
         elections: Sequence[Election],
         end: Place | None,
         judge: Callable[[Leaderless], J],
@@ -63,37 +63,46 @@ class LeaderlessTimes(Generic[J]):
         changed_ns: int | None = None,
         unreached: Sequence[Unreached] = (),
     ) -> list[tuple[Leaderless, J]]:
-        """The times in which no leader was heard of, each with what `judge` says of it.
+        """Return the periods without a visible leader, each with the result of `judge`.
 
-        The first one begins with the first message, or before it when by `unreached` too few servers ran for a leader.
-        They lie between the last message of one leader and the first of the next, or between two messages of a leader
-        that was missed in the meantime. `end` is the end of the capture, or None if somebody leads then.
+        A period lies between two leaders, or between two messages of a leader whose silence caused an election. The
+        first one starts with the first message, or earlier if `unreached` shows that no quorum was running. `end` is
+        the end of the capture, or None if there is a leader at that time.
 
-        With `changed_ns` these are the last reigns, and before that time elections and leaders are as they were when
-        this was asked last; then a judgement is made anew only if `depends`, on which it depends as well, is another.
+        In a poll, `leader_terms` holds only the recent ones, and nothing before `changed_ns` has changed since the
+        previous poll. Earlier periods are then reused, unless `depends`, the other input of `judge`, has changed.
         """
-        heard, reign = self._leaders.began(reigns), None
-        if heard is None:
+        seen, leader_term = self._leaders.began(leader_terms), None
+        if seen is None:
             return []
-        if self._leaders.from_start and not any(one.first <= heard for one in reigns):
-            heard = _alone_since(unreached, heard)
+        if self._leaders.from_start and not any(leader_term.first <= seen for leader_term in leader_terms):
+            seen = _alone_since(unreached, seen)
         if changed_ns is not None:
-            heard = max([heard, *[one.pauses[-_PAUSES - 1][1] for one in reigns if len(one.pauses) > _PAUSES]])
+            seen = max(
+                [
+                    seen,
+                    *[
+                        leader_term.pauses[-_PAUSES - 1][1]
+                        for leader_term in leader_terms
+                        if len(leader_term.pauses) > _PAUSES
+                    ],
+                ]
+            )
         if changed_ns is None or depends != self._depends:
             self._forget()
         else:
-            self._settle(heard, changed_ns)
+            self._settle(seen, changed_ns)
         found, before = self._found, self._before
         begin: Place | None = None
         if found:
-            heard, begin, reign = found[-1][0].first, found[-1][0].last, before[-1]
-            reigns = [one for one in reigns if one.last_ns >= begin.time_ns]
-        later = [one for one in _presences(reigns, heard) if begin is None or one.first >= begin]
+            seen, begin, leader_term = found[-1][0].first, found[-1][0].last, before[-1]
+            leader_terms = [leader_term for leader_term in leader_terms if leader_term.last_ns >= begin.time_ns]
+        later = [presence for presence in _presences(leader_terms, seen) if begin is None or presence.first >= begin]
         presences = sorted(later, key=_first_of)
-        for gap in islice(_gaps(presences, heard, reign, end), bool(found), None):  # the first one is the last of those
+        for gap in islice(_gaps(presences, seen, leader_term, end), bool(found), None):  # the first is already cached
             fact = self._fact(gap, elections)
             found.append((fact, judge(fact)))
-            before.append(gap.reign)
+            before.append(gap.leader_term)
         self._depends = depends
         if changed_ns is None:
             self._forget()
@@ -103,7 +112,7 @@ class LeaderlessTimes(Generic[J]):
         self._found, self._before = [], []
 
     def _settle(self, begin: Place, changed_ns: int) -> None:
-        """Of those that were found last keep what is still the same."""
+        """Drop the cached gaps that precede `begin`, or that may have changed."""
         found, before = self._found, self._before
         while found and (found[-1][0].last.time_ns >= changed_ns or found[-1][0].ended_by == "capture_end"):
             del found[-1], before[-1]
@@ -111,63 +120,67 @@ class LeaderlessTimes(Generic[J]):
             del found[0], before[0]
 
     def _fact(self, gap: _Gap, elections: Sequence[Election]) -> Leaderless:
-        first, last, reign, word = gap
+        first, last, leader_term, ended_by = gap
         inside = between(elections, first, Place(last.time_ns + 1, 0))
-        if reign is None:
+        if leader_term is None:
             cause: LeaderlessCause = "start" if self._leaders.from_start else "unknown"
         else:
-            cause = _why_silent(reign, inside, last)
-        return Leaderless(first, last, cause, word, sum(not election.pre_vote for election in inside), reign is None)
+            cause = _silence_cause(leader_term, inside, last)
+        return Leaderless(
+            first, last, cause, ended_by, sum(not election.pre_vote for election in inside), leader_term is None
+        )
 
 
-def _alone_since(unreached: Iterable[Unreached], heard: Place) -> Place:
-    """When servers began to look in vain for so many others that nobody could lead before anybody was heard."""
-    before = [one for one in unreached if one.place < heard]
-    servers = {name for one in before for name in (one.sender, one.receiver)}
-    refused = {one.receiver: one.place for one in reversed(before) if one.kind == "refused"}
+def _alone_since(unreached: Iterable[Unreached], seen: Place) -> Place:
+    """Return when refused connections first showed that there was no quorum; `seen` if they do not show that."""
+    before = [failure for failure in unreached if failure.place < seen]
+    servers = {name for failure in before for name in (failure.sender, failure.receiver)}
+    refused = {failure.receiver: failure.place for failure in reversed(before) if failure.kind == "refused"}
     if 2 * len(refused) < len(servers) or not refused:
-        return heard
+        return seen
     first = min(refused.values())
-    return first if heard.time_ns - first.time_ns >= _STARTING_NS else heard
+    return first if seen.time_ns - first.time_ns >= _STARTING_NS else seen
 
 
-def _gaps(presences: Iterable[_Presence], heard: Place, reign: Reign | None, end: Place | None) -> Iterator[_Gap]:
-    """The times between leaders, from where one was heard of last."""
+def _gaps(
+    presences: Iterable[_Presence], seen: Place, leader_term: LeaderTerm | None, end: Place | None
+) -> Iterator[_Gap]:
+    """Yield the gaps between the presences of leaders, starting at `seen`."""
     for presence in presences:
-        if presence.first > heard:
-            is_new = presence.first == presence.reign.first
-            yield _Gap(heard, presence.first, reign, "elected" if is_new else "returned")
-        if reign is None or presence.last >= heard:
-            heard, reign = max(heard, presence.last), presence.reign
-    if end is not None and end.time_ns > heard.time_ns:
-        yield _Gap(heard, end, reign, "capture_end")
+        if presence.first > seen:
+            is_new = presence.first == presence.leader_term.first
+            yield _Gap(seen, presence.first, leader_term, "elected" if is_new else "returned")
+        if leader_term is None or presence.last >= seen:
+            seen, leader_term = max(seen, presence.last), presence.leader_term
+    if end is not None and end.time_ns > seen.time_ns:
+        yield _Gap(seen, end, leader_term, "capture_end")
 
 
-def _presences(reigns: Iterable[Reign], since: Place) -> Iterator[_Presence]:
-    """The times in which leaders were heard of, between their pauses; pauses that ended before a place are ignored."""
-    for reign in reigns:
-        first, shown, pauses = reign.first, reign.shown, reign.pauses
+def _presences(leader_terms: Iterable[LeaderTerm], since: Place) -> Iterator[_Presence]:
+    """Yield the periods between each leader's pauses. Pauses that ended before `since` are ignored."""
+    for leader_term in leader_terms:
+        first, shown, pauses = leader_term.first, leader_term.shown, leader_term.pauses
         for last, next_ in pauses[bisect_left(pauses, since, key=itemgetter(1)) :] if pauses else ():
             if next_ <= shown:
-                yield _Presence(first, last, reign)
+                yield _Presence(first, last, leader_term)
                 first = next_
-        yield _Presence(first, shown, reign)
+        yield _Presence(first, shown, leader_term)
 
 
 _first_of = attrgetter("first")
 
 
-def _why_silent(reign: Reign, elections: Sequence[Election], last: Place) -> LeaderlessCause:
-    """Why a leader was heard of no more until `last`, as the first thing shows that was seen then."""
+def _silence_cause(leader_term: LeaderTerm, elections: Sequence[Election], last: Place) -> LeaderlessCause:
+    """Return why a leader was silent until `last`, according to the earliest evidence."""
     if any(election.cause == "transfer" for election in elections):
         return "transfer"
     seen: list[tuple[Place, LeaderlessCause]] = []
-    if reign.closed is not None and reign.closed <= last:
-        seen.append((reign.closed, "connection_lost"))
-    if reign.over is not None and reign.over <= last:
-        seen.append((reign.over, "step_down"))
+    if leader_term.closed is not None and leader_term.closed <= last:
+        seen.append((leader_term.closed, "connection_lost"))
+    if leader_term.over is not None and leader_term.over <= last:
+        seen.append((leader_term.over, "step_down"))
     for election in elections:
         cause = election.cause
-        if election.leader == reign.leader.name and (cause == "heartbeats_absent" or cause == "connection_lost"):
+        if election.leader == leader_term.leader.name and (cause == "heartbeats_absent" or cause == "connection_lost"):
             seen.append((election.place, cause))
     return min(seen)[1] if seen else "unknown"

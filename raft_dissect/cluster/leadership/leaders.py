@@ -1,15 +1,15 @@
-"""Who led when: leaders by term, and how each one's time ended."""
+"""Tracks the leader of each term, and how each leadership ended."""
 
 from __future__ import annotations
 
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.cache import Kept
+from raft_dissect.cluster.cache import FactCache
 from raft_dissect.cluster.facts import Leadership, UnseenLeader
-from raft_dissect.cluster.leadership.leader_term import Reign
+from raft_dissect.cluster.leadership.leader_term import LeaderTerm
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS, proven_term
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -21,24 +21,24 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _QUIET_NS = 1_000_000_000
-"""Nanoseconds of silence before the capture's end that do not yet mean that a leader stopped."""
-_ON_ITS_WAY_NS = 200_000_000
-"""Nanoseconds for which the network may hold what a leader had sent when its connections ended."""
+"""A leader that is silent for this long at the end of the capture still counts as leading."""
+_IN_FLIGHT_NS = 200_000_000
+"""A leader's messages may still arrive for this long after its connections ended."""
 
 
 class Leaders:
-    """The leaders that messages show: only a leader sends AppendEntries, InstallSnapshot or TimeoutNow."""
+    """Identifies leaders by their messages: only a leader sends AppendEntries, InstallSnapshot or TimeoutNow."""
 
     def __init__(self, servers: Servers) -> None:
-        self._kept: Kept[Reign, Leadership] = Kept(servers)
-        self._reigns: list[Reign] = []
-        self._of_term: dict[int, Reign] = {}  # the first of each term
-        self._rivals: dict[tuple[int, Server], Reign] = {}  # all others
-        self._current: dict[Server, Reign] = {}  # of those who may still lead
-        self._shown: dict[Server, int] = {}  # the highest term that a server had or asked votes for
+        self._cache: FactCache[LeaderTerm, Leadership] = FactCache(servers)
+        self._leader_terms: list[LeaderTerm] = []
+        self._of_term: dict[int, LeaderTerm] = {}  # the first leader of each term
+        self._rivals: dict[tuple[int, Server], LeaderTerm] = {}  # further leaders of the same terms
+        self._current: dict[Server, LeaderTerm] = {}  # servers that have not stepped down
+        self._highest_term: dict[Server, int] = {}  # highest term that each server had or campaigned for
         self._began: Place | None = None
         self.from_start = True
-        """Whether the capture has the beginning of the first connection."""
+        """Whether the capture includes the start of the first connection."""
 
     def hooks(self, type_: int) -> Iterator[Hook]:
         yield self._message
@@ -48,101 +48,108 @@ class Leaders:
     def _message(self, message: Message, sender: Server, _receiver: Server) -> None:
         if self._began is None:
             self._began = message.first
-        if not self._reigns and message.stream.handshake is None:
+        if not self._leader_terms and message.stream.handshake is None:
             self.from_start = False
         term = message.fields.get("term", 0)
-        is_new = term > self._shown.get(sender, 0)
+        is_new = term > self._highest_term.get(sender, 0)
         if is_new and (message.type == table.REQUEST_VOTE or proven_term(message) is not None):
-            self._shows(sender, term, message.place)
+            self._enter_term(sender, term, message.place)
 
-    def _shows(self, sender: Server, term: int, place: Place) -> None:
-        """A server has a higher term than before, or campaigns for it: it no longer leads an earlier one."""
-        self._shown[sender] = term
-        reign = self._current.pop(sender, None)
-        if reign is not None:
-            reign.over = place
+    def _enter_term(self, sender: Server, term: int, place: Place) -> None:
+        """Record that a server has reached or campaigns for a higher term, which ends its earlier leadership."""
+        self._highest_term[sender] = term
+        leader_term = self._current.pop(sender, None)
+        if leader_term is not None:
+            leader_term.over = place
 
     def _leads(self, message: Message, sender: Server, _receiver: Server) -> None:
         term, place = message.fields.get("term"), message.place
         if term is None:
             return
-        reign = self._reign(sender, term)
-        if reign is None:
-            reign = Reign(term, sender, place)
-            self._reigns.append(reign)
-            if self._of_term.setdefault(term, reign) is not reign:
-                self._rivals[term, sender] = reign
-            for one in self._current.values():
-                one.succeeded |= one.term < term
-            if term == self._shown.get(sender):
-                self._current[sender] = reign
-        elif place < reign.first:
-            reign.first = place
-        # What was queued for an unreachable server may leave long after the leader stepped down.
-        if reign is self._current.get(sender):
-            reign.heard(place.time_ns, place.frame, place.file)
+        leader_term = self._leader_term(sender, term)
+        if leader_term is None:
+            leader_term = LeaderTerm(term, sender, place)
+            self._leader_terms.append(leader_term)
+            if self._of_term.setdefault(term, leader_term) is not leader_term:
+                self._rivals[term, sender] = leader_term
+            for other in self._current.values():
+                other.succeeded |= other.term < term
+            if term == self._highest_term.get(sender):
+                self._current[sender] = leader_term
+        elif place < leader_term.first:
+            leader_term.first = place
+        # Messages queued for an unreachable server may be sent long after the leader stepped down.
+        if leader_term is self._current.get(sender):
+            leader_term.record_message(place.time_ns, place.frame, place.file)
 
-    def _reign(self, server: Server, term: int) -> Reign | None:
+    def _leader_term(self, server: Server, term: int) -> LeaderTerm | None:
         first = self._of_term.get(term)
         return first if first is not None and first.leader is server else self._rivals.get((term, server))
 
     def closed(self, sender: Server, place: Place) -> None:
-        """One of a server's own connections ended; a reset is told late."""
-        reign = self._current.get(sender)
-        if reign is not None and reign.closed is None and place.time_ns > reign.last_ns - _ON_ITS_WAY_NS:
-            reign.closed = max(place, reign.last)
+        """Record the end of a connection that `sender` opened. Resets are reported with a delay."""
+        leader_term = self._current.get(sender)
+        if (
+            leader_term is not None
+            and leader_term.closed is None
+            and place.time_ns > leader_term.last_ns - _IN_FLIGHT_NS
+        ):
+            leader_term.closed = max(place, leader_term.last)
 
     def missed(self, leader: Server, silence_ns: int, place: Place) -> None:
-        """A follower asks for votes after such a silence; nobody heard the leader if no other did for most of it."""
-        reign = self._current.get(leader)
-        if reign is not None and 2 * (place.time_ns - reign.last_ns) >= silence_ns:
-            reign.missed = True
+        """Record that a follower timed out. The leader counts as missed if it sent nothing for most of `silence_ns`."""
+        leader_term = self._current.get(leader)
+        if leader_term is not None and 2 * (place.time_ns - leader_term.last_ns) >= silence_ns:
+            leader_term.missed = True
 
     def forget(self, before_ns: int) -> None:
-        """Forget those who led before a time, but for the last one, and those who may still lead."""
-        last = max(self._reigns, key=_last_of, default=None)
-        kept = {id(reign) for reign in (last, *self._current.values())}
-        for reign in list(self._reigns):
-            reign.pauses = [pause for pause in reign.pauses if pause[1].time_ns >= before_ns]
-            if id(reign) not in kept and reign.last_ns < before_ns:
-                self._reigns.remove(reign)
-                if self._rivals.pop((reign.term, reign.leader), None) is None:
-                    del self._of_term[reign.term]
+        """Drop the leaderships that ended before `before_ns`, except the latest and those that may still be active."""
+        last = max(self._leader_terms, key=_last_of, default=None)
+        kept = {id(leader_term) for leader_term in (last, *self._current.values())}
+        for leader_term in list(self._leader_terms):
+            leader_term.pauses = [pause for pause in leader_term.pauses if pause[1].time_ns >= before_ns]
+            if id(leader_term) not in kept and leader_term.last_ns < before_ns:
+                self._leader_terms.remove(leader_term)
+                if self._rivals.pop((leader_term.term, leader_term.leader), None) is None:
+                    del self._of_term[leader_term.term]
         if self._began is not None and self._began.time_ns < before_ns:
-            self._began = min((reign.first for reign in self._reigns), default=self._began)
+            self._began = min((leader_term.first for leader_term in self._leader_terms), default=self._began)
 
-    def began(self, reigns: Sequence[Reign]) -> Place | None:
-        """The first message of all, or the first of these reigns where there were others before."""
-        is_whole = not self._reigns or self._reigns[0] in reigns
-        return self._began if is_whole else reigns[0].first
+    def began(self, leader_terms: Sequence[LeaderTerm]) -> Place | None:
+        """Return the first message of the capture, or the start of `leader_terms` if earlier leaderships exist."""
+        is_whole = not self._leader_terms or self._leader_terms[0] in leader_terms
+        return self._began if is_whole else leader_terms[0].first
 
     @property
     def any_seen(self) -> bool:
-        return bool(self._reigns)
+        return bool(self._leader_terms)
 
     def first_of(self, term: int) -> tuple[Server, Place] | None:
-        """The leader of a term and its first message, as far as it was seen."""
-        reign = self._of_term.get(term)
-        return (reign.leader, reign.first) if reign is not None else None
+        """Return the leader of a term and its first captured message; None if the term has no known leader."""
+        leader_term = self._of_term.get(term)
+        return (leader_term.leader, leader_term.first) if leader_term is not None else None
 
-    def current(self, server: Server) -> Reign | None:
-        """The reign of a server that may still lead."""
+    def current(self, server: Server) -> LeaderTerm | None:
+        """Return a server's leadership, unless it is known to have stepped down."""
         return self._current.get(server)
 
-    def latest(self) -> Reign | None:
-        """The reign of the highest term of those that may go on."""
+    def latest(self) -> LeaderTerm | None:
+        """Return the leadership with the highest term among those that may still be active."""
         return max(self._current.values(), key=_term_of, default=None)
 
     def last_of(self, server: Server) -> Place | None:
-        """The last message of a server that may still lead."""
-        reign = self._current.get(server)
-        return reign.last if reign is not None else None
+        """Return a server's last message as leader, unless it is known to have stepped down."""
+        leader_term = self._current.get(server)
+        return leader_term.last if leader_term is not None else None
 
     def leads(self, server: Server, term: int) -> bool:
-        return self._reign(server, term) is not None
+        return self._leader_term(server, term) is not None
 
     def unseen(self, answers: Iterable[tuple[int, Server, Place, Place]]) -> tuple[UnseenLeader, ...]:
-        """The leaders that were answered, not heard; `answers` are term, leader, first and last place of an answer."""
+        """Return the leaders known only from responses.
+
+        Each of `answers` is (term, leader, first place, last place).
+        """
         found: dict[tuple[int, Server], tuple[Place, Place]] = {}
         for term, leader, first, last in answers:
             if term not in self._of_term:
@@ -152,58 +159,73 @@ class Leaders:
         if not found:
             return ()
         unseen = (UnseenLeader(term, leader.name, *places) for (term, leader), places in found.items())
-        return tuple(sorted(unseen, key=lambda one: one.first))
+        return tuple(sorted(unseen, key=lambda fact: fact.first))
 
-    def reigns(self, since_ns: int | None = None) -> list[Reign]:
-        """Every reign, or the last ones since a time, in the order in which they began.
+    def leader_terms(self, since_ns: int | None = None) -> list[LeaderTerm]:
+        """Return the leaderships in order of their start; with `since_ns`, only the recent ones.
 
-        Those of servers that turned out to be one are together.
+        Leaderships of one term are combined if their servers have been merged.
         """
-        latest = lately(self._reigns, _last_of, since_ns)
-        if not [reign for reign in latest if reign.leader.merged is not None]:
+        latest = tail_since(self._leader_terms, _last_of, since_ns)
+        if not [leader_term for leader_term in latest if leader_term.leader.merged is not None]:
             return sorted(latest, key=_first_of)
-        merged: dict[tuple[int, Server], Reign] = {}
-        for reign in latest:
-            key = (reign.term, reign.leader.resolved)
-            other = merged.setdefault(key, reign)
-            if other is reign:
+        merged: dict[tuple[int, Server], LeaderTerm] = {}
+        for leader_term in latest:
+            key = (leader_term.term, leader_term.leader.resolved)
+            other = merged.setdefault(key, leader_term)
+            if other is leader_term:
                 continue
-            other.first = min(other.first, reign.first)
-            other.pauses = sorted({*other.pauses, *reign.pauses})
-            if reign.last > other.last:
-                other.last_ns, other.last_frame, other.last_file = reign.last
+            other.first = min(other.first, leader_term.first)
+            other.pauses = sorted({*other.pauses, *leader_term.pauses})
+            if leader_term.last > other.last:
+                other.last_ns, other.last_frame, other.last_file = leader_term.last
         return sorted(merged.values(), key=_first_of)
 
     def leaderships(
-        self, reigns: Sequence[Reign], unseen: Sequence[UnseenLeader], end: Place, since_ns: int | None = None
+        self,
+        leader_terms: Sequence[LeaderTerm],
+        unseen: Sequence[UnseenLeader],
+        end: Place,
+        since_ns: int | None = None,
     ) -> tuple[Leadership, ...]:
-        """What is known of each reign; `end` is the end of the capture."""
-        successors = _successors([(one.term, one.first) for one in reigns] + [(one.term, one.first) for one in unseen])
+        """Return the fact of each leadership. `end` is the end of the capture."""
+        successors = _successors(
+            [(leader_term.term, leader_term.first) for leader_term in leader_terms]
+            + [(fact.term, fact.first) for fact in unseen]
+        )
 
-        def make(reign: Reign) -> Leadership:
-            word, ended = _ended_by(reign, successors[reign.term], end)
-            return Leadership(reign.term, reign.leader.name, reign.first, reign.shown, word, ended)
+        def make(leader_term: LeaderTerm) -> Leadership:
+            ended_by, ended = _ended_by(leader_term, successors[leader_term.term], end)
+            return Leadership(
+                leader_term.term, leader_term.leader.name, leader_term.first, leader_term.shown, ended_by, ended
+            )
 
-        return tuple(self._kept.of(reigns, self._known(reigns, successors), make, since_ns))
+        return tuple(self._cache.get(leader_terms, self._versions(leader_terms, successors), make, since_ns))
 
-    def _known(self, reigns: Iterable[Reign], successors: Mapping[int, Place | None]) -> Iterator[object]:
-        """What the facts about reigns depend on; None where the end of the capture decides how it ended."""
-        for reign in reigns:
-            successor = successors[reign.term]
-            if successor is None and reign.closed is None and reign.over is None:
+    def _versions(self, leader_terms: Iterable[LeaderTerm], successors: Mapping[int, Place | None]) -> Iterator[object]:
+        """Yield the cache version of each leadership; None if its outcome depends on the end of the capture."""
+        for leader_term in leader_terms:
+            successor = successors[leader_term.term]
+            if successor is None and leader_term.closed is None and leader_term.over is None:
                 yield None
             else:
-                goes_on = reign.over is None and self._current.get(reign.leader) is reign
-                yield successor, reign.closed, reign.over, reign.first, reign.shown if goes_on else None
+                goes_on = leader_term.over is None and self._current.get(leader_term.leader) is leader_term
+                yield (
+                    successor,
+                    leader_term.closed,
+                    leader_term.over,
+                    leader_term.first,
+                    leader_term.shown if goes_on else None,
+                )
 
     @property
-    def renewed(self) -> Leadership | None:
-        """The first leadership that is not as it was when they were asked for before."""
-        return self._kept.renewed
+    def first_rebuilt(self) -> Leadership | None:
+        """The earliest leadership that has changed since the previous poll."""
+        return self._cache.first_rebuilt
 
 
 def _successors(leaders: Iterable[tuple[int, Place]]) -> dict[int, Place | None]:
-    """By term: where any leader of a later term was first seen; `leaders` are terms, and where each was first seen."""
+    """Map each term to the first appearance of a leader of any later term. `leaders` holds (term, first place)."""
     found: dict[int, Place | None] = {}
     first: Place | None = None
     for term, place in sorted(leaders, reverse=True):
@@ -214,27 +236,27 @@ def _successors(leaders: Iterable[tuple[int, Place]]) -> dict[int, Place | None]
     return found
 
 
-def _term_of(reign: Reign) -> int:
-    return reign.term
+def _term_of(leader_term: LeaderTerm) -> int:
+    return leader_term.term
 
 
 _first_of = attrgetter("first")
 
 
-def _last_of(reign: Reign) -> int:
-    return reign.last_ns
+def _last_of(leader_term: LeaderTerm) -> int:
+    return leader_term.last_ns
 
 
-def _ended_by(reign: Reign, successor: Place | None, end: Place) -> tuple[LeaderEnd, Place | None]:
-    """What was seen first after the leader's last message, and where."""
+def _ended_by(leader_term: LeaderTerm, successor: Place | None, end: Place) -> tuple[LeaderEnd, Place | None]:
+    """Return the earliest evidence that a leadership ended, and its place."""
     seen: list[tuple[Place | None, LeaderEnd]] = [
-        (reign.closed, "connection_lost"),
-        (reign.over, "step_down"),
+        (leader_term.closed, "connection_lost"),
+        (leader_term.over, "step_down"),
         (successor, "new_leader"),
     ]
-    ends = [(place, word) for place, word in seen if place is not None]
+    ends = [(place, ended_by) for place, ended_by in seen if place is not None]
     if ends:
-        place, word = min(ends)
-        return word, place
-    silence = end.time_ns - reign.last_ns
-    return ("capture_end" if silence <= max(2 * reign.longest_ns, _QUIET_NS) else "unknown"), None
+        place, ended_by = min(ends)
+        return ended_by, place
+    silence = end.time_ns - leader_term.last_ns
+    return ("capture_end" if silence <= max(2 * leader_term.longest_ns, _QUIET_NS) else "unknown"), None

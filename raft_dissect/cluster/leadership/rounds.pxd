@@ -1,4 +1,4 @@
-# The types of what rounds.py defines, for its compiled form: an integer of C takes a sixth of the memory of an object.
+# C types for rounds.py. A C integer needs a sixth of the memory of a Python one.
 
 
 cdef class Request:

@@ -1,4 +1,4 @@
-"""One round of a candidate, and one request for a vote, as far as they have been answered."""
+"""The mutable state of an election round, and of an unanswered vote request."""
 
 from __future__ import annotations
 
@@ -20,19 +20,19 @@ class Request:
     def __init__(self, round_: Round, place: Place, fields: Mapping[str, int], is_over: bool) -> None:
         self.round = round_
         self.is_over = is_over
-        """Whether its candidate followed somebody before this was seen."""
+        """Whether its candidate had already become a follower when the request was captured."""
         self.place = place
         self.term = fields["term"]
         self.last = (fields.get("last_log_term", 0), fields.get("last_log_index", 0))
         self.disrupts = bool(fields.get("disrupt_leader"))
         self.doubts = 0
-        """How often a connection between the two ended since: the more, the less likely an answer."""
+        """Number of connections between the two servers that ended since. Each makes a response less likely."""
 
 
 class Round:
-    """One pre-vote or vote of one candidate.
+    """One candidate's round of pre-votes or votes.
 
-    A storm brings very many, so what most of them lack takes no memory of its own.
+    An election storm creates very many, so the fields start as shared empty tuples.
     """
 
     __slots__ = (
@@ -57,14 +57,14 @@ class Round:
         self.pre_vote = pre_vote
         self.cause = cause
         self.leader: Server | None = None
-        """Whom the candidate had followed."""
+        """The candidate's previous leader."""
         self.silence_ns = -1
-        """Nanoseconds since that leader had last sent something to the candidate; -1 if that is not known."""
+        """The time since that leader's last message to the candidate; -1 if unknown."""
         self.first = place
         self.asked_ns = place.time_ns
         """When the last request was seen."""
         self.last = place
-        """The last answer."""
+        """The last response."""
         self.requests: tuple[Server, ...] = ()
         self.granted: tuple[Server, ...] = ()
         self.refused: tuple[tuple[Server, RefusalReason], ...] = ()

@@ -1,4 +1,4 @@
-"""Each server's own term over time, and what made it change."""
+"""Tracks each server's current term, and the cause of each change."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import TermChange
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 FROM_LEADERS = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT, table.TIMEOUT_NOW)
-"""Types of the messages that only leaders send."""
+"""The message types that only leaders send."""
 _INBOUND: dict[int, TermCause] = {
     table.APPEND_ENTRIES: "append_entries",
     table.APPEND_ENTRIES_RESULT: "result",
@@ -31,20 +31,20 @@ _NO_PROOFS: dict[int, TermChange] = {}
 
 
 def proven_term(message: Message) -> int | None:
-    """The sender's own term, if the message proves one.
+    """Return the sender's current term, if the message proves it.
 
-    A pre-vote request carries the sender's term + 1, and its answer the request's term (since v0.14.0): neither proves
-    a term. Answers without a pre-vote flag come from releases before v0.11.3, which always send their own.
+    A pre-vote request carries the sender's term + 1, and since v0.14.0 its result echoes that, so neither proves a
+    term. Results without a pre-vote flag come from releases before v0.11.3, which always send their own term.
     """
     fields = message.fields
     return None if fields.get("pre_vote") else fields.get("term")
 
 
 class Terms:
-    """The terms that servers prove with their messages.
+    """The terms that servers have proven with their messages.
 
-    A server's term only rises, but its messages on different connections come out of order: a term counts from the
-    first packet that carries it, and a packet with a lower one that comes late proves that the server was there before.
+    A server's term never decreases, but messages on different connections arrive out of order. A term therefore counts
+    from the first packet that carries it, and a late packet with a lower term is inserted into the history.
     """
 
     def __init__(self) -> None:
@@ -54,20 +54,20 @@ class Terms:
         self._restarted: set[Server] = set()
 
     def current(self, server: Server) -> int:
-        """The highest term that a server has proven; 0 before it proved any."""
+        """Return the highest term that a server has proven; 0 if it has proven none."""
         return self._highest.get(server, 0)
 
     def proven_at(self, server: Server, term: int) -> Place | None:
-        """The first packet in which a server proved a term, as far as it was seen."""
+        """Return the first captured packet in which a server proved a term; None if there is none."""
         proof = self._proofs.get(server, {}).get(term)
         return None if proof is None else proof.place
 
     def reached(self, server: Server, term: int) -> bool:
-        """Whether a term is known to have come to a server, by its own messages or by others to it."""
+        """Whether a server has proven a term, or has been sent a message with it."""
         return term <= self.current(server) or term in self._received.get(server, ())
 
     def restarted(self, server: Server) -> None:
-        """A server was started anew, with the term that it had stored."""
+        """Record that a server has restarted with its persisted term."""
         self._restarted.add(server)
 
     def hooks(self, type_: int) -> Iterator[Hook]:
@@ -90,12 +90,12 @@ class Terms:
             self._received.setdefault(receiver, {}).setdefault(term, (cause, sender))
 
     def _prove(self, message: Message, sender: Server, term: int) -> None:
-        """A server shows a term for the first time."""
+        """Record the first message in which a server proves a term."""
         highest, proofs = self._highest.get(sender, 0), self._proofs.setdefault(sender, {})
         old = highest or None
-        if term < highest:  # it comes late, and stands between two others
-            old = max((one for one in proofs if one < term), default=None)
-            later = min(one for one in proofs if one > term)
+        if term < highest:  # a late message: insert it into the history
+            old = max((proven for proven in proofs if proven < term), default=None)
+            later = min(proven for proven in proofs if proven > term)
             proofs[later] = proofs[later]._replace(old=term)
         cause = self._cause(message, sender, term, highest == 0)
         proofs[term] = TermChange(sender.name, old, term, cause, message.place)
@@ -107,7 +107,7 @@ class Terms:
                     del received[passed]
 
     def _forget_refused(self, message: Message, voter: Server, candidate: Server) -> None:
-        """A voter that refused with a lower term kept it; answers come in order, so to the lowest term asked for."""
+        """Record that a voter did not adopt a requested term. Results arrive in order, so this is the lowest one."""
         received = self._received.get(voter)
         if not received or (term := proven_term(message)) is None or max(received) <= term:
             return
@@ -125,11 +125,11 @@ class Terms:
         received = self._received.get(sender, {}).get(term)
         if received is not None:
             return received[0]
-        # A term that nobody sent to it, and for which it does not campaign, it had before.
+        # A term that it neither received nor campaigns for must have been persisted earlier.
         return "restart" if sender in self._restarted else "unknown"
 
     def forget(self, before_ns: int) -> None:
-        """Forget the terms that servers left before a time; each one's highest stays, since the next follows on it."""
+        """Drop the changes before `before_ns`, except each server's highest term, which the next change refers to."""
         for server, proofs in self._proofs.items():
             highest = max(proofs)
             self._proofs[server] = {
@@ -137,20 +137,20 @@ class Terms:
             }
 
     def changes(self, since_ns: int | None = None) -> tuple[TermChange, ...]:
-        """Every change that a packet proves, or the last ones since a time, in the order of the capture."""
+        """Return the term changes in capture order; with `since_ns`, only the recent ones."""
         parts: dict[Server, list[list[TermChange]]] = {}
         for server, proofs in self._proofs.items():
-            parts.setdefault(server.resolved, []).append(lately(proofs.values(), _time_of, since_ns))
+            parts.setdefault(server.resolved, []).append(tail_since(proofs.values(), _time_of, since_ns))
         found: list[TermChange] = []
         for server, changes in parts.items():
             name = server.name
             together = changes[0] if len(changes) == 1 else _merged(chain.from_iterable(changes))
-            found += [one if one.server == name else one._replace(server=name) for one in together]
+            found += [change if change.server == name else change._replace(server=name) for change in together]
         return tuple(sorted(found, key=_place_of))
 
 
 def _merged(changes: Iterable[TermChange]) -> list[TermChange]:
-    """The changes of servers that turned out to be one."""
+    """Combine the term changes of merged servers."""
     terms: dict[int, TermChange] = {}
     for change in changes:
         other = terms.get(change.new)

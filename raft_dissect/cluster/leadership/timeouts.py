@@ -20,22 +20,25 @@ if TYPE_CHECKING:
 C_RAFT, DQLITE = 1.0, 3.0
 """The default election timeouts in seconds; dqlite's is also cowsql's."""
 _DEFAULTS = {0.1: C_RAFT, 0.5: DQLITE}
-"""The same, by default heartbeat interval."""
+"""The default election timeout for each default heartbeat interval."""
 
 MOST_HEARTBEATS = 10
-"""Heartbeat intervals in an election timeout, at most. This is the ratio of C-Raft's defaults and of every timeout that
-dqlite derives from a network latency; dqlite's defaults have 6."""
+"""Maximum heartbeat intervals per election timeout.
+
+This is the ratio of C-Raft's defaults, and of every timeout that dqlite derives from a network latency. dqlite's
+defaults have 6.
+"""
 _FEWEST_HEARTBEATS = 2
-"""The same, at least: a healthy leader can pause for this long."""
+"""Minimum heartbeat intervals per election timeout: a healthy leader can pause for this long."""
 _JITTER = 1.15
 """The factor by which a measured time may differ from its timer."""
 _MIN_HEARTBEATS = 5
 _IDLE_SHARE = 0.7
-"""From this share of all requests on, most heartbeats directly follow another one, after exactly one interval."""
+"""If heartbeats are this share of all requests, most of them follow each other after exactly one interval."""
 _MIN_WAITS = 3
-"""Fewer waits do not outweigh the heartbeats: a server that hung, or missed what the capture shows, distorts one."""
+"""Fewer waits do not outweigh the heartbeats: a hung server, or one that lost packets, distorts a single wait."""
 _MAX_PAIRS = 4
-"""Pairs of leader and follower that are examined; `live` asks ten times a second, and there can be thousands."""
+"""Maximum leader-follower pairs to examine. There can be thousands, and `live` polls ten times a second."""
 _STEPS = tuple(0.005 * 1.04**step for step in range(210))
 """Resolution of the intervals between requests, in seconds. Requests less than 5 ms apart were sent in one burst."""
 _STEPS_NS = tuple(step * 1e9 for step in _STEPS)
@@ -52,7 +55,7 @@ class ElectionTimeout(NamedTuple):
 
 
 class Pace(NamedTuple):
-    """What the intervals between a leader's requests show of its heartbeat interval, in seconds."""
+    """Bounds of a leader's heartbeat interval in seconds, derived from the intervals between its requests."""
 
     at_least: float
     at_most: float | None
@@ -90,7 +93,7 @@ def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlit
 
 
 def runs_dqlite(servers: Iterable[Server], families: Collection[str]) -> bool:
-    """Whether the servers run dqlite or cowsql, not a bare C-Raft: by their handshakes, or else by their layouts."""
+    """Whether the servers run dqlite or cowsql instead of bare C-Raft, judged by handshakes or else by wire format."""
     handshakes = {server.handshake for server in servers} - {None}
     return "dqlite" in handshakes if handshakes else "cowsql" in families
 
@@ -119,7 +122,7 @@ def pace_of(progresses: Iterable[Progress]) -> Pace | None:
 def _heartbeats(progress: Progress, in_bursts: int) -> int:
     """Count the empty requests that the heartbeat timer caused.
 
-    A follower that returns gets a burst of them, which were queued. Those that all followers got do count.
+    A returning follower gets a burst of queued ones. Those count only as far as all followers received as many.
     """
     to_each = [follower.heartbeats for follower in progress.log.followers]
     return max(progress.heartbeats - in_bursts, min(to_each) if len(to_each) > 1 else 0)

@@ -1,4 +1,4 @@
-"""Leadership transfers: what became of each, and why it is not done, as far as packets tell."""
+"""Tracks leadership transfers: the outcome of each, and the likely reason for a failure."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from bisect import bisect_right
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.cluster.facts import Transfer
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -19,13 +19,13 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _SOON_NS = 1_000_000_000
-"""Nanoseconds in which a transfer has succeeded if it does: C-Raft gives it one election timeout, a second at least."""
+"""A transfer succeeds within this time or not at all. C-Raft allows one election timeout, at least a second."""
 _QUEUED_NS = 200_000_000
-"""Nanoseconds after which nothing comes any more that the old leader had sent before it heard of the election."""
+"""Messages that the old leader sent before it learned of the election arrive within this time."""
 
 
 class _Handover:
-    """One TimeoutNow message, and what its target did because of it."""
+    """One TimeoutNow message, and its target's reaction."""
 
     def __init__(self, message: Message, leader: Server, target: Server, obstacle: TransferReason) -> None:
         self.place = message.place
@@ -33,15 +33,15 @@ class _Handover:
         self.leader = leader
         self.target = target
         self.obstacle = obstacle
-        """What kept the target from taking over when it was asked, as far as was known then."""
+        """The reason why the target could not take over, as known when the message was sent."""
         self.lost = False
-        """Whether a connection between the two ended before the target asked for votes."""
+        """Whether a connection between leader and target ended before the target requested votes."""
         self.terms: set[int] = set()
-        """For which the target asked for votes."""
+        """The terms for which the target requested votes."""
 
 
 class _Verdict(NamedTuple):
-    """What became of a transfer."""
+    """The outcome of a transfer."""
 
     outcome: TransferOutcome
     reason: TransferReason | None = None
@@ -49,8 +49,8 @@ class _Verdict(NamedTuple):
     refused: tuple[Refusal, ...] = ()
 
 
-class _Course:
-    """Who asked for votes, and who led, by term."""
+class _TermIndex:
+    """Elections and leaderships, indexed by term."""
 
     def __init__(self, elections: Sequence[Election], leaderships: Sequence[Leadership]) -> None:
         self._rounds: dict[tuple[int, ServerName], list[Election]] = {}
@@ -62,25 +62,27 @@ class _Course:
         self._terms = sorted(self._leaders)
 
     def rounds(self, candidate: ServerName, terms: Iterable[int]) -> list[Election]:
-        """The rounds of a candidate in some terms, in the order of the capture."""
-        found = [one for term in terms for one in self._rounds.get((term, candidate), ())]
+        """Return a candidate's rounds in the given terms, in capture order."""
+        found = [election for term in terms for election in self._rounds.get((term, candidate), ())]
         return sorted(found, key=lambda election: election.place)
 
     def leaders(self, term: int) -> Sequence[Leadership]:
         return self._leaders.get(term, ())
 
     def next_leader(self, term: int, place: Place) -> Leadership | None:
-        """Who led the first later term of which the leader was first seen behind a place."""
+        """Return the first leadership with a higher term that starts after `place`."""
         terms = self._terms
-        later = (one for at in range(bisect_right(terms, term), len(terms)) for one in self._leaders[terms[at]])
-        return next((one for one in later if one.first > place), None)
+        later = (
+            leadership for at in range(bisect_right(terms, term), len(terms)) for leadership in self._leaders[terms[at]]
+        )
+        return next((leadership for leadership in later if leadership.first > place), None)
 
 
 class Transfers:
-    """Leadership transfers: TimeoutNow has no answer, its effect is an election of the target.
+    """Tracks leadership transfers. TimeoutNow has no response: its only effect is that the target starts an election.
 
-    A target ignores it in silence unless it is a voter that follows the sender, in no later term, and has exactly the
-    log that the message names (protocol document, section 7.8).
+    The target silently ignores the message unless it is a voter, follows the sender, has no later term, and has exactly
+    the log that the message names (protocol document, section 7.8).
     """
 
     def __init__(self, trackers: Analysis) -> None:
@@ -111,7 +113,11 @@ class Transfers:
             return "not_a_voter"
         if trackers.terms.current(target) > message.fields.get("term", 0):
             return "stale_term"
-        if stored and trackers.replication.hears(leader, target) and stored < message.fields.get("last_log_index", 0):
+        if (
+            stored
+            and trackers.replication.sees_responses(leader, target)
+            and stored < message.fields.get("last_log_index", 0)
+        ):
             return "log_behind"
         return "unknown"
 
@@ -124,27 +130,32 @@ class Transfers:
                 handover.lost = True
 
     def forget(self, before_ns: int) -> None:
-        self._handovers = [one for one in self._handovers if one.place.time_ns >= before_ns]
-        self._latest = {server: one for server, one in self._latest.items() if one.place.time_ns >= before_ns}
+        self._handovers = [handover for handover in self._handovers if handover.place.time_ns >= before_ns]
+        self._latest = {
+            server: handover for server, handover in self._latest.items() if handover.place.time_ns >= before_ns
+        }
 
     def transfers(
         self, elections: Sequence[Election], leaderships: Sequence[Leadership], end: Place, since_ns: int | None = None
     ) -> tuple[Transfer, ...]:
-        """Every transfer, or the last ones since a time, in the order of the capture; `end` is its end."""
-        latest = lately(self._handovers, lambda one: one.place.time_ns, since_ns)
+        """Return the transfers in capture order; with `since_ns`, only the recent ones.
+
+        `end` is the end of the capture.
+        """
+        latest = tail_since(self._handovers, lambda handover: handover.place.time_ns, since_ns)
         if not latest:
             return ()
-        found, course = [], _Course(elections, leaderships)
-        for one in latest:
-            verdict = self._verdict(one, course, end)
+        found, index = [], _TermIndex(elections, leaderships)
+        for handover in latest:
+            verdict = self._verdict(handover, index, end)
             found.append(
                 Transfer(
-                    one.leader.name,
-                    one.target.name,
-                    one.term,
+                    handover.leader.name,
+                    handover.target.name,
+                    handover.term,
                     verdict.outcome,
-                    None if verdict.led is None else (verdict.led.time_ns - one.place.time_ns) / 1e9,
-                    one.place,
+                    None if verdict.led is None else (verdict.led.time_ns - handover.place.time_ns) / 1e9,
+                    handover.place,
                     verdict.reason,
                     verdict.refused,
                     verdict.led,
@@ -152,13 +163,13 @@ class Transfers:
             )
         return tuple(sorted(found, key=lambda transfer: transfer.place))
 
-    def _verdict(self, handover: _Handover, course: _Course, end: Place) -> _Verdict:
+    def _verdict(self, handover: _Handover, index: _TermIndex, end: Place) -> _Verdict:
         first = self._led(handover)
         if first is not None:
             return _Verdict("done", led=first)
         pending = end.time_ns - handover.place.time_ns < _SOON_NS
         if handover.terms:
-            verdict = _failed(handover, course)
+            verdict = _failed(handover, index)
             return _Verdict("unknown") if pending and verdict.reason == "unknown" else verdict
         if pending or handover.target.resolved.first_seen is None:
             return _Verdict("unknown")
@@ -166,32 +177,32 @@ class Transfers:
         return _Verdict("ignored", "connection_lost" if reason == "unknown" and handover.lost else reason)
 
     def _led(self, handover: _Handover) -> Place | None:
-        """The target's first message as leader because of a transfer."""
+        """Return the target's first message as leader, if the transfer caused it."""
         for term in sorted(handover.terms):
             first = self._trackers.leaders.first_of(term)
             if first is not None and first[0].resolved is handover.target.resolved:
                 return first[1]
         if handover.terms:
             return None
-        # Its requests for votes may be missing from the capture.
+        # Its vote requests may be missing from the capture.
         first = self._trackers.leaders.first_of(handover.term + 1)
         if first is None or first[0].resolved is not handover.target.resolved:
             return None
         return first[1] if 0 <= first[1].time_ns - handover.place.time_ns < _SOON_NS else None
 
 
-def _failed(handover: _Handover, course: _Course) -> _Verdict:
-    """Why a target that asked for votes did not come to lead."""
+def _failed(handover: _Handover, index: _TermIndex) -> _Verdict:
+    """Return why a target that requested votes did not become leader."""
     leader, target = handover.leader.name, handover.target.name
-    rounds = course.rounds(target, handover.terms)
-    answered = [one for one in rounds if one.granted or one.refused]
+    rounds = index.rounds(target, handover.terms)
+    answered = [election for election in rounds if election.granted or election.refused]
     if answered and len(answered[-1].refused) > len(answered[-1].granted):
         return _Verdict("failed", "refused", refused=answered[-1].refused)
-    asked_ns = max((one.place.time_ns for one in rounds), default=handover.place.time_ns)
-    for one in course.leaders(handover.term):
-        if one.leader == leader and one.last.time_ns - asked_ns >= _QUEUED_NS:
+    asked_ns = max((election.place.time_ns for election in rounds), default=handover.place.time_ns)
+    for leadership in index.leaders(handover.term):
+        if leadership.leader == leader and leadership.last.time_ns - asked_ns >= _QUEUED_NS:
             return _Verdict("failed", "old_leader_went_on")
-    later = course.next_leader(handover.term, handover.place)
+    later = index.next_leader(handover.term, handover.place)
     if later is not None and later.leader != target:
         return _Verdict("failed", "other_leader")
     return _Verdict("failed", "unknown")

@@ -1,1 +1,1 @@
-"""What TCP, TLS, ARP and ICMP show about the paths between servers."""
+"""Evidence from TCP, TLS, ARP and ICMP about the network paths between servers."""

@@ -1,6 +1,6 @@
-"""The observations of a capture, by server: when its host, its process and its Raft layer showed signs of life.
+"""Queries the capture by server: when its host, its process and its Raft layer showed signs of life.
 
-A missing observation is never evidence by itself. It counts only where something was sent that needs a response.
+A missing observation is never evidence by itself. It counts only if something was sent that requires a response.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 class Gap(NamedTuple):
-    """A time without a sign of life."""
+    """A period without a sign of life."""
 
     since: Place | None
     """The last sign before it; None if the capture has none."""
@@ -36,7 +36,7 @@ class Gap(NamedTuple):
 
 
 class Signs:
-    """The union of some timelines, up to the present."""
+    """Signs of life: the union of several timelines, cut off at `end_ns`."""
 
     __slots__ = ("_end_ns", "_timelines")
 
@@ -67,24 +67,24 @@ class Signs:
         return found if found is not None and found.time_ns <= self._end_ns else None
 
     def within(self, first_ns: int, last_ns: int) -> Place | None:
-        """Return the first sign from one time to another."""
+        """Return the first sign from `first_ns` to `last_ns`."""
         found = self.first_from(first_ns)
         return found if found is not None and found.time_ns <= last_ns else None
 
     def starts(self, first_ns: int, last_ns: int) -> list[Place]:
-        """Return the first packet of each interval that starts from one time to another."""
+        """Return the first packet of each interval that starts from `first_ns` to `last_ns`."""
         intervals = (interval for timeline in self._timelines for interval in timeline.intervals(first_ns))
         return sorted(first for first, _ in intervals if first_ns <= first.time_ns <= last_ns)
 
     def gap_at(self, time_ns: int) -> Gap | None:
-        """Return the gap that holds the moment just after a time; None if there were signs of life then."""
+        """Return the gap that contains the moment just after `time_ns`; None if there were signs of life then."""
         until = self.first_from(time_ns + 1)
         if until is not None and until.time_ns == time_ns + 1:
             return None
         return Gap(self.last_until(time_ns), until)
 
     def gaps(self, first_ns: int, last_ns: int) -> Iterator[Gap]:
-        """Yield the gaps that overlap the time from one moment to another."""
+        """Yield the gaps that overlap the period from `first_ns` to `last_ns`."""
         time_ns = first_ns
         while time_ns <= min(last_ns, self._end_ns):
             gap = self.gap_at(time_ns)
@@ -97,11 +97,11 @@ class Signs:
             time_ns = gap.until.time_ns
 
     def unbroken_until(self, time_ns: int) -> int:
-        """Return the latest end of the intervals that hold a time; the time itself if none holds it."""
+        """Return the latest end of the intervals that contain `time_ns`, or `time_ns` itself if none does."""
         return max([time_ns] + [timeline.end_of(time_ns) for timeline in self._timelines])
 
     def sustained_from(self, time_ns: int, least_ns: int) -> Place | None:
-        """Return the first sign at or after a time that is followed by others for at least so long."""
+        """Return the first sign at or after `time_ns` from which activity continues for at least `least_ns`."""
         found = [
             max(first, Place(time_ns, 0))
             for timeline in self._timelines
@@ -120,12 +120,12 @@ class RaftLink(NamedTuple):
 
 
 class Topology(NamedTuple):
-    """Where the servers of a cluster are."""
+    """The links, addresses and hosts of a cluster's servers."""
 
     links: Mapping[ServerName, Sequence[RaftLink]]
-    """By either end."""
+    """Indexed by both ends."""
     addresses: Mapping[ServerName, Collection[str]]
-    """Where each listens."""
+    """The listening addresses of each server."""
     hosts: Mapping[ServerName, Collection[str]]
     ports: Collection[int]
 
@@ -144,7 +144,7 @@ def topology(
 
 
 class Evidence:
-    """Answers questions about one cluster at one time. It caches, so it must not be used after the next packet."""
+    """A view of one cluster's observations at one time. It caches results, so the next packet invalidates it."""
 
     def __init__(
         self,
@@ -153,7 +153,7 @@ class Evidence:
         end: Place,
         is_bulk: Callable[[ServerName, ServerName], bool],
     ) -> None:
-        """`is_bulk` says whether one server is now sending another a long message, which needs no response yet."""
+        """`is_bulk(sender, receiver)` is true while a long message is in transit, so that no response is due yet."""
         self._observations = observations
         self._where = where
         self.end = end
@@ -169,7 +169,7 @@ class Evidence:
         self._raft_from: dict[tuple[ServerName, ServerName | None], Signs] = {}
 
     def hosts(self, name: ServerName) -> Collection[str]:
-        """Return the hosts of a server. One that was only ever connected to is named after its host."""
+        """Return the hosts of a server. A server that is known only as a destination is named after its host."""
         return self._where.hosts.get(name) or [str(name)]
 
     def addresses(self, name: ServerName) -> Collection[str]:
@@ -180,7 +180,7 @@ class Evidence:
     def name_at(self, address: str) -> ServerName:
         """Return the server that listens at an address."""
         host = split(address)[0]
-        return self._listeners.get(address) or self._tenants.get(host, host)
+        return self._listeners.get(address) or self._by_host.get(host, host)
 
     def links(self, name: ServerName) -> Sequence[RaftLink]:
         """Return the Raft links from and to a server."""
@@ -191,7 +191,7 @@ class Evidence:
         return self._of_hosts(self.hosts(name))
 
     def packets_of_others(self, names: Iterable[ServerName]) -> Signs:
-        """Return when any host sent a packet but those of some servers."""
+        """Return when any host other than those of the given servers sent a packet."""
         return self._of_hosts(self._observations.hosts.keys() - {host for name in names for host in self.hosts(name)})
 
     def raft_from(self, name: ServerName, receiver: ServerName | None = None) -> Signs:
@@ -206,13 +206,13 @@ class Evidence:
         return self._signs((link.connections for link in self.links(name) if link.receiver == name), "sent")
 
     def at_port(self, name: ServerName, sign: Sign, client: ServerName | None = None) -> Signs:
-        """Return when connections of any role to a server's port showed a sign, from any host or from one server."""
+        """Return when connections to a server's port, Raft or not, showed `sign`; with `client`, only that server's."""
         if (name, sign, client) not in self._at_port:
             self._at_port[name, sign, client] = self._signs(self.routes(name, client), sign)
         return self._at_port[name, sign, client]
 
     def requests_from(self, name: ServerName) -> Signs:
-        """Return when a server's host sent payload to any port of the cluster, in a connection of any role."""
+        """Return when a server's host sent payload to any port of the cluster, as Raft or as a client."""
         return self._signs((route for client, _, route in self.contacts if client == name), "sent")
 
     def from_other_addresses(self, name: ServerName) -> Signs:
@@ -234,7 +234,7 @@ class Evidence:
 
     @cached_property
     def clients(self) -> list[tuple[ServerName, ServerActivity]]:
-        """The readable dqlite clients of each server."""
+        """The decodable activity of each server's dqlite clients."""
         observed = self._observations.clients.servers.items()
         return [(name, clients) for address, clients in observed if (name := self._listener(address)) is not None]
 
@@ -265,13 +265,13 @@ class Evidence:
         return max(self._observations.clients.large_ns.get(host, 0) for host in self.hosts(name))
 
     def _listener(self, address: str) -> ServerName | None:
-        """The server at an address. One that was only ever connected to is named after its host."""
+        """Return the server at an address. A server that is known only as a destination is named after its host."""
         host, port = split(address)
         is_ours = int(port) in self._where.ports
-        return self._listeners.get(address) or (self._tenants.get(host, host) if is_ours else None)
+        return self._listeners.get(address) or (self._by_host.get(host, host) if is_ours else None)
 
     def unattributed(self, name: ServerName) -> list[RaftLink]:
-        """Return the busy Raft links to a server from senders that nobody contacts: other servers behind NAT."""
+        """Return the busy Raft links to a server from senders that are never contacted, such as servers behind NAT."""
         return [
             link
             for link in self.links(name)
@@ -300,7 +300,7 @@ class Evidence:
         return [host for host in hosts if any(host in self._observations.routes.get(at, ()) for at in self._listeners)]
 
     def is_listed(self, name: ServerName) -> bool:
-        """Whether a member list names a server."""
+        """Whether a member list includes a server."""
         hosts = self.hosts(name)
         return any(split(member.address)[0] in hosts for listed in self.member_lists for member in listed.members)
 
@@ -319,14 +319,14 @@ class Evidence:
             if int(split(address)[1]) in self._where.ports:
                 listener = self.name_at(address)
                 # A port may have thousands of clients, and a cluster has few hosts.
-                found += [(name, listener, clients[host]) for host, name in self._tenants.items() if host in clients]
+                found += [(name, listener, clients[host]) for host, name in self._by_host.items() if host in clients]
         return [contact for contact in found if contact[0] != contact[1]]
 
     @cached_property
     def visits(self) -> list[tuple[ServerName, ServerName, Connections]]:
-        """Like `contacts`, but from any host; one that is no known server is named by its address."""
+        """Like `contacts`, but from any host. A host without a known server is named by its address."""
         return [
-            (self._tenants.get(host, host), self.name_at(address), route)
+            (self._by_host.get(host, host), self.name_at(address), route)
             for address, clients in self._observations.routes.items()
             if int(split(address)[1]) in self._where.ports
             for host, route in clients.items()
@@ -336,12 +336,12 @@ class Evidence:
     def lifecycle(self) -> list[tuple[ServerName, ProcessEvent]]:
         """The starts and exits of followed processes that are servers of this cluster."""
         events = (event for event in self._observations.lifecycle if event.place.time_ns <= self.end.time_ns)
-        named = ((next((self._tenants[host] for host in e.hosts if host in self._tenants), None), e) for e in events)
+        named = ((next((self._by_host[host] for host in e.hosts if host in self._by_host), None), e) for e in events)
         return [(name, event) for name, event in named if name is not None]
 
     @cached_property
     def vantage(self) -> ServerName | None:
-        """The server at which the capture was taken; None if it was taken elsewhere, or that cannot be told."""
+        """The server at which the capture was taken; None if it was taken elsewhere, or if that is unknown."""
         followed = {name for name, _ in self.lifecycle}
         if followed:
             return followed.pop() if len(followed) == 1 else None
@@ -373,8 +373,8 @@ class Evidence:
         return {address: name for name, addresses in self._where.addresses.items() for address in addresses}
 
     @cached_property
-    def _tenants(self) -> dict[str, ServerName]:
-        """The server on each host that has only one."""
+    def _by_host(self) -> dict[str, ServerName]:
+        """The server on each host that runs exactly one."""
         found: dict[str, list[ServerName]] = {}
         for name, hosts in self._where.hosts.items():
             for host in hosts:

@@ -1,4 +1,4 @@
-"""What TCP did between the servers: connections that opened, failed and ended, what was sent again, round trips."""
+"""Tracks TCP between servers: opened, failed and closed connections, retransmissions and round-trip times."""
 
 from __future__ import annotations
 
@@ -10,8 +10,8 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import FIRST_EVENTS, PathEvent, PathFact
 from raft_dissect.cluster.network.evidence import RaftLink, Topology, topology
-from raft_dissect.cluster.servers.address_history import Tenants
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.servers.address_history import AddressHistory
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values.observations import Connections, Observations
 
@@ -24,35 +24,35 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place, Stream, TransportEvent
 
 MAX_EVENTS = 10_000
-"""Events of one path that are kept: of more the first ones, which say how it began, and the last half."""
+"""Maximum events per path. Beyond it, the first ones and the latest half are retained."""
 _OF_SEGMENTS = ("retransmissions", "zero_window")
 _MAX_TIMES = 1 << 16
-"""Retransmissions of one path of which the time is known, the latest ones."""
+"""Number of recent retransmission times that are retained per path."""
 _LEAST = 16
-"""Older events of each path that are given where the last ones are asked for: a server may crash again and again."""
+"""Minimum events per path in a poll, so that a restart loop remains visible."""
 _MAX_FAILURES = 1000
-"""Pairs of a host and an address between which connections failed; a scan of ports makes many."""
-_HEARD_NS = 10_000_000_000
-"""Nanoseconds in which a server says something: dqlite's servers ask for votes every 6 s at least when nobody leads."""
+"""Maximum tracked pairs of source host and address with failed connections. A port scan creates many."""
+_ACTIVE_NS = 10_000_000_000
+"""A running server sends a message this often: without a leader, dqlite requests votes at least every 6 s."""
 _TOGETHER_NS = 1_000_000_000
-"""Retransmissions that are no further apart are one event, and so are windows of zero."""
+"""Retransmissions or zero windows that are at most this far apart are merged into one event."""
 
 
 class _Events:
-    """The events of a path or of a pair of addresses, those that belong together as one."""
+    """The events of a path or of a pair of addresses, with repetitions merged."""
 
     __slots__ = ("counts", "hole", "interrupted", "kept")
 
     def __init__(self) -> None:
         self.kept: list[PathEvent] = []
         self.hole: tuple[Place, Place] | None = None
-        """Between these places events of connections are not kept."""
+        """The range in which connection events were dropped to save memory."""
         self.counts: dict[PathEventKind, int] = {}
         self.interrupted = False
-        """Whether something else has happened since the last one."""
+        """Whether a connection succeeded since the last event, so that the next failure must not be merged with it."""
 
     def add(self, event: PathEvent, *, join: bool = False) -> None:
-        """Take the next event; `join` if it belongs to the last one when that is of the same kind."""
+        """Append an event. With `join`, merge it into the previous one if that has the same kind."""
         self.counts[event.kind] = self.counts.get(event.kind, 0) + 1
         last = self.kept[-1] if self.kept else None
         if join and not self.interrupted and last is not None and last.kind == event.kind:
@@ -65,7 +65,7 @@ class _Events:
             self._thin_out()
 
     def _thin_out(self) -> None:
-        """Drop what befell segments in the middle and, if that makes too little room, whole connections there."""
+        """Drop segment events from the middle of the history, and whole connections if that frees too little."""
         middle = slice(FIRST_EVENTS, -MAX_EVENTS // 2)
         events = [event for event in self.kept[middle] if event.kind not in _OF_SEGMENTS]
         if len(events) > MAX_EVENTS // 4:
@@ -77,7 +77,7 @@ class _Events:
 
 
 class _Path:
-    """What is known of the connections from one server to another."""
+    """The state of the connections from one server to another."""
 
     __slots__ = ("connections", "events", "first", "round_trips", "segments", "times")
 
@@ -85,20 +85,20 @@ class _Path:
         self.connections = Connections()
         self.events = _Events()
         self.segments = 0
-        """Of the streams that are over."""
+        """Segments of the finished streams."""
         self.round_trips = Histogram()
-        """Of the streams that are over."""
+        """Round-trip times of the finished streams."""
         self.times: list[int] = []
-        """Of retransmissions, in nanoseconds since the epoch, in their order."""
+        """Sorted retransmission times, in nanoseconds since the epoch."""
         self.first: Place | None = None
 
     def seen(self, place: Place) -> None:
-        """Take note of evidence that the path exists."""
+        """Record evidence that the path exists."""
         if self.first is None or place < self.first:
             self.first = place
 
     def add(self, event: PathEvent) -> None:
-        """Take the next event."""
+        """Append an event."""
         self.seen(event.place)
         last = self.events.kept[-1] if self.events.kept else None
         together = (
@@ -110,48 +110,48 @@ class _Path:
         self.events.add(event, join=together)
 
     def carried(self, stream: Stream) -> None:
-        """Take over what is known of a stream that is over."""
+        """Add the statistics of a finished stream."""
         self.segments += stream.segments
         if stream.round_trips is not None:
             self.round_trips.merge(stream.round_trips)
 
 
 class Paths:
-    """The paths between servers.
+    """The network paths between servers.
 
-    Of connections that carried Raft it is known who is at their ends. Those that failed are put down to the server at
-    the other end when that address is one at which a server listens, and to the only server on the host that they come
-    from: between servers on one machine nobody can tell who tried.
+    The ends of a connection that carried Raft are known. A failed attempt is attributed to the server that listens at
+    its destination, and to the only server on its source host. If several servers share that host, the source is
+    unknown.
     """
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
-        self.tenants = Tenants(servers)
+        self.history = AddressHistory(servers)
         self._paths: dict[tuple[Server, Server], _Path] = {}
-        self._repeating: dict[tuple[Server, Server], _Path] = {}  # those of them with retransmissions
-        self._streams: dict[int, Stream] = {}  # those of Raft that are not over, by number
+        self._retransmitting: dict[tuple[Server, Server], _Path] = {}  # the paths with retransmissions
+        self._streams: dict[int, Stream] = {}  # open Raft streams, by number
         self._failures: dict[tuple[str, Endpoint], _Events] = {}
         self._tried: dict[Server, int] = {}
-        self._shut: dict[int, int] = {}  # when the receiver of a stream last began to take nothing, in nanoseconds
+        self._zero_window_ns: dict[int, int] = {}  # stream number: start of its latest zero window
         self._acknowledged = False
-        """Whether anything was acknowledged on connections that are over."""
+        """Whether any finished connection had an acknowledged segment."""
         self._unseen_answers = False
-        """Whether connections were opened whose acceptance is not in the capture."""
+        """Whether any connection was opened without its SYN-ACK being captured."""
         self.observations = Observations()
-        """Those of the capture, which are known from its first stream on."""
+        """The observations of the whole capture; empty until the first stream."""
         self._topology: tuple[object, Topology] | None = None
         self._changes = 0
         self._untimed: tuple[object, tuple[PathFact, ...]] = None, ()
-        """The facts without round trips as they were given last, and what they depend on."""
+        """The cache key and the result of the latest `facts` call without round-trip times."""
 
     def stream(self, stream: Stream, place: Place) -> None:
-        """Take note of a stream of Raft; `place` is its first evidence."""
+        """Record a Raft stream; `place` is its first evidence."""
         if stream.number in self._streams:
             return
         self._changes += 1
         self._streams[stream.number] = stream
         sender, receiver = self._ends(stream)
-        self.tenants.stream(stream, sender, receiver)
+        self.history.stream(stream, sender, receiver)
         path = self._path(stream)
         path.seen(place)
         self._observe(stream, path)
@@ -172,23 +172,23 @@ class Paths:
             self.observations = observed.observations
 
     def topology(self) -> Topology:
-        """Return the links and addresses of the servers, under the names that they have now."""
-        known = len(self._paths), self.tenants.changes, self._servers.identified, self._servers.identities.changes
+        """Return the links and addresses of the servers, with their current names."""
+        known = len(self._paths), self.history.changes, self._servers.identified, self._servers.identities.changes
         if self._topology is None or known != self._topology[0]:
             links = (RaftLink(ends[0].name, ends[1].name, path.connections) for ends, path in self._paths.items())
-            self._topology = known, topology(links, *self.tenants.places())
+            self._topology = known, topology(links, *self.history.places())
         return self._topology[1]
 
     def closed(self, stream: Stream, place: Place) -> None:
-        """Take note that a stream of Raft is over."""
+        """Record the end of a Raft stream."""
         self.stream(stream, place)
         self._path(stream).carried(stream)
         self._acknowledged |= stream.round_trips is not None
         del self._streams[stream.number]
-        self._shut.pop(stream.number, None)
+        self._zero_window_ns.pop(stream.number, None)
 
     def event(self, event: TransportEvent) -> None:
-        """Take note of what TCP did."""
+        """Record a TCP event."""
         stream, kind, place, last = event[:4]
         if kind in ("asking", "answered", "unacknowledged", "acknowledged", "unheard", "untaken"):
             return
@@ -198,7 +198,7 @@ class Paths:
             return
         path = self._path(stream)
         if kind == "retransmission":
-            self._repeating[self._ends(stream)] = path
+            self._retransmitting[self._ends(stream)] = path
             insort(path.times, place.time_ns)
             if len(path.times) > 2 * _MAX_TIMES:
                 del path.times[:_MAX_TIMES]
@@ -207,39 +207,41 @@ class Paths:
             path.add(PathEvent(kind, 1, place, last, stream.number, self._shut_seconds(event)))
 
     def _shut_seconds(self, event: TransportEvent) -> float:
-        """For how long a window has been zero."""
+        """Return how long the receive window has been zero."""
         if event.kind != "zero_window":
             return 0.0
         if event.attempts == 1:
-            self._shut[event.stream.number] = event.place.time_ns
-        return (event.place.time_ns - self._shut.get(event.stream.number, event.place.time_ns)) / 1e9
+            self._zero_window_ns[event.stream.number] = event.place.time_ns
+        return (event.place.time_ns - self._zero_window_ns.get(event.stream.number, event.place.time_ns)) / 1e9
 
     def retransmissions(self, sender: Server, receiver: Server, begin_ns: int, end_ns: int) -> int:
-        """Segments that one server sent another again, from one time to another, in nanoseconds since the epoch.
+        """Count the retransmissions from one server to another between two times, in nanoseconds since the epoch.
 
-        Of a path with very many only the latest are known.
+        If a path has very many, only the latest are counted.
         """
-        if not self._repeating:
+        if not self._retransmitting:
             return 0
         pair = sender.resolved, receiver.resolved
         return sum(
             bisect_right(path.times, end_ns) - bisect_left(path.times, begin_ns)
-            for key, path in self._repeating.items()
+            for key, path in self._retransmitting.items()
             if _resolved(key) == pair
         )
 
     def round_trip(self, sender: Server, receiver: Server) -> Spread | None:
-        """Seconds from a segment to its acknowledgement, at the place of the capture; None if there was none."""
+        """Return the round-trip times in seconds at the capture point; None if no segment was acknowledged."""
         pair = sender.resolved, receiver.resolved
         streams = (stream for stream in self._streams.values() if self._ends(stream) == pair)
         return _round_trips(self._between(sender, receiver), streams).spread(1e9)
 
     def tried_ns(self, server: Server) -> int | None:
-        """When a server last tried in vain to connect to another one, in nanoseconds since the epoch."""
-        return max((time_ns for one, time_ns in self._tried.items() if one.resolved is server), default=None)
+        """Return when a server last failed to connect to another one, in nanoseconds since the epoch."""
+        return max(
+            (time_ns for candidate, time_ns in self._tried.items() if candidate.resolved is server), default=None
+        )
 
     def forget(self, before_ns: int) -> None:
-        """Forget what happened before a time; it stays counted."""
+        """Drop the events before `before_ns`. The counters keep including them."""
         self._changes += 1
         self._tried = {server: time_ns for server, time_ns in self._tried.items() if time_ns >= before_ns}
         for events in (*(path.events for path in self._paths.values()), *self._failures.values()):
@@ -250,20 +252,20 @@ class Paths:
 
     @property
     def are_one_way(self) -> bool:
-        """Whether nothing is in the capture that TCP sends back to those who open connections."""
+        """Whether the capture holds only the client-to-server direction of the connections."""
         acknowledged = (stream.round_trips is not None for stream in self._streams.values())
         return self._unseen_answers and not self._acknowledged and not any(acknowledged)
 
     @property
     def open_streams(self) -> Collection[int]:
-        """The numbers of the streams of Raft that are not over."""
+        """The numbers of the open Raft streams."""
         return self._streams.keys()
 
     def facts(self, end: Place, since_ns: int | None = None, *, timed: bool = True) -> tuple[PathFact, ...]:
-        """The paths under the names that servers have in the end; `end` is the last packet.
+        """Return the paths, with the servers' current names. `end` is the last packet.
 
-        With a time they have the events since then, and the last before it. Without `timed` they have neither round
-        trips, which are costly to put together, nor the latest segments.
+        With `since_ns`, each has only its recent events. If `timed` is false, the costly round-trip times are omitted,
+        and the segment counts may be outdated.
         """
         if timed:
             return self._facts(end, since_ns, timed)
@@ -279,7 +281,7 @@ class Paths:
         failed = self._attributed()
         for key in failed:
             merged.setdefault(key, [])
-        streams: dict[tuple[Server, Server], list[Stream]] = {}  # that are not over
+        streams: dict[tuple[Server, Server], list[Stream]] = {}  # the open streams
         for stream in self._streams.values():
             streams.setdefault(self._ends(stream), []).append(stream)
         return tuple(
@@ -302,34 +304,34 @@ class Paths:
         if key not in self._failures and len(self._failures) >= _MAX_FAILURES:
             self._make_room()
         self._failures.setdefault(key, _Events()).add(event, join=True)
-        sender = self.tenants.on(stream.source.host)
-        if sender is not None and self.tenants.listener(stream.destination) is not None:
+        sender = self.history.on(stream.source.host)
+        if sender is not None and self.history.listener(stream.destination) is not None:
             self._tried[sender] = event.last.time_ns
 
     def _make_room(self) -> None:
-        """Forget the failures at addresses at which no server is known to listen; if there are none, the oldest."""
-        kept = {key: events for key, events in self._failures.items() if self.tenants.listener(key[1]) is not None}
+        """Drop the failures at addresses without a known server, or else the oldest ones."""
+        kept = {key: events for key, events in self._failures.items() if self.history.listener(key[1]) is not None}
         if len(kept) >= _MAX_FAILURES:
             kept = dict(list(kept.items())[_MAX_FAILURES // 2 :])
         self._failures = kept
 
     def _attributed(self) -> dict[tuple[Server, Server], list[_Events]]:
-        """The failures by the servers that they are put down to."""
+        """Return the failed attempts by sender and receiver, as far as both can be identified."""
         found: dict[tuple[Server, Server], list[_Events]] = {}
         for (host, destination), events in self._failures.items():
             last = events.kept[-1].last if events.kept else None
-            sender, receiver = self.tenants.on(host), self.tenants.listener(destination, last)
+            sender, receiver = self.history.on(host), self.history.listener(destination, last)
             if sender is not None and receiver is not None and sender is not receiver:
                 found.setdefault((sender, receiver), []).append(events)
         return found
 
     def has_left(self, host: str, port: int | None, now_ns: int) -> bool:
-        """Whether a server runs that had said that it listens at a host and port, or on a host, and is elsewhere now.
+        """Whether the server that used to listen at this address or host is now running at another one.
 
-        Who runs is connected, and was heard in the last seconds: what a dead machine had opened stays open.
+        It must have an open connection and a recent message, because the connections of a dead host stay open.
         """
-        server = self.tenants.gone_from(host, port)
-        if server is None or server.last_seen is None or now_ns - server.last_seen.time_ns >= _HEARD_NS:
+        server = self.history.gone_from(host, port)
+        if server is None or server.last_seen is None or now_ns - server.last_seen.time_ns >= _ACTIVE_NS:
             return False
         return any(self._ends(stream)[0] is server for stream in self._streams.values())
 
@@ -344,7 +346,7 @@ def _fact(
     timed: bool,
 ) -> PathFact:
     parts = [*(path.events for path in paths), *failed]
-    given = [lately(part.kept, _last_of, since_ns, _LEAST) for part in parts]
+    given = [tail_since(part.kept, _last_of, since_ns, _LEAST) for part in parts]
     cut = [some[0].place for path, some in zip(paths, given, strict=False) if len(some) < len(path.events.kept)]
     holes = [path.events.hole for path in paths if path.events.hole is not None]
     events = sorted(chain.from_iterable(given), key=attrgetter("place"))

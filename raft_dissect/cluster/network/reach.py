@@ -1,4 +1,4 @@
-"""Which servers could not be reached, when and by whom, as far as TCP, ARP and ICMP show it."""
+"""Tracks when one server could not reach another, according to TCP, ARP and ICMP."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import HostNotice, ProcessEvent, TransportEvent
 
 _OF_ATTEMPTS = ("refused", "unanswered", "unresolved", "unreachable")
-"""How it shows that nobody is where somebody is looked for."""
+"""Failures that suggest that no server is at the address."""
 _OF_ERRORS: dict[str, UnreachedKind] = {
     "refused": "refused",
     "timeout": "unanswered",
@@ -23,31 +23,32 @@ _OF_ERRORS: dict[str, UnreachedKind] = {
     "prohibited": "unreachable",
 }
 _MAX_PAIRS = 1000
-"""Pairs of a host and an address that it could not reach; a scan of ports makes many."""
+"""Maximum tracked pairs of source host and unreachable address. A port scan creates many."""
 MAX_TIMES = 100
-"""Times of one pair that are kept, the latest ones."""
+"""Maximum periods of failure per pair. The oldest are dropped."""
 _TOGETHER_NS = 10_000_000_000
-"""Nanoseconds between two signs of the same kind that belong to one time."""
+"""Failures of the same kind that are at most this far apart belong to one period."""
 _ALIVE_NS = 200_000_000
-"""Nanoseconds for which what a host had sent before may still be on its way."""
+"""Packets that a host sent before it failed may still arrive for this long."""
 
 
-class Reach:
-    """Keeps the times in which one host could not reach an address."""
+class Reachability:
+    """The periods in which a host could not reach an address."""
 
     def __init__(self, has_left: Callable[[str, int | None, int], bool] | None = None) -> None:
-        """`has_left` says whether the server that was at a host and port, or on a host, listens elsewhere at a time."""
+        """`has_left(host, port, time_ns)` is true if the server that was at that address has moved by that time."""
         self._has_left = has_left
-        self._found: dict[tuple[str, str, int | None], list[Unreached]] = {}  # by host, and host and port
-        self._heard: dict[tuple[str, str, int | None], tuple[Place, int | None]] = {}
-        """When the other host was heard last, as the last sign of the same said, with where that had begun."""
+        # By source host, destination host and port.
+        self._found: dict[tuple[str, str, int | None], list[Unreached]] = {}
+        self._last_seen: dict[tuple[str, str, int | None], tuple[Place, int | None]] = {}
+        """For each pair, the start of its latest failure, and the time of the destination's last packet by then."""
         self._counted: dict[Place, int] = {}
-        """How often something was tried, by the first time."""
+        """Attempts counted so far, by the place of the first one."""
         self._named: dict[tuple[str, str, int | None], tuple[object, list[Unreached]]] = {}
-        """Those that were found as they were given last, behind what that depends on."""
+        """For each pair, the cache key and the failures with server names from the latest `facts` call."""
 
     def event(self, event: TransportEvent) -> None:
-        """Take what TCP did."""
+        """Record a TCP event."""
         stream, kind, place, last, times, size, heard_ns, back = event
         key = stream.source.host, stream.destination.host, stream.destination.port
         if kind in ("acknowledged", "answered"):
@@ -58,32 +59,32 @@ class Reach:
         elif kind == "unheard":
             self._loses_all(stream.destination.host, stream.source.host)
         elif kind in ("refused", "unanswered", "asking", "unacknowledged", "untaken"):
-            shows: UnreachedKind = "unanswered" if kind == "asking" else kind
-            before, was_heard = self._heard_before(key, place, heard_ns)
-            if kind in ("unacknowledged", "asking") and (was_heard is None or before != place):
-                was_heard = heard_ns  # those that failed before are the ones that are not told
-            alive = kind in ("refused", "untaken") or _is_alive(was_heard, place)
-            heard = Place(heard_ns, 0) if heard_ns and heard_ns <= place.time_ns else None
+            failure_kind: UnreachedKind = "unanswered" if kind == "asking" else kind
+            before, was_seen_ns = self._previous_attempt(key, place, heard_ns)
+            if kind in ("unacknowledged", "asking") and (was_seen_ns is None or before != place):
+                was_seen_ns = heard_ns  # earlier failed attempts are not reported
+            alive = kind in ("refused", "untaken") or _is_alive(was_seen_ns, place)
+            last_seen = Place(heard_ns, 0) if heard_ns and heard_ns <= place.time_ns else None
             address = str(stream.destination)
-            new = Unreached("", "", shows, address, times, place, last, None, alive, heard, size, None, None)
+            new = Unreached("", "", failure_kind, address, times, place, last, None, alive, last_seen, size, None, None)
             self._add(key, new)
 
     def process(self, event: ProcessEvent) -> None:
-        """Take a connection attempt that a followed process saw fail."""
+        """Record a failed connection attempt of a traced process."""
         if event.peer is not None and event.error is not None and event.hosts:
             kind, place, address = _OF_ERRORS[event.error], event.place, str(event.peer)
             failed = Unreached("", "", kind, address, 1, place, place, None, kind == "refused", None, None, None, None)
             self._add((event.hosts[0], *event.peer), failed)
 
     def _loses_all(self, source: str, host: str) -> None:
-        """Not even acknowledgements get from one host to another: what is lost on that way is not lost for its size."""
+        """Record that even bare ACKs from `source` to `host` are lost, which rules out an MTU problem."""
         for (sender, receiver, _), kept in self._found.items():
             old = _latest(kept, "unacknowledged") if (sender, receiver) == (source, host) else None
             if old is not None and old.ended is None:
                 kept[kept.index(old)] = old._replace(size=0)
 
     def notice(self, notice: HostNotice) -> None:
-        """Take what the network said of a host."""
+        """Record an ICMP error or an unanswered ARP request."""
         address = notice.host if notice.port is None else str(Endpoint(notice.host, notice.port))
         by = notice.by if notice.by != notice.asker else None
         kind: UnreachedKind = notice.kind
@@ -94,20 +95,21 @@ class Reach:
         )
         self._add(key, unreached)
 
-    def _heard_before(
+    def _previous_attempt(
         self, key: tuple[str, str, int | None], place: Place, heard_ns: int | None
     ) -> tuple[Place, int | None]:
-        """Where the last attempt that failed had begun, and when the other host had been heard by then.
+        """Record a failed attempt, and return the start of the previous one with the destination's last packet by then.
 
-        Who is heard while it is back already was not there before: another attempt must have failed after that.
+        A packet from a host that has just returned does not prove that it was up during the outage. It counts only if
+        another attempt fails afterwards.
         """
-        before = self._heard.pop(key, (place, None))
-        self._heard[key] = place, heard_ns
+        before = self._last_seen.pop(key, (place, None))
+        self._last_seen[key] = place, heard_ns
         return before
 
     def _add(self, key: tuple[str, str, int | None], new: Unreached) -> None:
         kept = self._found.setdefault(key, [])
-        # A segment that is sent again, and a request that is repeated, count from the first one on.
+        # Retransmissions and repeated requests are reported as running totals since the first one.
         before = self._counted.pop(new.place, 0)
         self._counted[new.place] = new.times
         old = _latest(kept, new.kind)
@@ -120,42 +122,47 @@ class Reach:
         else:
             times = old.times + new.times - before
             size = old.size if old.size == 0 else new.size
-            # An attempt that was given up is reported late, after newer ones.
+            # An abandoned attempt is reported late, after newer ones.
             joined = new._replace(times=times, place=min(old.place, new.place), last=max(old.last, new.last))
             joined = joined._replace(alive=old.alive or new.alive, heard=old.heard, size=size)
             kept[kept.index(old)] = joined
         if len(self._found) > _MAX_PAIRS:
             del self._found[next(iter(self._found))]
-        if len(self._heard) > _MAX_PAIRS:
-            del self._heard[next(iter(self._heard))]
+        if len(self._last_seen) > _MAX_PAIRS:
+            del self._last_seen[next(iter(self._last_seen))]
         if len(self._counted) > _MAX_PAIRS:
             del self._counted[next(iter(self._counted))]
 
     def forget(self, before_ns: int) -> None:
-        """Forget what was over before a time."""
+        """Drop the periods that ended before `before_ns`."""
         for key, kept in list(self._found.items()):
-            self._found[key] = [one for one in kept if one.last.time_ns >= before_ns]
+            self._found[key] = [failure for failure in kept if failure.last.time_ns >= before_ns]
             if not self._found[key]:
                 del self._found[key]
 
     def facts(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
-        """What is known between servers, in the order of time; `server_at` gives the one at a host and port."""
+        """Return the failures between servers in chronological order.
+
+        `server_at` names the server at a host and port.
+        """
         before, self._named = self._named, {}
         for key, kept in self._found.items():
             sender, receiver = server_at(key[0], None), server_at(*key[1:])
             if sender is not None and receiver is not None and sender != receiver:
                 known, named = (sender, receiver, *kept), before.get(key)
                 if named is None or named[0] != known:
-                    named = known, [Unreached(sender, receiver, *one[2:]) for one in kept]
+                    named = known, [Unreached(sender, receiver, *failure[2:]) for failure in kept]
                 self._named[key] = named
-        return tuple(sorted([one for _, signs in self._named.values() for one in signs], key=attrgetter("place")))
+        return tuple(
+            sorted([failure for _, signs in self._named.values() for failure in signs], key=attrgetter("place"))
+        )
 
 
 def _is_alive(heard_ns: int | None, since: Place) -> bool:
-    """Whether a host that was heard at some time had sent that since it could not be reached."""
+    """Whether a packet captured at `heard_ns` must have been sent after the failure began."""
     return heard_ns is not None and heard_ns > since.time_ns + _ALIVE_NS
 
 
 def _latest(kept: Sequence[Unreached], kind: UnreachedKind) -> Unreached | None:
-    """The last sign of a kind; others may have come since."""
-    return next((one for one in reversed(kept) if one.kind == kind), None)
+    """Return the latest failure of one kind."""
+    return next((failure for failure in reversed(kept) if failure.kind == kind), None)

@@ -1,4 +1,4 @@
-"""How much the servers sent to each other."""
+"""Counts the messages and bytes between each pair of servers."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ class Flow:
         self.first = first
 
     def count(self, name: str, header_length: int, payload_length: int | None) -> None:
-        """Count a message of this name, and its bytes as far as their number is known."""
+        """Count one message of type `name`, and its bytes as far as they are known."""
         messages = self.messages
         messages[name] = messages.get(name, 0) + 1
         self.bytes += _PREAMBLE_LENGTH + header_length + (payload_length or 0)
@@ -37,10 +37,10 @@ class Flows:
         self._servers = servers
         self._flows: dict[tuple[Server, Server], Flow] = {}
         self._uncounted: tuple[object, tuple[Traffic, ...]] = None, ()
-        """The traffic without counts as it was given last, and what it depends on."""
+        """The cache key and the result of the latest `traffic` call without counts."""
 
     def of(self, message: Message, sender: Server, receiver: Server) -> Flow:
-        """The flow that a message belongs to, which stays the same object."""
+        """Return the counters for a message's sender and receiver. Callers may hold on to the object."""
         flow = self._flows.get((sender, receiver))
         if flow is None:
             flow = self._flows[sender, receiver] = Flow(message.place)
@@ -50,7 +50,7 @@ class Flows:
         return bool(self._flows)
 
     def traffic(self, *, counted: bool = True) -> tuple[Traffic, ...]:
-        """The traffic under the names that servers have in the end; without `counted` it says only who sent to whom."""
+        """Return the traffic with the servers' current names. If `counted` is false, it lists only the pairs."""
         if not counted:
             known = len(self._flows), self._servers.identified
             if known != self._uncounted[0]:

@@ -1,4 +1,4 @@
-"""Connections on which nothing more could be read from some time on, although they went on."""
+"""Tracks streams that continued after a gap, but could no longer be decoded."""
 
 from __future__ import annotations
 
@@ -13,53 +13,56 @@ if TYPE_CHECKING:
 
 
 class Unread(NamedTuple):
-    """What a server sent on one connection, and nobody knows."""
+    """A period in which the messages from one server to another could not be decoded."""
 
     sender: ServerName
     receiver: ServerName
     first_ns: int
     last_ns: int
-    """Both in nanoseconds since the epoch."""
+    """Both times are in nanoseconds since the epoch."""
 
 
 class UnreadStreams:
-    """Takes the gaps behind which no message was found any more, and the ends of their streams."""
+    """Collects the gaps after which no message boundary was found, and the ends of their streams."""
 
     def __init__(self) -> None:
         self._open: dict[Stream, tuple[Server, Server, int]] = {}
         self._over: list[tuple[Server, Server, int, int]] = []
 
     def gap(self, gap: Diagnostic, sender: Server, receiver: Server) -> None:
-        """Take what is missing from a stream."""
+        """Record a gap in a stream."""
         if gap.gap is not None and gap.gap.cost == "unframed" and gap.stream is not None:
             self._open.setdefault(gap.stream, (sender, receiver, gap.gap.before.time_ns))
 
     def closed(self, stream: Stream, place: Place) -> None:
-        """Take the end of a stream."""
+        """Record the end of a stream."""
         if stream in self._open:
             self._over.append((*self._open.pop(stream), place.time_ns))
 
     def forget(self, before_ns: int) -> None:
-        """Forget what was over before a time."""
-        self._over = [one for one in self._over if one[-1] >= before_ns]
+        """Drop the periods that ended before `before_ns`."""
+        self._over = [span for span in self._over if span[-1] >= before_ns]
 
     def facts(self, end_ns: int) -> Iterator[Unread]:
-        """All of them, at a time."""
+        """Yield all undecodable periods. Those of open streams end at `end_ns`."""
         for sender, receiver, first_ns, last_ns in self._over:
             yield Unread(sender.name, receiver.name, first_ns, last_ns)
         for sender, receiver, first_ns in self._open.values():
             yield Unread(sender.name, receiver.name, first_ns, end_ns)
 
 
-def seen(catch_ups: Iterable[CatchUp], unread: Sequence[Unread]) -> tuple[CatchUp, ...]:
-    """The same, with those marked whose end may be in what could not be read."""
+def mark_unread(catch_ups: Iterable[CatchUp], unread: Sequence[Unread]) -> tuple[CatchUp, ...]:
+    """Return the catch-ups, with `unread` set on those that may have finished in undecodable traffic."""
     if not unread:
         return tuple(catch_ups)
-    hidden = {frozenset((one.sender, one.receiver)): one.last_ns for one in unread}
+    hidden = {frozenset((span.sender, span.receiver)): span.last_ns for span in unread}
     return tuple(
-        one._replace(
-            unread=one.unread
-            or (one.finished is None and hidden.get(frozenset((one.leader, one.follower)), 0) > one.place.time_ns)
+        catch_up._replace(
+            unread=catch_up.unread
+            or (
+                catch_up.finished is None
+                and hidden.get(frozenset((catch_up.leader, catch_up.follower)), 0) > catch_up.place.time_ns
+            )
         )
-        for one in catch_ups
+        for catch_up in catch_ups
     )

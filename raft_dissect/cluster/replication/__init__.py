@@ -1,5 +1,5 @@
-"""What a leader replicates to its followers: entries and snapshots, their answers, commits, lags and silences.
+"""Tracks log replication: entries, snapshots, responses, commits, lag and silent followers.
 
-`steady.py` and `steady_streams.py` resemble `audit/quiet.py` and `audit/talks.py`. Both pairs recognize steady-state
-messages with `values/steady.py`, but they update different state, and so stay separate.
+`steady.py` and `steady_streams.py` resemble the audit's fast path. Both recognize steady-state messages with
+`values/steady.py`, but they update different state, and so stay separate.
 """

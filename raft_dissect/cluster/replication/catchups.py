@@ -1,4 +1,4 @@
-"""A follower that refuses entries, until its leader has brought it up to date."""
+"""Tracks a follower from its first rejected AppendEntries until it has caught up."""
 
 from __future__ import annotations
 
@@ -11,16 +11,16 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 
-class Catching:
+class CatchUpState:
     def __init__(self, leader: Server, follower: Server, term: int, place: Place) -> None:
         self.leader = leader
         self.follower = follower
         self.term = term
         self.snapshot = False
         self.over = False
-        """Whether nothing more belongs to it."""
+        """Whether the catch-up has finished or was abandoned."""
         self.lost = 0
-        """Entries that the follower had acknowledged and has no more."""
+        """Entries that the follower had acknowledged and no longer has."""
         self.place = place
         self._rejections = 0
         self._matched: int | None = None
@@ -34,7 +34,7 @@ class Catching:
         self._behind = None
 
     def accepted(self, index: int | None, match: int, end: int, place: Place) -> None:
-        """The follower accepted what follows an index, and has everything up to `match` of a log up to `end`."""
+        """Record an accepted request: its `prev_log_index`, the follower's match index, and the leader's log end."""
         if self._matched is None and index is not None:
             self._matched = index
             self._behind = end - index

@@ -1,4 +1,4 @@
-# The types of what commits.py defines, for its compiled form. Indexes and terms stay objects: they have 64 bits and more.
+# C types for commits.py. Indexes and terms stay Python objects, because they can overflow a signed 64-bit integer.
 
 import cython
 
@@ -28,7 +28,7 @@ cdef class LeaderLog:
     cdef readonly object term
     cdef readonly object end
     cdef readonly object majority
-    cdef readonly object told
+    cdef readonly object commit_index
     cdef Py_ssize_t _mask
     cdef long long[::1] _times
     cdef long long[::1] _sizes
@@ -40,14 +40,14 @@ cdef class LeaderLog:
     cdef long long _sent_ns
     cdef long long _sum
     cdef object _ids
-    cdef Py_ssize_t _asked
+    cdef Py_ssize_t _follower_count
     cdef Py_ssize_t _others
     cdef Py_ssize_t _needed
     cdef list _voting
 
     cpdef begin(self, term)
 
-    @cython.locals(news=bint)
+    @cython.locals(changed=bint)
     cpdef sent(self, index, term, commit, words, long long time_ns, long long frame, long file)
 
     @cython.locals(slot=Py_ssize_t, count="long long")

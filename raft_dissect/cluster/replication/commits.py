@@ -1,4 +1,4 @@
-"""What a leader sent to anybody in its term, when it first sent it, and between which times it was committed."""
+"""Tracks a leader's log: when each entry was first sent, and the bounds of its commit latency."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 COMPILED = not __file__.endswith(".py")
 _FIRST_ROOM = 64
 _MOST_ROOM = 65536
-"""Entries of a leader of which times and sizes are remembered; older ones are forgotten first."""
+"""Maximum entries per leader whose times and sizes are retained. The oldest are overwritten."""
 _MAX_CONFIGURATIONS = 64
 _NOBODY: frozenset[int] = frozenset()
 
@@ -32,26 +32,26 @@ def _column(room: int) -> list[int]:
 
 
 class Voters:
-    """The voters of the configuration in force, as far as the capture proves that there is no later one."""
+    """The voters of the current configuration, as long as the capture proves that no later one exists."""
 
     __slots__ = ("_known", "covered", "last")
 
     def __init__(self) -> None:
-        self._known: list[tuple[int, int | None, frozenset[int]]] = []  # index, term and ids, in the order of the log
+        self._known: list[tuple[int, int | None, frozenset[int]]] = []  # (index, term, voter ids), in log order
         self.last = -1
         """The index of the last configuration; -1 when none is known."""
         self.covered = -1
-        """All entries behind that one were seen up to this index."""
+        """All entries from `last` up to this index were captured, so no configuration in between was missed."""
 
     def snapshot(self, conf_index: int, last_index: int, servers: Sequence[wire.ConfigurationServer]) -> None:
-        """A snapshot has the configuration that is in force at its end."""
+        """Record a snapshot's configuration, which is current as of `last_index`."""
         if last_index > self.covered:
             self._known = [(conf_index, None, _voters(servers))]
             self.last = conf_index
             self.covered = last_index
 
     def entries(self, index: int, words: Sequence[Words]) -> None:
-        """The entries that follow an index were seen."""
+        """Record the entries that follow `index`. They may overwrite a configuration."""
         end = index + len(words)
         while index < self.last <= end and self._known[-1][1] not in (None, words[self.last - index - 1][0]):
             self._known.pop()
@@ -61,7 +61,7 @@ class Voters:
             self.covered = end
 
     def change(self, index: int, term: int, end: int, servers: Sequence[wire.ConfigurationServer]) -> None:
-        """The entry at an index is a configuration, in a message with entries up to `end`."""
+        """Record a configuration entry at `index`, in a message whose entries reach `end`."""
         if index <= self.last:
             return
         if index > self.covered:
@@ -72,7 +72,7 @@ class Voters:
         self.last = index
 
     def at(self, end: int) -> frozenset[int]:
-        """The ids of those that decide for a leader whose log reaches to an index; empty when they are not known."""
+        """Return the voter ids for a leader whose log ends at `end`; empty if they are unknown."""
         if end > self.covered:
             return _NOBODY
         for index, _, ids in reversed(self._known):
@@ -86,14 +86,14 @@ def _voters(servers: Sequence[wire.ConfigurationServer]) -> frozenset[int]:
 
 
 class LeaderLog:
-    """The log of one leader as it sends it, in its latest term."""
+    """One leader's log in its latest term, reconstructed from its requests."""
 
     __slots__ = (
         "_acknowledged",
-        "_asked",
         "_base",
         "_count",
         "_done",
+        "_follower_count",
         "_ids",
         "_mask",
         "_needed",
@@ -106,6 +106,7 @@ class LeaderLog:
         "_voting",
         "at_least",
         "at_most",
+        "commit_index",
         "decisions",
         "end",
         "followers",
@@ -113,46 +114,45 @@ class LeaderLog:
         "leader",
         "majority",
         "term",
-        "told",
         "voters",
     )
 
     def __init__(self, leader: Server, holding: Extent, voters: Voters, decisions: Decisions) -> None:
         self.leader = leader
         self.holding = holding
-        """The entries that the leader is known to have, as leader or not."""
+        """The entries that this server is known to have, from any term or role."""
         self.voters = voters
         self.decisions = decisions
         self.followers: list[Progress] = []
         self.at_least = Histogram()
-        """Nanoseconds from when an entry was first sent until the last sign that it was not committed yet."""
+        """Nanoseconds from first sending an entry to the last evidence that it was still uncommitted."""
         self.at_most = Histogram()
-        """The same until the first message that shows it committed, which can be as late as the next heartbeat."""
+        """Nanoseconds from first sending an entry to the first evidence of its commit, possibly the next heartbeat."""
         self._mask = _FIRST_ROOM - 1
         self._times = _column(_FIRST_ROOM)
-        self._acknowledged = _column(_FIRST_ROOM)  # when a majority had each entry up to `majority`; 0 if unknown
+        self._acknowledged = _column(_FIRST_ROOM)  # when each entry reached a majority; 0 if unknown
         self._sizes = _column(_FIRST_ROOM)
         self.begin(0)
 
     def begin(self, term: int) -> None:
-        """Forget what was sent, and follow another term."""
+        """Reset the state for a new term."""
         self.term = term
         self.end = -1
         """The last index that the leader is known to have; -1 before its first message."""
         self.majority = -1
-        """The last entry that enough followers acknowledged; committed it is when the leader has stored it, too."""
-        self.told = -1
-        """The last entry that the leader itself said to be committed."""
+        """The last index that a quorum acknowledged. It is committed once the leader has persisted it too."""
+        self.commit_index = -1
+        """The highest `leader_commit` that the leader has sent."""
         self._base = -1
-        """Times and sizes are known of the entries after this index, which are numbered from 1."""
+        """Times and sizes are known for the entries after this index, which are numbered from 1."""
         self._count = 0
-        self._done = 0  # the last of them that is known to be committed
+        self._done = 0  # number of the last entry known to be committed
         self._sent_ns = 0  # when the last message was sent
         self._own = -1
-        """The first entry of this term; only those from there on are committed because a majority has them."""
+        """The first entry of this term. A majority commits only entries from here on (Raft paper, section 5.4.2)."""
         self._sum = 0
         self._ids = _NOBODY
-        self._asked = 0
+        self._follower_count = 0
         self._others = 0
         self._needed = 0
         self._voting: list[Progress] = []
@@ -160,14 +160,14 @@ class LeaderLog:
     def sent(
         self, index: int, term: int, commit: int, words: Sequence[Words], time_ns: int, frame: int, file: int
     ) -> None:
-        """The leader sent the entries that follow an index, where one of a term is."""
-        news = commit > self.told
-        if news:
+        """Record AppendEntries whose entries follow the one with this `index` and `term`."""
+        changed = commit > self.commit_index
+        if changed:
             self._committed(commit, time_ns)
-            self.told = commit
+            self.commit_index = commit
         self._sent_ns = time_ns
         if index > self.end:
-            news = True
+            changed = True
             self.holding.holds(index, term)
             self._base = self.end = index
             self._count = self._done = 0
@@ -179,9 +179,9 @@ class LeaderLog:
                 self._extend(words, time_ns)
             elif index + len(words) > end:
                 self._extend(words[end - index :], time_ns)
-            if self.told > end:
-                news = True
-        if news and self.told >= self.decisions.awaited:
+            if self.commit_index > end:
+                changed = True
+        if changed and self.commit_index >= self.decisions.awaited:
             self.decisions.settle(self, Place(time_ns, frame, file))
 
     def _extend(self, words: Sequence[Words], time_ns: int) -> None:
@@ -213,37 +213,37 @@ class LeaderLog:
         self._mask, self._times, self._sizes, self._acknowledged = room - 1, times, sizes, acknowledged
 
     def bytes_after(self, index: int) -> int | None:
-        """Bytes of all entries that were sent after an index; None when their sizes are not known."""
+        """Return the total size of the entries sent after `index`; None if it is unknown."""
         if index < self._base or self.end - index > self._mask:
             return None
         return self._sum - self._sizes[index - self._base & self._mask]
 
     def first_sent_ns(self, index: int) -> int:
-        """When an entry was first sent to anybody; 0 when that was before what is still known."""
+        """Return when an entry was first sent to any follower; 0 if that is no longer known."""
         number = index - self._base
         if number < 1 or self._count - number > self._mask:
             return 0
         return self._times[number & self._mask]
 
-    def ask_anew(self) -> None:
-        """Who is which server may have become known, so find out again who decides on what is committed."""
+    def invalidate_voters(self) -> None:
+        """Discard the cached list of voting followers, because a server may have been identified."""
         self._ids = _NOBODY
 
     def _prepare(self, ids: frozenset[int]) -> None:
         self._ids = ids
-        self._asked = len(self.followers)
+        self._follower_count = len(self.followers)
         self._others = len(ids) - (self.leader.id in ids)
         self._needed = majority(len(ids)) - (self.leader.id in ids)
         self._voting = [follower for follower in self.followers if follower.follower.id in ids]
 
     def acknowledged(self, index: int, time_ns: int) -> None:
-        """A follower has everything up to an index: see how far a majority is."""
+        """Record that a follower has all entries up to `index`, and advance `majority`."""
         if index <= self.majority or self._own < 0:
             return
         ids = self.voters.at(self.end)
         if not ids:
             return
-        if ids is not self._ids or len(self.followers) != self._asked:
+        if ids is not self._ids or len(self.followers) != self._follower_count:
             self._prepare(ids)
         needed = self._needed
         matches = [follower.match for follower in self._voting if follower.term == self.term]
@@ -252,7 +252,7 @@ class LeaderLog:
         matches.sort(reverse=True)
         stored = matches[needed - 1]
         if stored > self.majority and stored >= self._own:
-            # A voter that the capture does not show may have been earlier.
+            # A voter outside the capture may have completed the majority earlier.
             seen_ns = time_ns if len(matches) == self._others else 0
             first = max(self.majority - self._base, 0, self._count - self._mask - 1) + 1
             for number in range(first, stored - self._base + 1):
@@ -260,7 +260,7 @@ class LeaderLog:
             self.majority = stored
 
     def _committed(self, index: int, time_ns: int) -> None:
-        """A message shows that everything up to an index is committed, and none before it did."""
+        """Record the first message that shows the entries up to `index` as committed."""
         last = self._count if index >= self.end else max(index, self._base) - self._base
         acknowledged = max(self.majority - self._base, 0)
         mask = self._mask

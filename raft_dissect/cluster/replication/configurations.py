@@ -1,4 +1,4 @@
-"""The configurations that were seen, in the order of the log: what each changes, and whether it is committed."""
+"""The history of configurations in log order: what each one changes, and whether it is committed."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from operator import attrgetter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import AddressChange, ConfigurationFact
-from raft_dissect.cluster.tail import LEAST
+from raft_dissect.cluster.tail import MIN_ITEMS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -19,80 +19,80 @@ if TYPE_CHECKING:
     Members = tuple[wire.ConfigurationServer, ...]
 
 _KEPT = 16
-"""Indexes of which configurations are remembered however old they are: the last ones, of which one is in force."""
+"""Configurations at this many latest indexes are retained regardless of age, since one of them is current."""
 _index_of = attrgetter("conf_index")
 
 
 class ConfigurationHistory:
-    """A fact depends on those before it in the log alone, so facts are made anew only from where there is news."""
+    """Builds configuration facts incrementally. Each depends only on earlier ones, so only a suffix is ever rebuilt."""
 
     def __init__(self, decisions: Decisions) -> None:
         self._decisions = decisions
         self._seen: dict[int, dict[Members, dict[int | None, ConfigurationFact]]] = {}  # by index, servers and term
-        self._indexes: list[int] = []  # those, in their order
-        self._snapshots: dict[tuple[int, Members], Place] = {}  # the first one with a configuration
+        self._indexes: list[int] = []  # the keys of `_seen`, sorted
+        self._snapshots: dict[tuple[int, Members], Place] = {}  # the first snapshot with each configuration
         self.members: set[int] = set()
-        """The ids in all of them."""
-        self._news: set[int] = set()  # indexes of which more is known than the facts say
+        """The server ids in all retained configurations."""
+        self._changed: set[int] = set()  # indexes whose facts are outdated
         self._facts: list[ConfigurationFact] = []
-        self._known_ns: list[int] = []  # for each of them: when anything last became known of it, or of one before it
+        self._known_ns: list[int] = []  # running maximum of the time of each fact's latest evidence
         self._addresses: dict[int, list[tuple[int, str, Place]]] = {}
-        """By id: from which index on it has which address, and the first packet that shows it."""
+        """For each server id, its addresses as (first index, address, first packet)."""
         self._moves: list[AddressChange] = []
 
     def add(self, index: int, term: int | None, servers: Members, place: Place) -> bool:
-        """Take a configuration, and say whether it is new; a snapshot does not say the term."""
+        """Record a configuration, and return whether it is new. `term` is None if it comes from a snapshot."""
         if index not in self._seen:
             insort(self._indexes, index)
         known = self._seen.setdefault(index, {}).setdefault(servers, {})
         if term in known or (term is None and known):
             return False
-        self._news.add(index)
+        self._changed.add(index)
         self.members.update(server.id for server in servers)
         before = known.pop(None, None)
         known[term] = ConfigurationFact(index, term, servers, None, before.place if before else place)
         return before is None
 
     def in_snapshot(self, index: int, servers: Members, place: Place) -> None:
-        """A snapshot holds the entry of a configuration."""
+        """Record that a snapshot includes a configuration's entry, which proves it committed."""
         if (index, servers) not in self._snapshots:
             self._snapshots[index, servers] = place
-            self._news.add(index)
+            self._changed.add(index)
 
     def forget(self, before_ns: int) -> None:
-        """Forget configurations that were seen before a time, but for the last ones."""
-        self._renew()
+        """Drop the configurations seen before `before_ns`, except the latest few."""
+        self._refresh()
         kept = {fact.conf_index for fact in self._facts if fact.place.time_ns >= before_ns}
         self._indexes = sorted(kept.union(self._indexes[-_KEPT:]))
         self._seen = {index: self._seen[index] for index in self._indexes}
         self._snapshots = {key: place for key, place in self._snapshots.items() if key[0] in self._seen}
         self.members = {server.id for known in self._seen.values() for servers in known for server in servers}
-        self._news.add(0)
+        self._changed.add(0)
 
     def facts(self, since_ns: int | None = None) -> tuple[ConfigurationFact, ...]:
-        """All of them; or those of which anything became known since a time, and the last ones."""
-        self._renew()
+        """Return the configurations; with `since_ns`, only those with evidence since then and the latest few."""
+        self._refresh()
         facts = self._facts
-        if since_ns is None or len(facts) <= LEAST:
+        if since_ns is None or len(facts) <= MIN_ITEMS:
             return tuple(facts)
-        older = facts[bisect_left(self._known_ns, since_ns) : -LEAST]
-        return (*(fact for fact in older if _known_at(fact).time_ns >= since_ns), *facts[-LEAST:])
+        older = facts[bisect_left(self._known_ns, since_ns) : -MIN_ITEMS]
+        return (*(fact for fact in older if _known_at(fact).time_ns >= since_ns), *facts[-MIN_ITEMS:])
 
     def address_changes(self) -> tuple[AddressChange, ...]:
-        """The servers that configurations move; one may be removed first, and what was rolled back moves nobody."""
-        self._renew()
+        """Return the address changes, including those by removing and re-adding a server. Rollbacks are excluded."""
+        self._refresh()
         return tuple(self._moves)
 
-    def _renew(self) -> None:
-        if not self._news and not self._decisions.news:
+    def _refresh(self) -> None:
+        if not self._changed and not self._decisions.changed:
             return
-        first = min(self._news | self._decisions.news)
-        self._news.clear()
-        self._decisions.news.clear()
-        self._take_back(first)
+        first = min(self._changed | self._decisions.changed)
+        self._changed.clear()
+        self._decisions.changed.clear()
+        self._drop_from(first)
         before = next((fact for fact in reversed(self._facts) if fact.committed is not False), None)
         for index in self._indexes[bisect_left(self._indexes, first) :]:
-            found = [fact for same in self._seen[index].values() for fact in self._judged(list(same.values()))]
+            found = [fact for same in self._seen[index].values() for fact in self._with_decisions(list(same.values()))]
             for fact in sorted(found, key=attrgetter("place")):
                 self._facts.append(fact._replace(change=_change(before, fact)))
                 self._known_ns.append(max([_known_at(fact).time_ns, *self._known_ns[-1:]]))
@@ -100,11 +100,11 @@ class ConfigurationHistory:
                     self._move(fact)
                     before = fact
 
-    def _take_back(self, index: int) -> None:
-        """Drop what was made of the configurations from an index on."""
+    def _drop_from(self, index: int) -> None:
+        """Discard everything derived from the configurations at or after `index`."""
         first = bisect_left(self._facts, index, key=_index_of)
         for id_ in {server.id for fact in self._facts[first:] for server in fact.servers}:
-            if before := [one for one in self._addresses.pop(id_, ()) if one[0] < index]:
+            if before := [entry for entry in self._addresses.pop(id_, ()) if entry[0] < index]:
                 self._addresses[id_] = before
         del self._facts[first:], self._known_ns[first:]
         del self._moves[bisect_left(self._moves, index, key=_index_of) :]
@@ -119,11 +119,11 @@ class ConfigurationHistory:
             if old != address or place < shown:
                 known.append((index, address, place))
 
-    def _judged(self, same: list[ConfigurationFact]) -> list[ConfigurationFact]:
-        """Entries at one index with the same servers, and whether they are committed.
+    def _with_decisions(self, same: list[ConfigurationFact]) -> list[ConfigurationFact]:
+        """Fill in the commit status of entries that have the same index and the same servers.
 
-        What a snapshot holds is committed (Raft paper, section 7). It does not say of which term the entry is, so it
-        tells something only where one entry is left that it can be.
+        A snapshot holds only committed entries (Raft paper, section 7). It does not give the entry's term, so it
+        decides the status only if a single candidate remains.
         """
         decided = [self._decisions.of(fact.conf_index, fact.term) for fact in same]
         snapshot = self._snapshots.get((same[0].conf_index, same[0].servers))
@@ -138,7 +138,7 @@ class ConfigurationHistory:
 
 
 def _known_at(fact: ConfigurationFact) -> Place:
-    """The last packet that said anything of a configuration."""
+    """Return the latest packet with evidence about a configuration."""
     return fact.place if fact.decided_at is None else max(fact.place, fact.decided_at)
 
 
@@ -163,5 +163,5 @@ def _change(before: ConfigurationFact | None, after: ConfigurationFact) -> Confi
 
 
 def _rank(role: int) -> int:
-    """Spare, standby, voter: each does all that the one before it does."""
+    """Order the roles by responsibility: spare, stand-by, voter."""
     return {table.SPARE: 0, table.STANDBY: 1, table.VOTER: 2}.get(role, 0)

@@ -1,4 +1,4 @@
-"""Which entries at the indexes of configurations are known to be committed, and so which configurations are."""
+"""Decides whether each configuration entry was committed or overwritten."""
 
 from __future__ import annotations
 
@@ -12,15 +12,15 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _BEYOND_ALL_INDEXES = 2**64
-"""More than any index."""
+"""Larger than any log index."""
 _MAX_WAITING = 256
-"""Indexes that wait for a decision; the one that has waited longest is given up first."""
+"""Maximum undecided indexes. The oldest are dropped."""
 _MAX_DECIDED = 4096
-"""Decisions that are remembered; the oldest are forgotten first."""
+"""Maximum retained decisions. The oldest are dropped."""
 
 
 def configurations_of(message: Message) -> Iterator[tuple[int, int, tuple[wire.ConfigurationServer, ...]]]:
-    """Index, term and servers of each configuration among the entries of AppendEntries."""
+    """Yield (index, term, servers) for each configuration entry in an AppendEntries message."""
     for number in sorted(message.changes):
         servers = message.change(number)
         if servers is not None and number < len(message.entries):
@@ -28,27 +28,28 @@ def configurations_of(message: Message) -> Iterator[tuple[int, int, tuple[wire.C
 
 
 class Decisions:
-    """Waits, for each index at which a configuration was seen, until packets prove which entry is committed there.
+    """Tracks each index that held a configuration, until packets prove which entry was committed there.
 
-    A leader's log holds the same entries as long as it leads its term, so what it says to be committed there (its
-    `leader_commit`) is what it is known to hold there: because it sent that entry in this term, or because it sent a
-    later one that follows on it in all logs (log matching, Raft paper section 5.3). At one index no other entry is
-    ever committed. That the leader of a later term has another entry there proves nothing (figure 8 of the paper).
+    A leader never overwrites its own log. Once its `leader_commit` covers the index, the committed entry is therefore
+    the one that it holds there. That entry is known if the leader sent it in this term, or sent a later entry that
+    implies it (log matching, Raft paper section 5.3). A different entry in the log of a later leader proves nothing by
+    itself (figure 8 of the paper).
     """
 
     def __init__(self) -> None:
         self.awaited = _BEYOND_ALL_INDEXES
-        """The lowest index that waits."""
-        self.news: set[int] = set()
-        """The indexes that were decided since facts were last made of that."""
-        self._waiting: dict[int, dict[LeaderLog, tuple[int, int]]] = {}  # who sent in which term an entry of a term
+        """The lowest undecided index."""
+        self.changed: set[int] = set()
+        """The indexes that were decided since the configuration facts were last rebuilt."""
+        # Index: leader log: (leader's term, entry's term).
+        self._waiting: dict[int, dict[LeaderLog, tuple[int, int]]] = {}
         self._decided: dict[int, tuple[int, Place]] = {}
 
     def sent(self, log: LeaderLog, leader_term: int, index: int, term: int, commit: int, place: Place) -> None:
-        """A leader sent, in its term, the configuration of a term at an index, and what it says to be committed."""
+        """Record that a leader sent a configuration entry, in a request whose commit index is `commit`."""
         if index in self._decided:
             return
-        if commit >= index or (log.term == leader_term and log.told >= index):
+        if commit >= index or (log.term == leader_term and log.commit_index >= index):
             self._decide(index, term, place)
             return
         self._waiting.setdefault(index, {})[log] = (leader_term, term)
@@ -57,8 +58,8 @@ class Decisions:
         self.awaited = min(self._waiting)
 
     def settle(self, log: LeaderLog, place: Place) -> None:
-        """A leader said what is committed, or more became known of its log."""
-        for index in [index for index in self._waiting if index <= log.told]:
+        """Decide the pending indexes that a leader's commit index and known log now cover."""
+        for index in [index for index in self._waiting if index <= log.commit_index]:
             term = log.holding.term_at(index) if index <= log.end else None
             if term is None:
                 sent_in, sent = self._waiting[index].get(log, (None, None))
@@ -68,14 +69,14 @@ class Decisions:
 
     def _decide(self, index: int, term: int, place: Place) -> None:
         self._decided[index] = term, place
-        self.news.add(index)
+        self.changed.add(index)
         if len(self._decided) > _MAX_DECIDED:
             del self._decided[next(iter(self._decided))]
         self._waiting.pop(index, None)
         self.awaited = min(self._waiting, default=_BEYOND_ALL_INDEXES)
 
     def of(self, index: int, term: int | None) -> tuple[bool, Place] | None:
-        """Whether the entry of a term at an index is the committed one, and the first packet that proves it."""
+        """Return whether the entry with this index and term was committed, and where; None if undecided."""
         if term is None or index not in self._decided:
             return None
         committed, place = self._decided[index]

@@ -1,4 +1,4 @@
-# The types of what extents.py defines, for its compiled form. Indexes and terms stay objects: they have 64 bits and more.
+# C types for extents.py. Indexes and terms stay Python objects, because they can overflow a signed 64-bit integer.
 
 
 cdef class Extent:

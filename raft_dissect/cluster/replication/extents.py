@@ -1,4 +1,4 @@
-"""Which entries of a log are known to be somewhere, as runs of indexes with the same term."""
+"""A contiguous range of log entries, stored as runs of indexes with the same term."""
 
 from __future__ import annotations
 
@@ -9,14 +9,14 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
 _MAX_RUNS = 256
-"""Runs that are kept; of a log with more the oldest entries are forgotten."""
+"""Maximum runs per log. The oldest are dropped."""
 
 Words = tuple[int, int, int]
 """Term, type and size of an entry."""
 
 
 class Extent:
-    """The entries from one index to another without a gap; their terms never fall, so a few runs tell all of them."""
+    """A contiguous range of log entries. Terms never decrease along a log, so a few runs describe all of them."""
 
     __slots__ = ("_first", "_starts", "_terms", "end", "replaced", "term")
 
@@ -25,14 +25,14 @@ class Extent:
         self._starts: list[int] = []
         self._terms: list[int] = []
         self.end = -1
-        """The last index; -1 when nothing is known."""
+        """The last index; -1 if the range is empty."""
         self.term = 0
-        """Of the last entry."""
+        """The term of the last entry."""
         self.replaced: tuple[int, int] | None = None
-        """The first entry that the last call replaced by one of another term, and how many there had been from it."""
+        """The latest overwrite by entries of another term, as (first index, number of entries lost)."""
 
     def put(self, index: int, words: Sequence[Words]) -> int:
-        """Add the entries behind an index, forget what is not contiguous; give how many were there with that term."""
+        """Add the entries after `index`, and return how many were already present. A gap discards the older ones."""
         if index > self.end or not self._starts:
             self._begin(index + 1, words)
             return 0
@@ -46,7 +46,7 @@ class Extent:
         return 0
 
     def holds(self, index: int, term: int) -> None:
-        """Add the entry at an index, which matches: so do all entries before it."""
+        """Record that the log matches at `index`, which implies that all earlier entries match too."""
         if index == self.end and term == self.term:
             return
         if index > self.end or self.term_at(index) != term:
@@ -77,7 +77,7 @@ class Extent:
         return self._terms[bisect_right(self._starts, index) - 1]
 
     def _begin(self, first: int, words: Sequence[Words]) -> None:
-        """Forget everything, and know these entries only."""
+        """Replace the range with these entries."""
         self._starts.clear()
         self._terms.clear()
         self._first = first

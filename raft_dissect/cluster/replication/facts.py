@@ -1,4 +1,4 @@
-"""The facts about replication: what was learned between servers, under the names that they have in the end."""
+"""Builds the replication facts from the trackers' state, with the servers' current names."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.facts import Lag, ReplicationFact, Truncation
 from raft_dissect.cluster.replication.lags import merged
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.util.percentiles import Histogram, Spread
 from raft_dissect.values import Place
 from raft_dissect.wire import table
@@ -15,30 +15,30 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator, Mapping, Sequence
 
     from raft_dissect.cluster.facts import CatchUp, ServerName
-    from raft_dissect.cluster.replication.catchups import Catching
-    from raft_dissect.cluster.replication.progress import Progress, Replaced
+    from raft_dissect.cluster.replication.catchups import CatchUpState
+    from raft_dissect.cluster.replication.progress import Overwrite, Progress
     from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Diagnostic
 
 _NS = 1e9
 _LATE_NS = 1_000_000_000
-"""How long a follower may take to acknowledge an entry before it is behind."""
+"""A follower counts as behind once an entry has been unacknowledged for this long."""
 
 
 def loses_messages(diagnostic: Diagnostic) -> bool:
-    """Whether messages may be missing where the capture has this to say of a stream."""
+    """Whether a diagnostic implies that messages may be missing from its stream."""
     if diagnostic.kind == "gap":
         return diagnostic.gap is None or diagnostic.gap.cost in ("framing", "unframed")
     malformed = diagnostic.malformed
     if malformed is not None:
-        return malformed.part in ("preamble", "header")  # of what else is malformed the message is there
+        return malformed.part in ("preamble", "header")  # other malformed messages are still delivered
     return diagnostic.kind == "limit"
 
 
 def replicated(
     progresses: Sequence[Progress], end: Place, round_trips: Mapping[tuple[ServerName, ServerName], float] | None = None
 ) -> tuple[ReplicationFact, ...]:
-    """What leaders replicated, in the order of the capture; `round_trips` are TCP's shortest by pair, in seconds."""
+    """Return the statistics of each leader and follower in capture order. `round_trips` holds minimums in seconds."""
     pairs: dict[tuple[Server, Server], list[Progress]] = {}
     for progress in progresses:
         if progress.requests:
@@ -56,7 +56,7 @@ def replicated(
 def lags_without_requests(
     progresses: Iterable[Progress], end: Place
 ) -> Iterator[tuple[ServerName, ServerName, tuple[Lag, ...]]]:
-    """Yield leader, follower and lag where only responses could be read, as behind a message that never ends."""
+    """Yield (leader, follower, lag) where only the responses were decodable, as after a message that never ends."""
     for progress in progresses:
         if not progress.requests and progress.unrequested:
             first_ns = min(first.time_ns for first, _ in progress.unrequested.values())
@@ -65,39 +65,39 @@ def lags_without_requests(
 
 
 def catch_ups(progresses: Iterable[Progress], since_ns: int | None = None) -> tuple[CatchUp, ...]:
-    """How followers were brought up to date, all or the last since a time, in the order of the capture."""
+    """Return the catch-ups in capture order; with `since_ns`, only the recent ones."""
     found = (
-        one.fact() if progress.requests else one.fact()._replace(unread=True)
+        catch_up.fact() if progress.requests else catch_up.fact()._replace(unread=True)
         for progress in progresses
-        if progress.catching
-        for one in lately(progress.catching, _time_of, since_ns)
+        if progress.catch_ups
+        for catch_up in tail_since(progress.catch_ups, _time_of, since_ns)
     )
     return tuple(sorted(found, key=lambda catch_up: catch_up.place))
 
 
 def truncations(progresses: Iterable[Progress], since_ns: int | None = None) -> tuple[Truncation, ...]:
-    """What followers gave up for other entries, all or the last since a time, in the order of the capture."""
+    """Return the overwrites of followers' logs in capture order; with `since_ns`, only the recent ones."""
     found = (
         Truncation(r.follower.name, r.leader.name, r.term, r.first_index, r.entries, r.place)
         for progress in progresses
         if progress.replaced
-        for r in lately(progress.replaced, _time_of, since_ns)
+        for r in tail_since(progress.replaced, _time_of, since_ns)
     )
     return tuple(sorted(found, key=lambda truncation: truncation.place))
 
 
-def _time_of(one: Catching | Replaced) -> int:
+def _time_of(one: CatchUpState | Overwrite) -> int:
     return one.place.time_ns
 
 
 class _Commits:
-    """How long leaders took to commit entries, worked out once for all followers of each."""
+    """Caches each leader's commit latency, which is the same for all its followers."""
 
     def __init__(self) -> None:
         self._known: dict[tuple[int, ...], tuple[Spread | None, Spread | None, Spread | None]] = {}
 
     def of(self, parts: Sequence[Progress]) -> tuple[Spread | None, Spread | None, Spread | None]:
-        """The time that entries took as far as it is certain, at least, and at most."""
+        """Return the commit latency as (estimate, lower bound, upper bound)."""
         logs = {id(part.log): part.log for part in parts}
         known = self._known.get(tuple(logs))
         if known is None:
@@ -142,7 +142,7 @@ def _fact(
 
 
 def _behind(part: Progress, end_ns: int) -> Lag | None:
-    """How far a follower is behind at the end; what was sent just before that may still be acknowledged."""
+    """Return a follower's final lag; None if the missing entries were sent too recently to be acknowledged."""
     log, match = part.log, part.match
     if match < 0 or log.term != part.term or log.end <= match or end_ns - log.first_sent_ns(match + 1) < _LATE_NS:
         return None
@@ -150,7 +150,7 @@ def _behind(part: Progress, end_ns: int) -> Lag | None:
 
 
 def _between(least: Spread, most: Spread) -> Spread | None:
-    """The middle of two bounds; None where the truth may be more than 20 % and half a millisecond away from it."""
+    """Return the midpoint of two bounds; None if its error could exceed both 20 % and half a millisecond."""
     bounds = list(zip(least[1:], most[1:], strict=True))
     if any(high - low > max(low / 2, 0.001) for low, high in bounds):
         return None
@@ -165,7 +165,7 @@ def _spread(histograms: Iterable[Histogram], unit: float = _NS) -> Spread | None
 
 
 def _types(parts: Iterable[Progress]) -> dict[str, int]:
-    """Entries by the name of their type, or its number if it has none."""
+    """Count the entries by type name, or by number if the type is unknown."""
     types: dict[str, int] = {}
     for part in parts:
         for kind, count in {table.COMMAND: part.commands, **part.other_types}.items():

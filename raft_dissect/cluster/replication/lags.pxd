@@ -1,4 +1,4 @@
-# The types of what lags.py defines, for its compiled form.
+# C types for lags.py.
 
 import cython
 

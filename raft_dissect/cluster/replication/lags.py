@@ -1,4 +1,4 @@
-"""How far a follower was behind over time: the most in each of at most 200 intervals of equal length."""
+"""Records a follower's lag over time, as the maximum in each of up to 200 equal intervals."""
 
 from __future__ import annotations
 
@@ -14,11 +14,11 @@ if TYPE_CHECKING:
 
 _MAX_INTERVALS = 200
 _FIRST_NS = 1_000_000
-"""Length of the first intervals in nanoseconds; it is doubled as often as needed."""
+"""The initial interval length. It doubles whenever there are too many intervals."""
 
 
 class _Most:
-    """The packet at which the follower was furthest behind in one interval."""
+    """The maximum lag in one interval, and its packet."""
 
     __slots__ = ("bytes", "entries", "file", "frame", "time_ns")
 
@@ -34,21 +34,21 @@ class Lags:
 
     def __init__(self) -> None:
         self._width_ns = _FIRST_NS
-        """Intervals are counted since the epoch, so that those of twice the length are pairs of these."""
+        """Intervals are aligned to the epoch, so that doubling the length merges them in pairs."""
         self._found: list[_Most] = []
-        """What was found in each interval that has messages, in the order of time."""
+        """The maximum of each interval that has messages, in chronological order."""
         self._from_ns = self._until_ns = 0
-        """The interval of the last message."""
+        """The bounds of the current interval."""
         self._most: _Most | None = None
-        """What was found in it so far."""
+        """The maximum of the current interval so far."""
 
     def begin(self, first_ns: int, now_ns: int) -> None:
-        """Take no shorter intervals than there will be of a capture that has gone on from one time to another."""
+        """Start with the interval length that a capture from `first_ns` to `now_ns` needs anyway."""
         if not self._found:
             self._width_ns = _width(self._width_ns, first_ns, now_ns)
 
     def note(self, log: LeaderLog, match: int, time_ns: int, frame: int, file: int) -> None:
-        """A follower has what its leader sent up to the index `match`."""
+        """Record the lag of a follower that has the leader's entries up to `match`."""
         if time_ns >= self._until_ns or time_ns < self._from_ns:
             self._turn(time_ns)
         entries = log.end - match
@@ -68,7 +68,7 @@ class Lags:
             self._turn(time_ns)
 
     def _turn(self, time_ns: int) -> None:
-        """Go on in the interval of this time."""
+        """Switch to the interval that contains `time_ns`."""
         self._from_ns = time_ns - time_ns % self._width_ns
         self._until_ns = self._from_ns + self._width_ns
         self._most = None
@@ -79,7 +79,7 @@ class Lags:
                 return
 
     def _first(self, time_ns: int) -> _Most:
-        """Begin with an interval; it is mostly the last one, but messages may come late."""
+        """Insert a new interval. It is usually the last, but messages may arrive out of order."""
         found, most = self._found, _Most()
         place = len(found)
         while place and found[place - 1].time_ns > time_ns:
@@ -89,7 +89,7 @@ class Lags:
 
 
 def _by_interval(found: Iterable[_Most], width: int) -> dict[int, _Most]:
-    """The most of each interval of a length, by its number; of equal ones that which was there first."""
+    """Return the maximum of each interval of length `width`, by interval number. The earliest wins a tie."""
     kept: dict[int, _Most] = {}
     for most in found:
         number = most.time_ns // width
@@ -100,14 +100,14 @@ def _by_interval(found: Iterable[_Most], width: int) -> dict[int, _Most]:
 
 
 def _width(width: int, first_ns: int, end_ns: int) -> int:
-    """Nanoseconds of the intervals, that much or twice as long again and again, of which there are not too many."""
+    """Double `width` until the period from `first_ns` to `end_ns` fits into the maximum number of intervals."""
     while end_ns // width - first_ns // width >= _MAX_INTERVALS:
         width *= 2
     return width
 
 
 def merged(lags: Iterable[Lags], first_ns: int, end_ns: int) -> tuple[Lag, ...]:
-    """What several have found of the same follower, in intervals of a capture that began and ended at these times."""
+    """Combine several lag records of one follower, in intervals that suit the period from `first_ns` to `end_ns`."""
     parts = list(lags)
     width = _width(max((part._width_ns for part in parts), default=_FIRST_NS), first_ns, end_ns)
     found = _by_interval((most for part in parts for most in part._found), width)

@@ -1,8 +1,8 @@
-# The types of what logs.py defines, for its compiled form.
+# C types for logs.py.
 
 import cython
 
-from raft_dissect.cluster.replication.recent cimport Recent
+from raft_dissect.cluster.replication.recent cimport RecentTerms
 
 
 cdef class ServerLog:
@@ -11,12 +11,12 @@ cdef class ServerLog:
 
 
 cdef class Logs:
-    cdef Recent _terms
+    cdef RecentTerms _terms
     cdef dict _logs
 
     cpdef ServerLog of(self, server)
 
-    @cython.locals(known=Recent)
+    @cython.locals(known=RecentTerms)
     cpdef extend(self, ServerLog log, index, term, words)
 
     cpdef acknowledge(self, ServerLog log, index)

@@ -1,10 +1,10 @@
-"""How far each server's log reaches, as far as messages tell."""
+"""Tracks the known end of each server's log."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.replication.recent import Recent
+from raft_dissect.cluster.replication.recent import RecentTerms
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message
 
 _MIN_TERMS = 65536
-"""Log indexes of which the term is remembered at least; older ones are forgotten first."""
+"""Minimum number of recent log indexes whose term is retained."""
 
 
 class ServerLog:
@@ -22,31 +22,31 @@ class ServerLog:
 
     def __init__(self) -> None:
         self.last: tuple[int, int] | None = None
-        """(term, index) of the last entry that the server was last known to have."""
+        """(term, index) of the server's last known entry."""
         self.highest = 0
-        """The highest index that it ever acknowledged; conflicts may have cut its log since."""
+        """The highest index that it ever acknowledged. Its log may have been truncated since."""
 
 
 class Logs:
-    """The last log entry that each server is known to have, and the terms of entries."""
+    """The last known log entry of each server, and the terms of recent entries."""
 
     def __init__(self) -> None:
-        self._terms = Recent(_MIN_TERMS)
+        self._terms = RecentTerms(_MIN_TERMS)
         self._logs: dict[Server, ServerLog] = {}
 
     def of(self, server: Server) -> ServerLog:
-        """The log of a server, which stays the same object."""
+        """Return a server's log state. Callers may hold on to the object."""
         log = self._logs.get(server)
         if log is None:
             log = self._logs[server] = ServerLog()
         return log
 
     def last(self, server: Server) -> tuple[int, int] | None:
-        """(term, index) of the last entry that a server was last known to have."""
+        """Return (term, index) of a server's last known entry."""
         return self.of(server).last
 
     def highest(self, server: Server) -> int:
-        """The highest index that a server ever acknowledged, 0 before the first; conflicts may have cut its log."""
+        """Return the highest index that a server ever acknowledged, or 0. Its log may have been truncated since."""
         return self.of(server).highest
 
     def has(self, server: Server, term: int, index: int) -> bool:
@@ -55,7 +55,7 @@ class Logs:
         return log.highest >= index or (log.last is not None and log.last[0] == term and log.last[1] >= index)
 
     def advertised(self, server: Server, fields: Mapping[str, int]) -> None:
-        """A candidate says where its log ends."""
+        """Record the end of a candidate's log from its vote request."""
         if "last_log_index" in fields and "last_log_term" in fields:
             self.of(server).last = (fields["last_log_term"], fields["last_log_index"])
 
@@ -65,7 +65,7 @@ class Logs:
             self.extend(self.of(leader), fields["prev_log_index"], fields["prev_log_term"], message.entries)
 
     def extend(self, log: ServerLog, index: int, term: int, words: Iterable[Words]) -> None:
-        """A server has the entry at `index`, which is of `term`, and the entries behind it."""
+        """Record that a server has the entry with this `index` and `term`, followed by `words`."""
         known = self._terms
         known.remember(index, term)
         for word in words:
@@ -77,7 +77,7 @@ class Logs:
             log.last = last
 
     def acknowledge(self, log: ServerLog, index: int) -> None:
-        """A server says that it stored everything up to an index."""
+        """Record that a server has persisted all entries up to `index`."""
         if index > log.highest:
             log.highest = index
         term = self._terms.term(index)

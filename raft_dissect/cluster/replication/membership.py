@@ -1,4 +1,4 @@
-"""What the configurations in messages say of servers: who is a member, in which role, and who knows that."""
+"""Tracks members and roles from the configurations in messages, and which configuration each server has received."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _MAX_SENT = 64
-"""Configurations that are remembered of those which were sent to one server."""
+"""Maximum retained configurations per receiving server."""
 
 
 class Membership:
@@ -51,7 +51,7 @@ class Membership:
                 self._add(index, term, servers, message.place)
 
     def _proposed(self, servers: tuple[wire.ConfigurationServer, ...], place: Place) -> None:
-        """A leader proposes a configuration of its own: who is in none before is new, if there are any."""
+        """Mark the servers in a proposed configuration as newly added, unless an earlier configuration lists them."""
         members = self.history.members
         for server in servers if members else ():
             if server.id not in members:
@@ -64,7 +64,7 @@ class Membership:
         sent.append((index, servers))
 
     def is_no_voter(self, server: Server, stored: int) -> bool:
-        """Whether a server that stored its log up to an index is known to be no voter in its own configuration."""
+        """Whether a server is a non-voter in the latest configuration that it has persisted, up to `stored`."""
         own = max(((index, servers) for index, servers in self._sent.get(server, ()) if index <= stored), default=None)
         if own is None:
             return False

@@ -1,11 +1,11 @@
-# The types of what progress.py defines, for its compiled form. Indexes and terms stay objects: they have 64 bits and more.
+# C types for progress.py. Indexes and terms stay Python objects, because they can overflow a signed 64-bit integer.
 
 import cython
 
 from raft_dissect.cluster.replication.commits cimport LeaderLog
 from raft_dissect.cluster.replication.extents cimport Extent
 from raft_dissect.cluster.replication.lags cimport Lags
-from raft_dissect.cluster.replication.requests cimport Request, Waiting
+from raft_dissect.cluster.replication.requests cimport Request, PendingRequests
 from raft_dissect.util.percentiles cimport Histogram
 
 cdef long _COMMAND
@@ -33,12 +33,12 @@ cdef class Progress:
     cdef readonly Histogram times
     cdef readonly Histogram stores
     cdef readonly Lags lags
-    cdef readonly list catching
+    cdef readonly list catch_ups
     cdef readonly list replaced
-    cdef readonly Waiting waiting
+    cdef readonly PendingRequests waiting
     cdef readonly long long unread
     cdef readonly dict unrequested
-    cdef public bint hears
+    cdef public bint sees_responses
     cdef readonly long long first_ns
     cdef readonly long long first_frame
     cdef readonly long first_file
@@ -47,17 +47,17 @@ cdef class Progress:
     cdef readonly long last_file
     cdef Extent _sent
     cdef readonly long long sent_ns
-    cdef long long _heard_ns
-    cdef long long _asked_ns
-    cdef long long _asked
+    cdef long long _responded_ns
+    cdef long long _requested_ns
+    cdef long long _request_number
     cdef long long _stalled_ns
     cdef long long _stored_ns
     cdef object _silences
     cdef public bint is_silent
-    cdef bint _sure
+    cdef bint _is_synced
     cdef list _early
 
-    @cython.locals(log=LeaderLog, waiting=Waiting, again="long long", due=bint, writes=bint)
+    @cython.locals(log=LeaderLog, waiting=PendingRequests, again="long long", due=bint, writes=bint)
     cpdef append(
         self, term, index, index_term, commit, words, long long time_ns, long long frame, long file
     )
@@ -79,7 +79,7 @@ cdef class Progress:
     cdef _unmatched(self, term, index, long long first_ns, place)
     @cython.locals(request=Request)
     cdef _answered_early(self, long long time_ns)
-    cdef _unheard_since(self, place)
+    cdef _check_silence(self, place)
     cpdef forget(self)
     cpdef excuse(self)
     cpdef lost(self)

@@ -1,13 +1,13 @@
-"""What a leader replicates to one follower: what is counted, how long it takes, how far the follower is behind."""
+"""Tracks replication from one leader to one follower: counters, latencies and lag."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING, Any
 
-from raft_dissect.cluster.replication.catchups import Catching
+from raft_dissect.cluster.replication.catchups import CatchUpState
 from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.lags import Lags
-from raft_dissect.cluster.replication.requests import Waiting
+from raft_dissect.cluster.replication.requests import PendingRequests
 from raft_dissect.util.percentiles import Histogram
 from raft_dissect.values import Place
 from raft_dissect.wire import table
@@ -22,27 +22,27 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server
 
 _MAX_UNREQUESTED = 1024
-"""Terms of which it is remembered that there were answers without requests."""
+"""Maximum retained terms with responses to requests that were not captured."""
 _MAX_EARLY = 64
-"""Results that are remembered because their requests may yet come out of a stream with a hole."""
+"""Maximum retained results whose requests may still be delivered by a stream that is waiting for a lost segment."""
 _MIN_WAIT_NS = 1_000_000_000
-"""Nanoseconds before the capture's end in which an answer may still be on its way."""
+"""A request this close to the end of the capture may still get its response."""
 _SILENT_NS = 2_000_000_000
-"""Nanoseconds without an answer to any request that make a follower silent; streams with a hole wait for one second."""
+"""A follower is silent after this long without a response. It exceeds the one second that reassembly may wait."""
 _SILENT_REQUESTS = 4
-"""Requests without an answer that it takes: dqlite's leaders send one each 500 ms."""
+"""Minimum unanswered requests for a silence. A dqlite leader sends one every 500 ms."""
 _STALL_NS = 1_000_000_000
-"""Nanoseconds after which an answer that needs no disk shows that the follower, or the way to it, stood still."""
+"""A response that needs no disk write and takes this long shows that the follower or the network stalled."""
 _MOMENT_NS = 10_000_000
-"""Nanoseconds within which entries count as stored at once: a disk that halts for a moment holds up all of them."""
+"""Writes acknowledged within this time count as one sample, because a single disk stall delays all of them."""
 _COMMAND = table.COMMAND
 _NOTHING: list[Any] = []
 _NO_TERMS: dict[int, tuple[Place, Place]] = {}
-"""What all have of what rarely happens, until it does: of many servers there are thousands of pairs."""
+"""Shared empty containers, replaced on first use. A large cluster has thousands of pairs that never need them."""
 
 
-class Replaced:
-    """Entries that a follower had and gave up for others."""
+class Overwrite:
+    """Entries in a follower's log that a leader overwrote."""
 
     def __init__(self, leader: Server, follower: Server, replaced: tuple[int, int], request: Request) -> None:
         self.leader = leader
@@ -54,26 +54,25 @@ class Replaced:
 
 class Progress:
     __slots__ = (
-        "_asked",
-        "_asked_ns",
         "_early",
-        "_heard_ns",
+        "_is_synced",
+        "_request_number",
+        "_requested_ns",
+        "_responded_ns",
         "_sent",
         "_silences",
         "_stalled_ns",
         "_stored_ns",
-        "_sure",
         "again",
         "answered",
         "bytes",
-        "catching",
+        "catch_ups",
         "commands",
         "entries",
         "first_file",
         "first_frame",
         "first_ns",
         "follower",
-        "hears",
         "heartbeats",
         "holding",
         "intervals",
@@ -89,6 +88,7 @@ class Progress:
         "pending",
         "replaced",
         "requests",
+        "sees_responses",
         "sent_ns",
         "sizes",
         "stores",
@@ -114,50 +114,51 @@ class Progress:
         self.holding = holding
         """The entries that the follower is known to have, from any leader."""
         self.pending = pending
-        """Snapshots that it may be installing."""
+        """Snapshots that the follower may be installing."""
         self.term = -1
         """The term of the latest requests; -1 before the first."""
         self.match = -1
-        """How far the follower has what the leader has; -1 while that is unknown in this term."""
+        """The follower's match index; -1 while it is unknown in this term."""
         self.requests = self.heartbeats = self.answered = 0
         self.entries = self.bytes = self.again = self.commands = 0
         self.other_types: dict[int, int] = {}
         self.sizes = Histogram()
         self.intervals = Histogram()
-        """Nanoseconds between one request and the next."""
+        """Nanoseconds between consecutive requests."""
         self.times = Histogram()
-        """Nanoseconds from a request to its answer."""
+        """Nanoseconds from a request to its response."""
         self.stores = Histogram()
-        """The same of requests that brought new entries, which a follower answers when it has stored them.
+        """Like `times`, but only for requests with new entries, which the follower persists before it responds.
 
-        One in each moment counts. Those sent before `_stalled_ns` do not: the follower did not answer anything then.
+        There is at most one sample per `_MOMENT_NS`. Requests sent before `_stalled_ns` are excluded, because the
+        follower was not responding at all then.
         """
         self.lags = Lags()
-        self.catching: list[Catching] = _NOTHING
-        self.replaced: list[Replaced] = _NOTHING
-        self.waiting = Waiting()
+        self.catch_ups: list[CatchUpState] = _NOTHING
+        self.replaced: list[Overwrite] = _NOTHING
+        self.waiting = PendingRequests()
         self.unread = 0
-        """Requests that wait for an answer, and of which too little was captured to know it by its index."""
+        """Pending requests that were truncated by the capture, so that results cannot be matched to them by index."""
         self.unrequested = _NO_TERMS
-        """By term: the first and the last success that answers no request in the capture."""
-        self.hears = False
-        """Whether answers are being captured."""
+        """For each term, the first and the last successful result that matches no captured request."""
+        self.sees_responses = False
+        """Whether the follower's responses are being captured."""
         self.first_ns = self.first_frame = self.first_file = 0
         self.last_ns = self.last_frame = self.last_file = 0
         self._sent = Extent()
         self.sent_ns = -1
-        """When the last request of this term was sent, in nanoseconds since the epoch; -1 while that is unknown."""
-        self._heard_ns = -1
-        self._asked_ns = -1
-        """When the first request was sent since the follower was heard; not later than that if there was none."""
-        self._asked = 0
-        """Its number."""
+        """When the last request of this term was sent, in nanoseconds since the epoch; -1 if unknown."""
+        self._responded_ns = -1
+        self._requested_ns = -1
+        """When the first request since the last response was sent; at most `_responded_ns` if there is none."""
+        self._request_number = 0
+        """The sequence number of that request."""
         self._stalled_ns = -1
         self._stored_ns = -1
         self._silences = silences
         self.is_silent = False
-        self._sure = False
-        """Whether no answers can come to requests that were not seen."""
+        self._is_synced = False
+        """Whether every future response must belong to a captured request, so that latencies can be trusted."""
         self._early: list[tuple[int, int, int]] = _NOTHING
 
     def append(
@@ -171,7 +172,7 @@ class Progress:
         frame: int,
         file: int,
     ) -> None:
-        """The leader sent AppendEntries with the entries that follow an index, where one of a term is."""
+        """Record AppendEntries whose entries follow the one with `index` and `index_term`."""
         if term != self.term:
             self._begin(term)
         self.count(words, time_ns, frame, file)
@@ -185,25 +186,25 @@ class Progress:
         if self.match >= 0:
             self.lags.note(log, self.match, time_ns, frame, file)
         waiting = self.waiting
-        if not self._sure and self._heard_ns >= 0 and not len(waiting):
-            self._sure = True
+        if not self._is_synced and self._responded_ns >= 0 and not len(waiting):
+            self._is_synced = True
         writes = len(words) > again
-        due = time_ns >= self._heard_ns and not (words and self.pending)
+        due = time_ns >= self._responded_ns and not (words and self.pending)
         waiting.add(term, index, index_term, words, writes, due, time_ns, frame, file)
         if self._early:
             self._answered_early(time_ns)
-        if self._asked_ns <= self._heard_ns:
-            self._asked_ns = time_ns
-            self._asked = waiting.number
-        elif time_ns - self._asked_ns >= _SILENT_NS and not self.is_silent:
-            self._unheard_since(Place(time_ns, frame, file))
+        if self._requested_ns <= self._responded_ns:
+            self._requested_ns = time_ns
+            self._request_number = waiting.number
+        elif time_ns - self._requested_ns >= _SILENT_NS and not self.is_silent:
+            self._check_silence(Place(time_ns, frame, file))
 
-    def _unheard_since(self, place: Place) -> None:
-        """A request shows that none was answered for long, unless that has a reason."""
-        if not self.hears or self.pending:
-            self._asked_ns = -1
-        elif self.waiting.number - self._asked >= _SILENT_REQUESTS:
-            self._silences.begin(self, self._asked_ns, place)
+    def _check_silence(self, place: Place) -> None:
+        """Start a silence after enough unanswered requests, unless a snapshot or a one-sided capture explains them."""
+        if not self.sees_responses or self.pending:
+            self._requested_ns = -1
+        elif self.waiting.number - self._request_number >= _SILENT_REQUESTS:
+            self._silences.begin(self, self._requested_ns, place)
 
     def count(self, words: Sequence[Words], time_ns: int, frame: int, file: int) -> None:
         if not self.requests or time_ns < self.first_ns:
@@ -223,13 +224,13 @@ class Progress:
                 self.other_types[kind] = self.other_types.get(kind, 0) + 1
 
     def late(self, term: int, index: int, index_term: int, words: tuple[Words, ...], place: Place) -> None:
-        """Count a request of a term that is over: it tells nothing of the leader's log, and will be refused."""
+        """Count a request of a past term. It shows nothing about the leader's log, and will be rejected."""
         self.count(words, *place)
         time_ns, frame, file = place
         self.waiting.add(term, index, index_term, words, False, False, time_ns, frame, file)
 
     def count_cut(self, entries: int, size: int, place: Place) -> None:
-        """Count a request with so many entries, of which too little was captured to know its result by the index."""
+        """Count a request that the capture truncated, so that its result cannot be matched by index."""
         self.count((), *place)
         self.heartbeats -= entries > 0
         self.entries += entries
@@ -242,16 +243,16 @@ class Progress:
         self.match = -1
         self.sent_ns = -1
         self.excuse()
-        if self.catching:
-            self.catching[-1].over = True
+        if self.catch_ups:
+            self.catch_ups[-1].over = True
         if self.log.term != term:
             self.log.begin(term)
 
     def success(self, term: int, index: int, first_ns: int, time_ns: int, frame: int, file: int) -> None:
-        """The follower answered a request, and has everything up to an index."""
-        self.hears = True
-        if time_ns > self._heard_ns:
-            self._heard_ns = time_ns
+        """Record a successful result: the follower has all entries up to `index`."""
+        self.sees_responses = True
+        if time_ns > self._responded_ns:
+            self._responded_ns = time_ns
         request = self.waiting.answered(term, index)
         if request is None:
             self._unmatched(term, index, first_ns, Place(time_ns, frame, file))
@@ -261,11 +262,11 @@ class Progress:
             if index >= end:
                 self._has(request)
             if index == end and request.words:
-                self._sure = True
+                self._is_synced = True
             elapsed = first_ns - request.time_ns
             if elapsed >= _STALL_NS and not request.writes:
                 self._stalled_ns = first_ns
-            if self._sure and index <= end and elapsed >= 0:
+            if self._is_synced and index <= end and elapsed >= 0:
                 self.times.add(elapsed)
                 if request.writes and first_ns - self._stored_ns >= _MOMENT_NS and request.time_ns >= self._stalled_ns:
                     self._stored_ns = first_ns
@@ -274,7 +275,7 @@ class Progress:
             self._reached(request, index, time_ns, frame, file)
 
     def _has(self, request: Request) -> None:
-        """The follower has the entries of a request, and the one before them."""
+        """Record that the follower has a request's entries, and the entry before them."""
         holding = self.holding
         holding.replaced = None
         holding.holds(request.index, request.index_term)
@@ -282,10 +283,10 @@ class Progress:
             holding.put(request.index, request.words)
         if holding.replaced is not None:
             self.replaced = self.replaced or []
-            self.replaced.append(Replaced(self.leader, self.follower, holding.replaced, request))
+            self.replaced.append(Overwrite(self.leader, self.follower, holding.replaced, request))
 
     def _reached(self, request: Request | None, index: int, time_ns: int, frame: int, file: int) -> None:
-        """The follower has everything up to an index in the present term."""
+        """Advance the follower's match index in the current term."""
         log = self.log
         if log.term != self.term:
             return
@@ -294,12 +295,12 @@ class Progress:
         if index > self.match:
             self.match = index
             log.acknowledged(index, time_ns)
-        if self.catching and not self.catching[-1].over:
+        if self.catch_ups and not self.catch_ups[-1].over:
             accepted = None if request is None else request.index
-            self.catching[-1].accepted(accepted, self.match, log.end, Place(time_ns, frame, file))
+            self.catch_ups[-1].accepted(accepted, self.match, log.end, Place(time_ns, frame, file))
 
     def _unmatched(self, term: int, index: int, first_ns: int, place: Place) -> None:
-        """A success answers no request that was seen so far."""
+        """Handle a successful result that matches no request so far."""
         if self.unread:
             self.unread -= 1
             self.answered += 1
@@ -315,7 +316,7 @@ class Progress:
             del self._early[:-_MAX_EARLY]
 
     def _answered_early(self, time_ns: int) -> None:
-        """A request comes out of its stream after results that were captured later: one may be its answer."""
+        """Match a request that reassembly delayed with a result that was delivered before it."""
         self._early = [result for result in self._early if result[2] >= time_ns]
         for result in self._early:
             request = self.waiting.answered(result[0], result[1])
@@ -327,8 +328,8 @@ class Progress:
                 return
 
     def rejected(self, term: int, index: int, first_ns: int, place: Place) -> None:
-        self.hears = True
-        self._heard_ns = max(self._heard_ns, place.time_ns)
+        self.sees_responses = True
+        self._responded_ns = max(self._responded_ns, place.time_ns)
         request = self.waiting.refused(term, index)
         if request is None:
             if self.unread:
@@ -336,26 +337,29 @@ class Progress:
                 self.answered += 1
         else:
             self.answered += 1
-            if self._sure and first_ns >= request.time_ns:
+            if self._is_synced and first_ns >= request.time_ns:
                 self.times.add(first_ns - request.time_ns)
         one_sided = not self.requests
         if one_sided or (request is not None and request.term == term):
-            if not self.catching or self.catching[-1].over:
-                self.catching = self.catching or []
-                self.catching.append(Catching(self.leader, self.follower, term, place))
-            self.catching[-1].refused()
+            if not self.catch_ups or self.catch_ups[-1].over:
+                self.catch_ups = self.catch_ups or []
+                self.catch_ups.append(CatchUpState(self.leader, self.follower, term, place))
+            self.catch_ups[-1].refused()
 
     def ends_at(self, index: int) -> None:
-        """The follower's log ends at an index: what it had behind it is lost, unless it had to give that up."""
+        """Record that the follower's log ends at `index`.
+
+        Later entries were lost, unless they conflict with the leader's.
+        """
         had = min(self.holding.end, self.log.holding.end)
         term = self.holding.term_at(had)
-        if self.catching and had > index and term is not None and term == self.log.holding.term_at(had):
-            self.catching[-1].lost = max(self.catching[-1].lost, had - index)
+        if self.catch_ups and had > index and term is not None and term == self.log.holding.term_at(had):
+            self.catch_ups[-1].lost = max(self.catch_ups[-1].lost, had - index)
 
     def cut_result(self) -> None:
-        """The follower answered, but the part of its answer that says what was not captured."""
-        self.hears = True
-        self._asked_ns = -1
+        """Count a result that the capture truncated before its index."""
+        self.sees_responses = True
+        self._requested_ns = -1
         if self.unread:
             self.unread -= 1
             self.answered += 1
@@ -364,61 +368,63 @@ class Progress:
             self.forget()
 
     def installed(self, index: int, index_term: int | None, place: Place) -> None:
-        """The follower has what a snapshot holds, up to an index."""
-        self.hears = True
-        self._heard_ns = max(self._heard_ns, place.time_ns)
-        self._sure = False
+        """Record that the follower has installed a snapshot that ends at `index`."""
+        self.sees_responses = True
+        self._responded_ns = max(self._responded_ns, place.time_ns)
+        self._is_synced = False
         if index_term is not None:
             self.holding.holds(index, index_term)
         if self.log.term == self.term and self.log.end >= 0:
             self.match = max(self.match, min(index, self.log.end))
-            if self.catching and not self.catching[-1].over:
-                self.catching[-1].accepted(index, self.match, self.log.end, place)
+            if self.catch_ups and not self.catch_ups[-1].over:
+                self.catch_ups[-1].accepted(index, self.match, self.log.end, place)
 
     def snapshot(self) -> None:
-        if self.catching and not self.catching[-1].over:
-            self.catching[-1].snapshot = True
+        if self.catch_ups and not self.catch_ups[-1].over:
+            self.catch_ups[-1].snapshot = True
 
     def opened(self) -> None:
-        """The leader opened a connection to the follower."""
+        """Record that the leader opened a connection to the follower."""
         self.forget()
-        self._sure = not self.requests
+        self._is_synced = not self.requests
 
     def closed(self) -> None:
-        """The leader's connection ended, and perhaps before all that it sent had arrived."""
+        """Record the end of the leader's connection. Its last requests may not have arrived."""
         self.excuse()
-        self._sure = False
+        self._is_synced = False
 
     def forget(self) -> None:
-        """Answers may be missing from the capture, or may never arrive."""
+        """Drop the pending requests, because their responses may be missing from the capture or may never be sent."""
         self.waiting.clear()
-        self._asked_ns = -1
-        self._sure = False
+        self._requested_ns = -1
+        self._is_synced = False
 
     def excuse(self) -> None:
-        """What the follower was sent may never be answered."""
+        """Stop requiring responses to the pending requests."""
         self.waiting.excuse()
-        self._asked_ns = -1
+        self._requested_ns = -1
 
     def forget_before(self, before_ns: int) -> None:
-        """Forget the catch-ups that are over, the entries that were replaced, and terms that ended before a time."""
+        """Drop the finished catch-ups, the overwrites and the past terms from before `before_ns`."""
         for term in list(self.unrequested)[:-1]:
             if self.unrequested[term][1].time_ns < before_ns:
                 del self.unrequested[term]
-        self.catching = [one for one in self.catching if not one.over or one.place.time_ns >= before_ns]
-        self.replaced = [one for one in self.replaced if one.place.time_ns >= before_ns]
+        self.catch_ups = [
+            catch_up for catch_up in self.catch_ups if not catch_up.over or catch_up.place.time_ns >= before_ns
+        ]
+        self.replaced = [overwrite for overwrite in self.replaced if overwrite.place.time_ns >= before_ns]
 
-    def unheard(self) -> None:
-        """Nothing more will be heard of the follower, or something was not."""
+    def responses_lost(self) -> None:
+        """Record that the follower's responses have ended, or that some are missing from the capture."""
         self.forget()
-        self.hears = False
+        self.sees_responses = False
 
     def lost(self) -> None:
-        """Requests may be missing from the capture."""
+        """Record that requests may be missing from the capture."""
         self.forget()
         self.sent_ns = -1
 
     def unanswered(self, end_ns: int) -> int:
-        """Requests without an answer that was due, when the capture ends at a time."""
+        """Count the requests whose required response has not arrived by `end_ns`."""
         overdue = self.waiting.overdue
-        return overdue + self.waiting.due_before(end_ns - _MIN_WAIT_NS) if self.hears else overdue
+        return overdue + self.waiting.due_before(end_ns - _MIN_WAIT_NS) if self.sees_responses else overdue

@@ -1,7 +1,7 @@
-# The types of what recent.py defines, for its compiled form. Indexes and terms stay objects: they have 64 bits and more.
+# C types for recent.py. Indexes and terms stay Python objects, because they can overflow a signed 64-bit integer.
 
 
-cdef class Recent:
+cdef class RecentTerms:
     cdef Py_ssize_t _size
     cdef dict _new
     cdef dict _old

@@ -1,10 +1,10 @@
-"""A memory of log indexes that forgets the oldest, so that it stays small however long a capture is."""
+"""A bounded map from log index to term."""
 
 from __future__ import annotations
 
 
-class Recent:
-    """The terms of the last log indexes that were remembered: of `size` at least, and of twice as many at most."""
+class RecentTerms:
+    """The terms of the most recently recorded log indexes: at least `size` of them, and at most twice as many."""
 
     __slots__ = ("_first", "_last", "_new", "_old", "_run", "_size")
 
@@ -12,7 +12,7 @@ class Recent:
         self._size = size
         self._new: dict[int, int] = {}
         self._old: dict[int, int] = {}
-        # The last indexes are mostly a run of one term, which needs no more than its ends.
+        # The latest indexes usually form one run with the same term, which is stored as its two ends.
         self._first = 0
         self._last = -1
         self._run = -1

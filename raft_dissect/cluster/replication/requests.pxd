@@ -1,4 +1,4 @@
-# The types of what requests.py defines, for its compiled form. Indexes and terms stay objects: they have 64 bits and more.
+# C types for requests.py. Indexes and terms stay Python objects, because they can overflow a signed 64-bit integer.
 
 import cython
 
@@ -28,7 +28,7 @@ cdef class Queue:
     cpdef pop(self)
 
 
-cdef class Waiting:
+cdef class PendingRequests:
     cdef Queue _quick
     cdef Queue _writes
     cdef readonly long long number

@@ -1,9 +1,9 @@
-"""Requests of a leader that wait for their results, which carry no request number and come on another connection.
+"""Matches AppendEntries results to requests. Results carry no request id, and arrive on another connection.
 
-What a result answers follows from its index and from the order in which servers answer (protocol document, section
-7.5). A request that gives a follower nothing to write is answered at once. One with new entries is answered when they
-are written, with the index of the last of them, so results of the former overtake those of the latter, and then carry
-a lower index.
+The match follows from the result's index and the order in which servers respond (protocol document, section 7.5). A
+request without new entries is answered at once. A request with new entries is answered after the disk write, with the
+index of its last entry. Results of the first kind can therefore overtake those of the second, and then carry a lower
+index.
 """
 
 from __future__ import annotations
@@ -16,10 +16,10 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.replication.extents import Words
 
 _MAX_WAITING = 1024
-"""Requests of either sort that wait at most; the oldest are given up first."""
+"""Maximum pending requests in each queue. The oldest are dropped."""
 _MAX_SEARCHED = 64
 _MAX_LEFT = 8
-"""Requests that have left and still have their places in a queue."""
+"""A queue is compacted after this many removals."""
 
 
 class Request:
@@ -28,28 +28,28 @@ class Request:
     number: int
     term: int
     index: int
-    """Of the entry before the first one."""
+    """Its `prev_log_index`."""
     index_term: int
     words: Sequence[Words]
     end: int
-    """Index of its last entry, or of the one that it would follow."""
+    """The index of its last entry, or `index` if it has none."""
     writes: bool
     """Whether it has entries that were not sent before."""
     due: bool
-    """Whether nothing allows to leave it without an answer."""
+    """Whether the protocol requires a response."""
     time_ns: int
-    """Of its last packet, as are `frame` and `file`."""
+    """The time of its last packet, which `frame` and `file` also refer to."""
     frame: int
     file: int
 
 
 class Queue:
-    """Requests in their order, of which the first leave first; compiled code is faster with a list than with deque."""
+    """A FIFO queue of requests. In compiled code, a list is faster than a deque."""
 
     __slots__ = ("_begin", "_requests")
 
     def __init__(self) -> None:
-        self._requests: list[Any] = []  # those that have left are None
+        self._requests: list[Any] = []  # removed requests are None
         self._begin = 0
 
     def __len__(self) -> int:
@@ -59,7 +59,7 @@ class Queue:
         return iter(self._requests[self._begin :])
 
     def at(self, number: int) -> Request | None:
-        """The request with so many before it; None when there are not so many."""
+        """Return the request at position `number`; None if the queue is shorter."""
         number += self._begin
         return self._requests[number] if number < len(self._requests) else None
 
@@ -67,7 +67,7 @@ class Queue:
         self._requests.append(request)
 
     def pop(self) -> None:
-        self._requests[self._begin] = None  # with all of its entries
+        self._requests[self._begin] = None  # release its entries
         self._begin += 1
         if self._begin >= _MAX_LEFT:
             del self._requests[: self._begin]
@@ -83,17 +83,17 @@ class Queue:
         self._begin = 0
 
 
-class Waiting:
+class PendingRequests:
     __slots__ = ("_excused", "_quick", "_writes", "number", "overdue")
 
     def __init__(self) -> None:
         self._quick = Queue()
-        """With nothing that the follower would have to write, so far as is known."""
+        """Requests that are not known to need a disk write."""
         self._writes = Queue()
         self.number = 0
-        self._excused = 0  # requests up to this number may have lost their answers, or may never get any
+        self._excused = 0  # requests up to this number require no response
         self.overdue = 0
-        """Requests of which it is certain that they get no answer any more, although one was due."""
+        """Number of requests whose required response can no longer arrive."""
 
     def __len__(self) -> int:
         return len(self._quick) + len(self._writes)
@@ -110,7 +110,7 @@ class Waiting:
         frame: int,
         file: int,
     ) -> None:
-        """Wait for the result of a request."""
+        """Add a request that awaits its result."""
         self.number += 1
         request = Request()
         request.number = self.number
@@ -133,7 +133,7 @@ class Waiting:
         return any(each is request for waiting in (self._writes, self._quick) for each in waiting)
 
     def reaching(self, term: int, index: int, before_ns: int) -> Request | None:
-        """The first that was sent before a time, in nanoseconds since the epoch, and has the entry of an index."""
+        """Return the first pending request that contains the entry at `index` and was sent by `before_ns`."""
         return next(
             (
                 request
@@ -145,16 +145,16 @@ class Waiting:
         )
 
     def excuse(self) -> None:
-        """What waits may never be answered."""
+        """Stop requiring responses to the pending requests."""
         self._excused = self.number
 
     def clear(self) -> None:
-        """Wait no more: the results may never be seen."""
+        """Drop all pending requests, because their results may never be captured."""
         self._quick.clear()
         self._writes.clear()
 
     def answered(self, term: int, index: int) -> Request | None:
-        """What a success answers, or None."""
+        """Remove and return the request that a successful result answers; None if there is none."""
         quick = self._first(self._quick, term)
         write = self._first(self._writes, term)
         if write is not None and write.end <= index and (quick is None or self._wrote(write, quick, index)):
@@ -164,7 +164,7 @@ class Waiting:
         return quick
 
     def _first(self, waiting: Queue, term: int) -> Request | None:
-        """The first that waits for a success in a term; those of earlier terms get none any more."""
+        """Return the first pending request of `term`, and drop those of earlier terms, which can no longer succeed."""
         request = waiting.at(0)
         while request is not None and request.term < term:
             waiting.pop()
@@ -172,13 +172,13 @@ class Waiting:
         return None if request is None or request.term != term else request
 
     def _wrote(self, write: Request, quick: Request, index: int) -> bool:
-        """Whether a success is for entries, and not for one of the other requests that wait."""
+        """Whether a successful result with this index answers `write` rather than `quick`."""
         if write.end == index or quick.end == index:
             return write.end == index and (quick.end != index or write.number < quick.number)
         return write.number < quick.number or self._waits_for(index)
 
     def _waits_for(self, index: int) -> bool:
-        """Whether one of the first requests with entries ends at an index."""
+        """Whether one of the oldest pending writes ends at `index`."""
         for number in range(_MAX_SEARCHED):
             request = self._writes.at(number)
             if request is None:
@@ -188,7 +188,7 @@ class Waiting:
         return False
 
     def _written(self, index: int) -> Request | None:
-        """The first request whose last entry is the one that was written last, or else simply the first."""
+        """Remove and return the pending write that ends at `index`, or else the oldest one."""
         writes, quick = self._writes, self._quick
         request = writes.at(0)
         if request is not None and request.end != index and self._waits_for(index):
@@ -203,7 +203,7 @@ class Waiting:
         return request
 
     def refused(self, term: int, index: int) -> Request | None:
-        """What a rejection of an index answers, or None: the first request that names it, or the one after it."""
+        """Remove and return the request that a rejection answers: its `prev_log_index` is `index`, or else one less."""
         waiting: list[Request] = sorted((*self._quick, *self._writes), key=_number)
         for before in (index, index - 1):
             for request in waiting:
@@ -213,14 +213,14 @@ class Waiting:
         return None
 
     def _pass(self, waiting: Queue) -> None:
-        """The first of those that wait gets no answer any more."""
+        """Drop the oldest request of a queue as unanswered."""
         request = waiting.at(0)
         waiting.pop()
         if request is not None and request.due and request.number > self._excused:
             self.overdue += 1
 
     def due_before(self, time_ns: int) -> int:
-        """How many requests from before a time wait for an answer that is due."""
+        """Count the requests sent before `time_ns` that still await a required response."""
         return sum(
             request.due and request.number > self._excused and request.time_ns < time_ns
             for waiting in (self._quick, self._writes)

@@ -1,4 +1,4 @@
-"""Followers that leave their leader without an answer, until they are heard again."""
+"""Tracks the periods in which a follower does not respond to its leader."""
 
 from __future__ import annotations
 
@@ -30,33 +30,35 @@ class SilentFollower:
 
 class Silences:
     def __init__(self) -> None:
-        self._now: list[SilentFollower] = []
-        self._over: list[SilentFollower] = []
-        self._facts: list[Silence] = []  # of the first of those
+        self._ongoing: list[SilentFollower] = []
+        self._ended: list[SilentFollower] = []
+        self._facts: list[Silence] = []  # cached facts for a prefix of `_ended`
         self._identified = 0
 
     def begin(self, progress: Progress, since_ns: int, place: Place) -> None:
         progress.is_silent = True
-        self._now.append(SilentFollower(progress, since_ns, place))
+        self._ongoing.append(SilentFollower(progress, since_ns, place))
 
-    def heard(self, message: Message, server: Server, _receiver: Server) -> None:
-        if not self._now:
+    def on_message(self, message: Message, server: Server, _receiver: Server) -> None:
+        if not self._ongoing:
             return
-        for quiet in [one for one in self._now if one.progress.follower.resolved is server.resolved]:
-            quiet.progress.is_silent = False
-            quiet.ended = message.place
-            self._now.remove(quiet)
-            self._over.append(quiet)
+        for silence in [silence for silence in self._ongoing if silence.progress.follower.resolved is server.resolved]:
+            silence.progress.is_silent = False
+            silence.ended = message.place
+            self._ongoing.remove(silence)
+            self._ended.append(silence)
 
     def forget(self, before_ns: int) -> None:
-        self._over = [one for one in self._over if one.ended is not None and one.ended.time_ns >= before_ns]
+        self._ended = [
+            silence for silence in self._ended if silence.ended is not None and silence.ended.time_ns >= before_ns
+        ]
         self._facts.clear()
 
     def facts(self, identified: int) -> tuple[Silence, ...]:
-        """All of them in their order; `identified` is another number whenever servers have other names."""
-        if not self._over and not self._now:
+        """Return all silences in chronological order. `identified` changes whenever a server is renamed."""
+        if not self._ended and not self._ongoing:
             return ()
         if identified != self._identified:
             self._identified, self._facts = identified, []
-        self._facts += [quiet.fact() for quiet in self._over[len(self._facts) :]]
-        return tuple(sorted(self._facts + [quiet.fact() for quiet in self._now], key=attrgetter("place")))
+        self._facts += [silence.fact() for silence in self._ended[len(self._facts) :]]
+        return tuple(sorted(self._facts + [silence.fact() for silence in self._ongoing], key=attrgetter("place")))

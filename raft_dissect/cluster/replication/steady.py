@@ -1,15 +1,15 @@
-"""The steady state: a known leader's AppendEntries and its followers' successes, taken without asking every tracker.
+"""The fast path for steady-state messages: a known leader's AppendEntries, and its followers' successful results.
 
-A message is steady when it continues the one before it (`values/steady.py`) and tells nothing new to
-- `Identities`, `Membership` and `Transfers`: it is AppendEntries without a whole change, or AppendEntriesResult;
-- `Terms`: its term is the highest that its sender has proven, and was proven by an earlier packet; the receiver has
-  proven it, too, or was seen to receive it;
-- `Leaders`: AppendEntries belong to a reign that has begun and goes on;
-- `Server.seen`: the sender has written messages of this shape before, and was seen in an earlier packet.
-Then it only adds to what is counted, to how far logs reach and to who was heard from when, and that is all that a
-conversation does. Of the fields that go on it follows all but `capacity`, at which no tracker looks. What a
-conversation knows of the trackers holds until anything comes that is not steady: that ends all of them, they tell the
-trackers what they have kept for themselves, and the next messages begin them anew.
+A message is steady if it continues the previous one on its stream (`values/steady.py`) and changes no tracker:
+
+- `Identities`, `Membership`, `Transfers`: it is AppendEntries without a configuration, or AppendEntriesResult.
+- `Terms`: an earlier packet proved its term as the sender's highest, and the receiver has proven or received it.
+- `Leaders`: the AppendEntries belongs to an ongoing leadership.
+- `Server.seen`: the sender has sent this message shape before, and was seen in an earlier packet.
+
+A `SteadyStream` then only updates counters, log ends and last-seen times. It follows all variable fields except
+`capacity`, which no tracker uses. Any other event invalidates its assumptions: all steady streams are then flushed to
+the trackers and discarded, and later messages start new ones.
 """
 
 from __future__ import annotations
@@ -17,7 +17,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.replication.steady_streams import Appends, Beginning, Conversation, Results, take_rows
+from raft_dissect.cluster.replication.steady_streams import Appends, Results, SteadyStream, StreamStart, take_rows
 from raft_dissect.cluster.servers.registry import shape_of
 from raft_dissect.values.steady import GOING_ON, template
 from raft_dissect.wire.table import APPEND_ENTRIES, APPEND_ENTRIES_RESULT
@@ -29,37 +29,37 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 
-class Steady:
+class SteadyState:
     def __init__(self, trackers: Analysis) -> None:
         self._trackers = trackers
-        self._conversations: dict[Stream | None, Conversation] = {}
+        self._streams: dict[Stream | None, SteadyStream] = {}
         self._order = 0
 
     def take_rows(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Take rows of a batch from `row` on, before `end`, while they are steady; give the first that is not."""
+        """Consume steady-state messages from `row` up to `end`, and return the first row that was not consumed."""
         while True:
-            if self._conversations:
-                first = take_rows(self._conversations, batch, row, end, self._order)
+            if self._streams:
+                first = take_rows(self._streams, batch, row, end, self._order)
                 self._order += first - row
                 row = first
-            if row == end or batch.streams[row] in self._conversations or not self._begins(batch.shared(row)):
+            if row == end or batch.streams[row] in self._streams or not self._start(batch.shared(row)):
                 return row
 
-    def tell(self) -> None:
-        """Tell the trackers what the conversations have kept for themselves: somebody asks what is known."""
-        told_anything = [one for one in self._conversations.values() if one.order]
-        for conversation in sorted(told_anything, key=attrgetter("order")):
-            conversation.tell()
-            conversation.order = 0
+    def flush(self) -> None:
+        """Pass the state that the steady streams have accumulated to the trackers, before these are queried."""
+        active = [steady for steady in self._streams.values() if steady.order]
+        for steady in sorted(active, key=attrgetter("order")):
+            steady.flush()
+            steady.order = 0
 
     def end(self) -> None:
-        """Something is seen that is not steady: what the conversations know of the trackers may hold no more."""
-        if self._conversations:
-            self.tell()
-            self._conversations.clear()
+        """Flush and discard all steady streams, because another event may change the trackers' state."""
+        if self._streams:
+            self.flush()
+            self._streams.clear()
 
-    def _begins(self, message: Message) -> bool:
-        """Begin a conversation with a message, if that is steady so far as the trackers know."""
+    def _start(self, message: Message) -> bool:
+        """Start a steady stream with this message, and return whether that was possible."""
         preamble = message.preamble
         if preamble.type not in (APPEND_ENTRIES, APPEND_ENTRIES_RESULT):
             return False
@@ -70,15 +70,15 @@ class Steady:
         sender, receiver = servers.sender(message.stream), servers.receiver(message.stream)
         if servers.identified != identified:
             self.end()
-        conversation = self._between(message, sender, receiver)
-        if conversation is None:
+        steady = self._between(message, sender, receiver)
+        if steady is None:
             return False
-        self._conversations[message.stream] = conversation
-        servers.spoke(message.stream)
+        self._streams[message.stream] = steady
+        servers.mark_open(message.stream)
         self._trackers.paths.stream(message.stream, message.first)
         return True
 
-    def _between(self, message: Message, sender: Server, receiver: Server) -> Conversation | None:
+    def _between(self, message: Message, sender: Server, receiver: Server) -> SteadyStream | None:
         trackers, terms, term = self._trackers, self._trackers.terms, message.fields["term"]
         proven = terms.proven_at(sender, term)
         if proven is None or sender.first_seen is None:
@@ -89,10 +89,14 @@ class Steady:
         if same is None:
             return None
         flow = trackers.flows.of(message, sender, receiver)
-        beginning = Beginning(message.preamble, same, term, max(proven, sender.first_seen), flow)
+        start = StreamStart(message.preamble, same, term, max(proven, sender.first_seen), flow)
         if message.type == APPEND_ENTRIES:
-            reign = trackers.leaders.current(sender)
-            return None if reign is None or reign.term != term else Appends(trackers, beginning, reign, receiver)
+            leader_term = trackers.leaders.current(sender)
+            return (
+                None
+                if leader_term is None or leader_term.term != term
+                else Appends(trackers, start, leader_term, receiver)
+            )
         if not sender.wrote(shape_of(message.preamble, False)):
             return None
-        return Results(trackers, beginning, sender, receiver)
+        return Results(trackers, start, sender, receiver)

@@ -1,12 +1,12 @@
-# The types of what steady_streams.py defines, for its compiled form.
-# Terms and indexes stay objects: they have 64 bits and more.
+# C types for steady_streams.py.
+# Terms and indexes stay Python objects, because they can overflow a signed 64-bit integer.
 
 import cython
 
 from raft_dissect.cluster.replication.logs cimport ServerLog, Logs
 from raft_dissect.cluster.replication.progress cimport Progress
-from raft_dissect.cluster.replication.recent cimport Recent
-from raft_dissect.cluster.leadership.leader_term cimport Reign
+from raft_dissect.cluster.replication.recent cimport RecentTerms
+from raft_dissect.cluster.leadership.leader_term cimport LeaderTerm
 from raft_dissect.values.batches cimport MessageBatch
 from raft_dissect.values.steady cimport Template
 from raft_dissect.values.messages cimport Message
@@ -16,7 +16,7 @@ cdef Py_ssize_t _APPEND_LENGTH, _PREAMBLE_LENGTH
 cdef object _unpack_entry
 
 
-cdef class Conversation:
+cdef class SteadyStream:
     cdef str name
     cdef Template template
     cdef unsigned long long term
@@ -27,7 +27,7 @@ cdef class Conversation:
     cdef Logs logs
     cdef ServerLog log
     cdef object pair
-    cdef Recent sent
+    cdef RecentTerms sent
     cdef list pending
     cdef Progress progress
     cdef public long long order
@@ -37,17 +37,17 @@ cdef class Conversation:
     cdef long long seen_frame
     cdef long seen_file
 
-    cpdef bint takes(self, MessageBatch batch, Py_ssize_t row, long long order) except -1
+    cpdef bint take(self, MessageBatch batch, Py_ssize_t row, long long order) except -1
     cdef bint continues(self, MessageBatch batch, Py_ssize_t row) except -1
 
     @cython.locals(time_ns="long long", frame="long long", latest_ns="long long")
     cdef count(self, MessageBatch batch, Py_ssize_t row, long file, long long order)
 
 
-cdef class Appends(Conversation):
+cdef class Appends(SteadyStream):
     cdef object follower
     cdef object elections
-    cdef Reign reign
+    cdef LeaderTerm leader_term
     cdef bint fresh
     cdef bint stale
 
@@ -55,10 +55,10 @@ cdef class Appends(Conversation):
         size=Py_ssize_t, at=Py_ssize_t, end=Py_ssize_t, file=long, data=bytes, whole=bint, message=Message,
         time_ns="long long", frame="long long", entries="unsigned long long",
     )
-    cpdef bint takes(self, MessageBatch batch, Py_ssize_t row, long long order) except -1
+    cpdef bint take(self, MessageBatch batch, Py_ssize_t row, long long order) except -1
 
 
-cdef class Results(Conversation):
+cdef class Results(SteadyStream):
     cdef object leader
     cdef bint led
     cdef object elections
@@ -68,10 +68,10 @@ cdef class Results(Conversation):
     cdef long answered_file
 
     @cython.locals(file=long, time_ns="long long", frame="long long")
-    cpdef bint takes(self, MessageBatch batch, Py_ssize_t row, long long order) except -1
+    cpdef bint take(self, MessageBatch batch, Py_ssize_t row, long long order) except -1
 
 
-@cython.locals(conversation=Conversation)
+@cython.locals(steady=SteadyStream)
 cpdef Py_ssize_t take_rows(
-    dict conversations, MessageBatch batch, Py_ssize_t row, Py_ssize_t end, long long order
+    dict streams, MessageBatch batch, Py_ssize_t row, Py_ssize_t end, long long order
 ) except -1

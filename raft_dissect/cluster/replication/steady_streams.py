@@ -1,4 +1,4 @@
-"""What a leader and a follower go on to say to each other, as `steady.py` explains; apart from it to be compiled."""
+"""The per-stream part of the fast path that `steady.py` describes. It is a separate module so that it is compiled."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.analysis import Analysis
-    from raft_dissect.cluster.leadership.leader_term import Reign
+    from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.network.traffic import Flow
     from raft_dissect.cluster.replication.extents import Words
     from raft_dissect.cluster.replication.logs import Logs
@@ -30,19 +30,19 @@ _APPEND_LENGTH = APPEND_ENTRIES_HEAD.size
 _unpack_entry = ENTRY_STRUCT.unpack_from
 
 
-class Beginning(NamedTuple):
-    """The message that begins a conversation."""
+class StreamStart(NamedTuple):
+    """The properties of the message that starts a steady stream."""
 
     preamble: Preamble
     template: Template
     term: int
     since: Place
-    """An earlier packet would tell something new."""
+    """A packet before this place would change a tracker, and so is not steady."""
     flow: Flow
 
 
-class Conversation:
-    """What one server goes on to say to another on one stream, in one term."""
+class SteadyStream:
+    """The steady-state messages on one stream, in one term."""
 
     __slots__ = (
         "flow",
@@ -66,11 +66,11 @@ class Conversation:
         "term",
     )
 
-    def __init__(self, beginning: Beginning, logs: Logs, sender: Server, since: Place, pair: Exchange) -> None:
-        self.name = MESSAGE_NAMES[beginning.preamble.type]
-        self.template = beginning.template
-        self.term = beginning.term
-        self.flow = beginning.flow
+    def __init__(self, start: StreamStart, logs: Logs, sender: Server, since: Place, pair: Exchange) -> None:
+        self.name = MESSAGE_NAMES[start.preamble.type]
+        self.template = start.template
+        self.term = start.term
+        self.flow = start.flow
         self.sender = sender
         self.since = since
         self.since_ns = since.time_ns
@@ -78,29 +78,32 @@ class Conversation:
         self.sent = pair.sent
         self.pending = pair.pending
         self.progress = pair.progress
-        self.progress.log.ask_anew()
+        self.progress.log.invalidate_voters()
         self.logs = logs
         self.log = logs.of(sender)
         self.order = 0
-        """Counts the messages of all conversations up to its last one."""
+        """The sequence number of its latest message, counted across all steady streams."""
         self.rows = 0
-        """Messages that the flow was not told of."""
+        """Messages that have not been added to `flow` yet."""
         self.size = 0
         """Their bytes, preambles included."""
         self.seen_ns, self.seen_frame, self.seen_file = since
 
-    def takes(self, batch: MessageBatch, row: int, order: int) -> bool:
-        """Take a row of a batch if it is steady, and say whether it was; `order` counts those of all conversations."""
+    def take(self, batch: MessageBatch, row: int, order: int) -> bool:
+        """Consume a row if it is steady, and return whether it was.
+
+        `order` is its sequence number across all streams.
+        """
         raise NotImplementedError
 
     def continues(self, batch: MessageBatch, row: int) -> bool:
-        """Whether a row tells nothing new by its fields, nor by its place."""
+        """Whether a row matches the template, and is not older than `since`."""
         if not self.template.fits(batch, row):
             return False
         return batch.times[row] > self.since_ns or batch.place(row) >= self.since
 
-    def tell(self) -> Place:
-        """Tell the trackers what they were not told message by message, and give the last of those messages."""
+    def flush(self) -> Place:
+        """Pass the accumulated state to the trackers, and return the place of the latest message."""
         self.flow.add(self.name, self.rows, self.size)
         self.rows = self.size = 0
         sender, seen = self.sender, Place(self.seen_ns, self.seen_frame, self.seen_file)
@@ -109,7 +112,7 @@ class Conversation:
         return seen
 
     def count(self, batch: MessageBatch, row: int, file: int, order: int) -> None:
-        """Count a row, which is from a file."""
+        """Count a row from capture file number `file`."""
         self.order = order
         self.rows += 1
         self.size += _PREAMBLE_LENGTH + batch.size(row) + max(batch.payloads[row], 0)
@@ -120,24 +123,27 @@ class Conversation:
             self.seen_file = file
 
 
-class Appends(Conversation):
-    """The AppendEntries of a leader to one follower."""
+class Appends(SteadyStream):
+    """A leader's AppendEntries to one follower."""
 
-    __slots__ = ("elections", "follower", "fresh", "reign", "stale")
+    __slots__ = ("elections", "follower", "fresh", "leader_term", "stale")
 
-    def __init__(self, trackers: Analysis, beginning: Beginning, reign: Reign, follower: Server) -> None:
-        leader = reign.leader
+    def __init__(self, trackers: Analysis, start: StreamStart, leader_term: LeaderTerm, follower: Server) -> None:
+        leader = leader_term.leader
         pair = trackers.replication.pair(leader, follower)
-        super().__init__(beginning, trackers.logs, leader, max(beginning.since, reign.first), pair)
-        self.reign = reign
+        super().__init__(start, trackers.logs, leader, max(start.since, leader_term.first), pair)
+        self.leader_term = leader_term
         self.follower = follower
         self.elections = trackers.elections
-        self.fresh = leader.wrote(shape_of(beginning.preamble, False))
-        """Whether messages whose unused bytes are zero tell nothing about releases."""
-        self.stale = leader.wrote(shape_of(beginning.preamble, True))
-        """Whether those whose unused bytes are not zero do not, either."""
+        self.fresh = leader.wrote(shape_of(start.preamble, False))
+        """Whether the leader has already sent AppendEntries with zeros in the unused bytes."""
+        self.stale = leader.wrote(shape_of(start.preamble, True))
+        """Whether it has already sent AppendEntries with other values there.
 
-    def takes(self, batch: MessageBatch, row: int, order: int) -> bool:
+        A first one would narrow down its release.
+        """
+
+    def take(self, batch: MessageBatch, row: int, order: int) -> bool:
         if not self.continues(batch, row):
             return False
         size, at, file, data, whole = batch.size(row), batch.headers[row], batch.file, batch.buffer, True
@@ -151,7 +157,7 @@ class Appends(Conversation):
             return False
         self.count(batch, row, file, order)
         time_ns, frame = batch.times[row], batch.frames[row]
-        self.reign.heard(time_ns, frame, file)
+        self.leader_term.record_message(time_ns, frame, file)
         index = batch.word1[row]
         entries = batch.word4[row]
         words: Sequence[Words] = ()
@@ -165,27 +171,27 @@ class Appends(Conversation):
         self.progress.append(term, index, previous_term, batch.word3[row], words, time_ns, frame, file)
         return True
 
-    def tell(self) -> Place:
-        seen = super().tell()
-        self.elections.heard(self.follower, self.sender, seen)
+    def flush(self) -> Place:
+        seen = super().flush()
+        self.elections.record_request(self.follower, self.sender, seen)
         return seen
 
 
-class Results(Conversation):
-    """The AppendEntriesResult messages of a follower to its leader that are no rejections."""
+class Results(SteadyStream):
+    """A follower's successful AppendEntriesResult messages to its leader."""
 
     __slots__ = ("answered_file", "answered_frame", "answered_ns", "elections", "leader", "led", "replication")
 
-    def __init__(self, trackers: Analysis, beginning: Beginning, follower: Server, leader: Server) -> None:
+    def __init__(self, trackers: Analysis, start: StreamStart, follower: Server, leader: Server) -> None:
         pair = trackers.replication.pair(leader, follower)
-        super().__init__(beginning, trackers.logs, follower, beginning.since, pair)
+        super().__init__(start, trackers.logs, follower, start.since, pair)
         self.leader = leader
         self.led = trackers.leaders.leads(leader, self.term)
         self.elections = trackers.elections
         self.replication = trackers.replication
-        self.answered_ns, self.answered_frame, self.answered_file = beginning.since
+        self.answered_ns, self.answered_frame, self.answered_file = start.since
 
-    def takes(self, batch: MessageBatch, row: int, order: int) -> bool:
+    def take(self, batch: MessageBatch, row: int, order: int) -> bool:
         if self.progress.is_silent or not self.continues(batch, row):
             return False
         file, message = batch.file, None
@@ -207,22 +213,20 @@ class Results(Conversation):
         self.logs.acknowledge(self.log, index)
         return True
 
-    def tell(self) -> Place:
-        seen = super().tell()
+    def flush(self) -> Place:
+        seen = super().flush()
         if self.led:
             answered = Place(self.answered_ns, self.answered_frame, self.answered_file)
-            self.elections.followed(self.sender, self.leader, answered)
+            self.elections.record_response(self.sender, self.leader, answered)
         return seen
 
 
-def take_rows(
-    conversations: dict[Stream | None, Conversation], batch: MessageBatch, row: int, end: int, order: int
-) -> int:
-    """Take rows before `end` while they are steady, give the first that is not; `order` messages were taken before."""
+def take_rows(streams: dict[Stream | None, SteadyStream], batch: MessageBatch, row: int, end: int, order: int) -> int:
+    """Consume steady rows up to `end`, and return the first other row. `order` counts the rows consumed earlier."""
     while row < end:
-        conversation = conversations.get(batch.streams[row])
+        steady = streams.get(batch.streams[row])
         order += 1
-        if conversation is None or not conversation.takes(batch, row, order):
+        if steady is None or not steady.take(batch, row, order):
             break
         row += 1
     return row

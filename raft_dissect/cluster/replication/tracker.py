@@ -1,4 +1,4 @@
-"""AppendEntries and InstallSnapshot with their answers: what was rejected and why, which snapshots arrived."""
+"""Tracks AppendEntries and InstallSnapshot with their results: rejections, their reasons, and snapshot outcomes."""
 
 from __future__ import annotations
 
@@ -9,9 +9,9 @@ from raft_dissect.cluster.replication.commits import LeaderLog, Voters
 from raft_dissect.cluster.replication.decisions import Decisions, configurations_of
 from raft_dissect.cluster.replication.extents import Extent
 from raft_dissect.cluster.replication.progress import Progress
-from raft_dissect.cluster.replication.recent import Recent
+from raft_dissect.cluster.replication.recent import RecentTerms
 from raft_dissect.cluster.replication.silences import Silences
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.wire import table
 from raft_dissect.wire.codec import APPEND_ENTRIES_HEAD, ENTRY_STRUCT
 
@@ -27,15 +27,15 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _MIN_REQUESTS = 1024
-"""Requests of one pair that are remembered at least; older ones are forgotten first."""
+"""Minimum number of recent requests that are retained per pair of servers."""
 _MAX_PENDING = 64
-"""Snapshots of one pair that wait for an answer; the oldest is given up first."""
+"""Maximum unanswered snapshots per pair of servers. The oldest are dropped."""
 _PENDING_NS = 1_000_000_000
-"""Nanoseconds before the capture's end in which a snapshot without an answer may still be being installed."""
+"""An unanswered snapshot this close to the end of the capture may still be being installed."""
 
 
 class _Transfer:
-    """One InstallSnapshot message on its way."""
+    """The state of one InstallSnapshot message."""
 
     def __init__(self, message: Message, leader: Server, follower: Server, finished: Place | None) -> None:
         self.message = message
@@ -44,7 +44,10 @@ class _Transfer:
         self.finished = finished
         self.answered: Place | None = None
         self.before: Request | None = None
-        """What the leader had sent before: if the follower had taken it when the snapshot came, it needed none."""
+        """An earlier pending request for the same entries.
+
+        If the follower accepted it, the snapshot was unnecessary.
+        """
         self.outcome: SnapshotOutcome | None = None if finished is not None else "cut"
 
     @property
@@ -53,30 +56,30 @@ class _Transfer:
 
 
 class Exchange:
-    """What a leader sent to one follower and waits for."""
+    """The replication state of one leader and one follower."""
 
     __slots__ = ("had_snapshot", "pending", "progress", "sent")
 
     def __init__(self, leader: Server, follower: Server, log: LeaderLog, holding: Extent, silences: Silences) -> None:
-        self.sent = Recent(_MIN_REQUESTS)
-        """The term in which the leader sent what follows an index, by that index."""
+        self.sent = RecentTerms(_MIN_REQUESTS)
+        """Maps each recent `prev_log_index` to the term of its request."""
         self.pending: list[_Transfer] = []
-        """Snapshots that are not answered; the list stays the same object."""
+        """Unanswered snapshots. The list is shared with `Progress`, so it must be modified in place."""
         self.had_snapshot = False
-        """Whether any was sent."""
+        """Whether any snapshot was sent."""
         self.progress = Progress(leader, follower, log, holding, self.pending, silences)
         log.followers.append(self.progress)
 
 
 class Replication:
-    """Matches results to what leaders sent, by their indexes alone; snapshots are answered by the same messages."""
+    """Matches results to leaders' requests by log index. The same result type answers both entries and snapshots."""
 
     def __init__(self, terms: Terms, logs: Logs) -> None:
         self._terms = terms
         self._logs = logs
         self._pairs: dict[tuple[Server, Server], Exchange] = {}  # (leader, follower)
         self._opened: set[tuple[Server, Server]] = set()
-        """Those who have been connected from the start, and of whom the first has never led: most never do."""
+        """Pairs whose connection was captured from its start, but that have no `Exchange` yet. Most never need one."""
         self._of_follower: dict[Server, list[Progress]] = {}
         self._first_ns = 0
         """When the first request was sent."""
@@ -89,7 +92,7 @@ class Replication:
         self.rejections: list[tuple[Server, Server, Rejection]] = []
 
     def pair(self, leader: Server, follower: Server) -> Exchange:
-        """What is between a leader and a follower, which stays the same object."""
+        """Return the state of a leader and a follower. Callers may hold on to the object."""
         pair = self._pairs.get((leader, follower))
         if pair is None:
             pair = Exchange(leader, follower, self._leader_log(leader), self._holding(follower), self.silences)
@@ -110,7 +113,7 @@ class Replication:
         return self._holdings.setdefault(server, Extent())
 
     def hooks(self, type_: int) -> Iterator[Hook]:
-        yield self.silences.heard
+        yield self.silences.on_message
         if type_ == table.APPEND_ENTRIES:
             yield self._append
         elif type_ == table.INSTALL_SNAPSHOT:
@@ -151,10 +154,10 @@ class Replication:
             return
         term, index = fields["term"], fields["prev_log_index"]
         if term < self._terms.current(leader) or term < progress.term:
-            # It was queued for a server that could not be reached, and its leader has stepped down since.
+            # The request was queued for an unreachable server, and its leader has stepped down since.
             progress.late(term, index, fields["prev_log_term"], entries, place)
             return
-        progress.log.ask_anew()
+        progress.log.invalidate_voters()
         progress.append(term, index, fields["prev_log_term"], fields["leader_commit"], entries, *place)
         for at, entry_term, servers in changes:
             self._voters.change(at, entry_term, index + len(entries), servers)
@@ -175,7 +178,7 @@ class Replication:
     def _result(self, message: Message, follower: Server, leader: Server) -> None:
         fields = message.fields
         pair = self.pair(leader, follower)
-        pair.progress.log.ask_anew()
+        pair.progress.log.invalidate_voters()
         if "last_log_index" not in fields:
             pair.progress.cut_result()
         elif fields["rejected"]:
@@ -185,7 +188,7 @@ class Replication:
             self._logs.acknowledge(self._logs.of(follower), fields["last_log_index"])
 
     def success(self, message: Message, follower: Server, pair: Exchange) -> None:
-        """A follower has what it was sent: a snapshot, or entries."""
+        """Record a successful result, which acknowledges either a snapshot or entries."""
         fields, place = message.fields, message.place
         progress = pair.progress
         transfer = self._installed(message, follower, pair) if pair.pending else None
@@ -196,7 +199,7 @@ class Replication:
             progress.installed(sent["last_index"], sent.get("last_term"), place)
 
     def _installed(self, message: Message, follower: Server, pair: Exchange) -> _Transfer | None:
-        """The snapshot that has arrived when a follower says this."""
+        """Return the pending snapshot that a successful result acknowledges; None if there is none."""
         fields, pending, waiting = message.fields, pair.pending, pair.progress.waiting
         acknowledged = fields["last_log_index"]
         for transfer in list(pending):
@@ -219,7 +222,7 @@ class Replication:
         return None
 
     def _drop_repeated(self, pending: list[_Transfer], last_index: int) -> None:
-        """Copies of a snapshot that arrived while it was being installed are dropped without an answer."""
+        """Mark duplicates as unanswered: a follower silently drops a snapshot that arrives during an installation."""
         for transfer in [t for t in pending if t.last_index == last_index and t.answered is None]:
             transfer.outcome = "unanswered"
             pending.remove(transfer)
@@ -237,7 +240,7 @@ class Replication:
         else:
             reason = self._reason(message, follower, leader, pair.sent)
             pair.progress.rejected(fields["term"], rejected, message.first.time_ns, message.place)
-            # A snapshot takes the place of the log, and cowsql names no index that is not below the rejected one.
+            # A snapshot replaces the log, and cowsql always reports an index below the rejected one.
             if reason == "no_such_entry" and not pair.had_snapshot and fields["last_log_index"] < rejected - 1:
                 pair.progress.ends_at(fields["last_log_index"])
         kind: RejectionKind = "append_entries" if refused is None else "install_snapshot"
@@ -245,7 +248,7 @@ class Replication:
         rejection = Rejection(kind, follower.name, leader.name, fields["term"], reason, rejected, last, message.place)
         self.rejections.append((follower, leader, rejection))
 
-    def _reason(self, message: Message, follower: Server, leader: Server, sent: Recent) -> RefusalReason:
+    def _reason(self, message: Message, follower: Server, leader: Server, sent: RecentTerms) -> RefusalReason:
         fields = message.fields
         rejected, last = fields["rejected"], fields["last_log_index"]
         sent_in = sent.term(rejected)
@@ -256,14 +259,14 @@ class Replication:
         if last >= rejected:
             return "term_mismatch"
         if last == rejected - 1 and message.preamble.version and self._logs.highest(follower) >= rejected:
-            # cowsql caps the hint below the rejected index, so it does not tell that the log reaches further.
+            # Cowsql caps the hint below the rejected index, so the hint does not show that its log is longer.
             return "term_mismatch"
         return "no_such_entry"
 
     def forget(self, before_ns: int) -> None:
-        """Forget the snapshots, rejections and catch-ups that were over before a time."""
-        self._transfers = [one for one in self._transfers if _last_of(one) >= before_ns]
-        self.rejections[:] = [one for one in self.rejections if one[2].place.time_ns >= before_ns]
+        """Drop the snapshots, rejections and catch-ups that ended before `before_ns`."""
+        self._transfers = [transfer for transfer in self._transfers if _last_of(transfer) >= before_ns]
+        self.rejections[:] = [entry for entry in self.rejections if entry[2].place.time_ns >= before_ns]
         self.silences.forget(before_ns)
         for progress in self.progresses():
             progress.forget_before(before_ns)
@@ -281,37 +284,42 @@ class Replication:
         if pair := self._pairs.get((sender, receiver)):
             pair.progress.closed()
         if answered := self._pairs.get((receiver, sender)):
-            answered.progress.unheard()
+            answered.progress.responses_lost()
 
     def lost(self, sender: Server, receiver: Server) -> None:
-        """Messages from one server to another are not in the capture."""
+        """Record that messages from one server to another are missing from the capture."""
         self._opened -= {(sender, receiver), (receiver, sender)}
         if pair := self._pairs.get((sender, receiver)):
             pair.progress.lost()
         if answered := self._pairs.get((receiver, sender)):
-            answered.progress.unheard()
+            answered.progress.responses_lost()
 
     def dropped(self) -> None:
         for progress in self.progresses():
             progress.excuse()
 
-    def hears(self, leader: Server, follower: Server) -> bool:
-        """Whether a follower's answers to a leader are being captured."""
+    def sees_responses(self, leader: Server, follower: Server) -> bool:
+        """Whether a follower's responses to a leader are being captured."""
         pair = self._pairs.get((leader, follower))
-        return pair is not None and pair.progress.hears
+        return pair is not None and pair.progress.sees_responses
 
     def unrequested(self, since_ns: int | None = None) -> Iterator[tuple[int, Server, Place, Place]]:
-        """Term, leader, first and last place of answers to requests that the capture lacks, or of the last ones."""
+        """Yield (term, leader, first, last) for responses to uncaptured requests; with `since_ns`, only recent ones."""
         for progress in [pair.progress for pair in self._pairs.values() if pair.progress.unrequested]:
-            for term, (first, last) in lately(progress.unrequested.items(), lambda one: one[1][1].time_ns, since_ns):
+            for term, (first, last) in tail_since(
+                progress.unrequested.items(), lambda item: item[1][1].time_ns, since_ns
+            ):
                 yield term, progress.leader, first, last
 
     def progresses(self) -> list[Progress]:
         return [pair.progress for pair in self._pairs.values()]
 
     def snapshots(self, end: Place, since_ns: int | None = None) -> tuple[Snapshot, ...]:
-        """Every snapshot that was sent, or the last since a time, in the order of the capture; `end` is its end."""
-        transfers = lately(self._transfers, _last_of, since_ns)
+        """Return the snapshots in capture order; with `since_ns`, only the recent ones.
+
+        `end` is the end of the capture.
+        """
+        transfers = tail_since(self._transfers, _last_of, since_ns)
         return tuple(sorted((_fact(t, end) for t in transfers), key=lambda snapshot: snapshot.started))
 
 
@@ -327,10 +335,10 @@ def _answer(transfer: _Transfer, pending: list[_Transfer], place: Place, outcome
 
 
 def _decide(transfer: _Transfer, before: Request, pair: Exchange, acknowledged: int) -> None:
-    """Decide what became of a snapshot that was answered while entries that were sent before it were not.
+    """Decide the outcome of a snapshot that was acknowledged while earlier entries were still pending.
 
-    A follower refuses at once what does not follow its log, so it had taken those entries. They are answered when they
-    are written, unless it ignored them, being busy with another snapshot: then something later is answered.
+    A follower rejects mismatching entries at once, so it did not reject these. It acknowledges them after the disk
+    write, unless it ignored them while installing another snapshot. In that case it acknowledges a later index.
     """
     if not pair.progress.waiting.holds(before) or acknowledged > before.end:
         transfer.outcome = "installed"

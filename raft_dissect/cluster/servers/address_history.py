@@ -1,4 +1,4 @@
-"""Which server is at an address of the network, and which one was there before it."""
+"""Tracks which server is at each network address, and which one was there before."""
 
 from __future__ import annotations
 
@@ -13,20 +13,20 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place, Stream
 
 
-class Tenants:
-    """Learns from the streams of Raft where servers are."""
+class AddressHistory:
+    """Learns the servers' addresses from their Raft streams."""
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self.changes = 0
         """Counts the changes to the result of `places`."""
-        self._hosts: dict[str, dict[Server, None]] = {}  # the servers whose connections come from a host
-        self._listeners: dict[str, Server] = {}  # by the address to which Raft was sent
+        self._hosts: dict[str, dict[Server, None]] = {}  # the servers that connect from each host
+        self._listeners: dict[str, Server] = {}  # by destination address
         self._places: dict[Server, list[tuple[str, str]]] = {}
-        """Hosts and ports at which each said that it listens, the present ones last."""
+        """The hosts and ports that each server has advertised, the current one last."""
 
     def stream(self, stream: Stream, sender: Server, receiver: Server) -> None:
-        """Take note of who is at the ends of a stream."""
+        """Record the servers at both ends of a stream."""
         listener = self._listeners.get(str(stream.destination))
         self.changes += listener is not receiver or sender not in self._hosts.get(stream.source.host, ())
         self._hosts.setdefault(stream.source.host, {})[sender] = None
@@ -37,7 +37,7 @@ class Tenants:
             place = stream.source.host, port
             places = self._places.get(sender, [])
             if place not in places[-1:]:
-                self._places[sender] = [*(one for one in places if one != place), place]
+                self._places[sender] = [*(other for other in places if other != place), place]
 
     def places(self) -> tuple[dict[ServerName, set[str]], dict[ServerName, set[str]]]:
         """Return the addresses at which each server listens, and the hosts that it connects from."""
@@ -54,7 +54,7 @@ class Tenants:
         return addresses, hosts
 
     def on(self, host: str) -> Server | None:
-        """The only server on a host."""
+        """Return the server on a host; None unless there is exactly one."""
         servers = {server.resolved for server in self._hosts.get(host, ())}
         if not servers:
             servers = {s for s in self._servers.all() for a in s.addresses if split(a)[0] == host}
@@ -62,7 +62,7 @@ class Tenants:
         return servers.pop() if len(servers) == 1 else None
 
     def listener(self, address: Endpoint, then: Place | None = None) -> Server | None:
-        """The server that listens at an address, or did so then: who was made a member later was not there before."""
+        """Return the server that listens at an address. With `then`, a member that was added later does not count."""
         text = str(address)
         known = self._listeners.get(text)
         if known is not None:
@@ -74,13 +74,13 @@ class Tenants:
         return self._former(found, text)
 
     def name_at(self, host: str, port: int | None = None) -> ServerName | None:
-        """How the server at an address is called, or without a port the only one on a host; None if it is not known.
+        """Return the name of the server at an address, or of the only server on a host; None if it is unknown.
 
-        Who is looked for at a port at which others of the cluster listen is one of them, though it was never seen.
+        An unknown destination with the same port as other members is assumed to be a member, and named after its host.
         """
         server = self.on(host) if port is None else self.listener(Endpoint(host, port))
-        if server is None and port is not None and any(one.endswith(f":{port}") for one in self._listeners):
-            tenant = self.on(host)  # one that was only seen to send has no known address yet
+        if server is None and port is not None and any(address.endswith(f":{port}") for address in self._listeners):
+            tenant = self.on(host)  # a server that has only sent has no known address yet
             is_placed = tenant is None or any(
                 split(address)[0] != address and is_place(address) for address in tenant.addresses
             )
@@ -88,21 +88,21 @@ class Tenants:
         return None if server is None else server.name
 
     def gone_from(self, host: str, port: int | None) -> Server | None:
-        """The server that had said that it listens at a host and port, or on a host, and says another place now."""
+        """Return the server that used to advertise this address or host, and now advertises another; otherwise None."""
         server = self.on(host) if port is None else self.listener(Endpoint(host, port))
         places = [] if server is None else self._places.get(server, [])
-        left = places[:-1] if port is not None else [one for one in places if one[0] != places[-1][0]]
-        return server if any(one[0] == host and port in (None, int(one[1])) for one in left) else None
+        left = places[:-1] if port is not None else [other for other in places if other[0] != places[-1][0]]
+        return server if any(other[0] == host and port in (None, int(other[1])) for other in left) else None
 
-    def as_it_was(self, unreached: tuple[Unreached, ...]) -> tuple[Unreached, ...]:
-        """The same, without blaming a new member for what had befallen the server that was at its address before."""
-        new = {one.name: one for one in self._servers.all() if one.is_new}
-        if not any(one.receiver in new for one in unreached):
+    def reattributed(self, unreached: tuple[Unreached, ...]) -> tuple[Unreached, ...]:
+        """Attribute failures that predate a new member to the previous server at its address."""
+        new = {server.name: server for server in self._servers.all() if server.is_new}
+        if not any(failure.receiver in new for failure in unreached):
             return unreached
-        return tuple(self._of_former(one, new.get(one.receiver)) for one in unreached)
+        return tuple(self._of_former(failure, new.get(failure.receiver)) for failure in unreached)
 
     def _of_former(self, unreached: Unreached, new: Server | None) -> Unreached:
-        """The same, of the server that was looked for before a new one was made a member at its address."""
+        """Reattribute one failure to the previous server, if it ended before `new` was added."""
         if new is None or new.was_there(unreached.last):
             return unreached
         address = unreached.address
@@ -111,5 +111,7 @@ class Tenants:
         return unreached._replace(receiver=host if former is None else former.name, back=unreached.back or new.added)
 
     def _former(self, new: Server, address: str) -> Server | None:
-        """Another server that was at the address of a new member; None if its id is not known."""
-        return next((one for one in self._servers.all() if one is not new and address in one.addresses), None)
+        """Return the previous server at a new member's address; None if its id is unknown."""
+        return next(
+            (server for server in self._servers.all() if server is not new and address in server.addresses), None
+        )

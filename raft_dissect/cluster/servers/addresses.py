@@ -1,4 +1,4 @@
-"""Where servers are found: the addresses by which packets, handshakes and configurations name the same server."""
+"""Normalizes the addresses by which packets, handshakes and configurations refer to the same server."""
 
 from __future__ import annotations
 
@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 
 
 def own_alone(servers: Sequence[ConfigurationServer]) -> list[ConfigurationServer]:
-    """The servers of a configuration whose address is another machine for each one that looks there: its own.
+    """Return the servers of a configuration with a loopback or wildcard address, which other hosts cannot reach.
 
-    There is none where all have such addresses: they run on one machine, or each has forwarders to the others.
+    The result is empty if all servers have one: they then share a host, or reach each other through local proxies.
     """
-    found = [one for one in servers if _is_own(split(one.address)[0])]
+    found = [server for server in servers if _is_own(split(server.address)[0])]
     return found if len(found) < len(servers) else []
 
 
@@ -28,7 +28,7 @@ def _is_own(host: str) -> bool:
 
 
 def port_of(stream: Stream) -> int | None:
-    """The port at which a stream's sender listens; None if unknown, or if it advertises another host than it is on."""
+    """Return the listening port of a stream's sender; None if it is unknown, or if it advertises another host."""
     if stream.handshake is None or not stream.handshake.address or not is_place(stream.handshake.address):
         return None
     host, port = split(stream.handshake.address)
@@ -38,7 +38,7 @@ def port_of(stream: Stream) -> int | None:
 
 
 def configured_key(address: str, stream: Stream) -> str | None:
-    """An advertised address as one place in the network; None if it may be another place for somebody else."""
+    """Return an advertised address as a lookup key; None if it may mean different hosts to different servers."""
     host, port = split(address)
     if not is_place(address) or not is_literal(host) or (is_loopback(host) and not is_loopback(stream.source.host)):
         return None
@@ -46,7 +46,7 @@ def configured_key(address: str, stream: Stream) -> str | None:
 
 
 def keys_of(stream: Stream) -> list[str]:
-    """The places in the network at which the two ends of a stream listen, as far as it says."""
+    """Return the known listening addresses of both ends of a stream, as lookup keys."""
     keys = [str(stream.destination)]
     port = port_of(stream)
     if port is not None:

@@ -1,4 +1,4 @@
-"""Which streams belong together by what is asked and answered on them: for streams that do not say who sends."""
+"""Pairs up streams without a handshake, by matching their requests and responses."""
 
 from __future__ import annotations
 
@@ -13,15 +13,15 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Stream
 
 _Key = tuple[frozenset[str], int, int, int]
-"""The two hosts, whether it is about votes, the term and the index."""
+"""The two hosts, `_VOTES` or `_ENTRIES`, the term and the index."""
 _VOTES, _ENTRIES = 1, 0
 
 _ROUND_NS = 50_000_000
-"""Nanoseconds in which a candidate asks all voters; an election timeout is longer."""
+"""A candidate sends all requests of a round within this time, which is shorter than any election timeout."""
 
 
 def same_candidate(messages: Iterable[Message]) -> Iterator[tuple[Stream, Stream]]:
-    """Pairs of streams on which one candidate asks for votes in one round."""
+    """Yield pairs of streams that carry vote requests of the same candidate and round."""
     rounds: dict[tuple[str, bytes], Message] = {}
     for message in messages:
         if message.type == table.REQUEST_VOTE and "candidate_id" in message.fields:
@@ -33,10 +33,10 @@ def same_candidate(messages: Iterable[Message]) -> Iterator[tuple[Stream, Stream
 
 
 def partners(messages: Iterable[Message]) -> Iterator[tuple[Stream, Stream]]:
-    """For each stream the one that goes back, if most of its messages ask or answer what is on that other one.
+    """Yield each stream with its reverse stream, if most of its messages match requests or responses on that one.
 
-    An answer belongs to the last request of the same term and index before it, and a request to the first such answer
-    behind it. Where two leaders are in the same term with the same log a few may be taken for others, but not most.
+    A response matches the latest earlier request with the same term and index, and a request the first such response.
+    Two leaders with the same term and log can cause a few wrong matches, but not a majority.
     """
     asked: dict[_Key, Stream] = {}
     waiting: dict[_Key, list[Stream]] = {}
@@ -62,7 +62,7 @@ def partners(messages: Iterable[Message]) -> Iterator[tuple[Stream, Stream]]:
 
 
 def _key_of(message: Message) -> _Key | None:
-    """What a request and its answer have in common; None for messages that have no answer of their own."""
+    """Return the key that a request shares with its response; None if the message cannot be matched."""
     fields = message.fields
     hosts = frozenset((message.stream.source.host, message.stream.destination.host))
     if message.type in (table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT) and "term" in fields:

@@ -1,4 +1,4 @@
-"""Pairs of servers that cannot work together, because the releases of one cannot decode what the other writes."""
+"""Detects pairs of servers whose releases cannot decode each other's messages."""
 
 from __future__ import annotations
 
@@ -16,24 +16,24 @@ if TYPE_CHECKING:
 
 
 class _Rule(NamedTuple):
-    """What some releases write and others cannot decode."""
+    """Messages that some releases send and others cannot decode."""
 
     writers: tuple[Versions, ...]
     messages: tuple[int, ...]
     readers: Versions
-    """Those that cannot decode it."""
+    """The releases that cannot decode the messages."""
     consequence: Consequence
 
 
 _RULES = (
-    # Before v0.17.1 the type is compared with all of its bits, so that a version byte makes it an unknown type.
+    # Before v0.17.1 the whole type word is compared, so a version byte turns it into an unknown type.
     _Rule(
         (Versions(COWSQL, "v0.20.0"),),
         (table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT, table.APPEND_ENTRIES_RESULT),
         Versions(CANONICAL, before="v0.17.1"),
         "refused",
     ),
-    # They read the flags of a vote request that has none.
+    # These readers expect flags that such old vote requests lack.
     _Rule(
         (Versions(CANONICAL, before="v0.9.15"),),
         (table.REQUEST_VOTE,),
@@ -48,11 +48,11 @@ _RULES = (
         "refused",
     ),
 )
-"""Protocol document section 8.1: all else is decoded by every release, as was measured with each release's decoder."""
+"""From section 8.1 of the protocol document. Each release's decoder was measured to accept everything else."""
 
 
 def incompatibilities(servers: Sequence[Server], traffic: Iterable[Traffic]) -> tuple[Incompatibility, ...]:
-    """The pairs of which one is known to have sent what the other cannot decode, in the order of time."""
+    """Return the pairs in which one server sent messages that the other cannot decode, in chronological order."""
     by_name = {server.name: server for server in servers}
     found = []
     for flow in traffic:

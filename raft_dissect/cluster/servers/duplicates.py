@@ -1,4 +1,4 @@
-"""Servers that speak from two hosts at the same time: a copy of one runs elsewhere under its id."""
+"""Detects a server id that is in use on two hosts at once, as happens when a server is cloned."""
 
 from __future__ import annotations
 
@@ -11,12 +11,12 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place, Stream
 
 _MOST = 100
-_ON_ITS_WAY_NS = 1_000_000_000
-"""Nanoseconds for which what a host sent before may still arrive."""
+_IN_FLIGHT_NS = 1_000_000_000
+"""Packets from the previous host may still arrive for this long."""
 
 
-class _Double:
-    """A connection that a server opened, though its last one was from another host, which may be gone."""
+class _HostChange:
+    """A connection from a different host than the server's previous one. It may have moved, or have been cloned."""
 
     __slots__ = ("host", "is_proven", "old", "place", "segments", "server")
 
@@ -27,36 +27,40 @@ class _Double:
         self.host = host
         self.place = place
         self.is_proven = False
-        """Whether something came on the old one afterwards."""
+        """Whether the old connection carried traffic afterwards."""
 
 
-class Doubles:
-    """Compares where the connections of each server come from."""
+class DuplicateDetector:
+    """Compares the source hosts of each server's consecutive connections."""
 
     def __init__(self) -> None:
         self._last: dict[Server, Stream] = {}
-        self._found: list[_Double] = []
+        self._found: list[_HostChange] = []
 
     def opened(self, stream: Stream, sender: Server, place: Place) -> None:
-        """A server speaks on a stream for the first time."""
+        """Record that a server is using a stream."""
         old = self._last.get(sender)
         if old is stream:
             return
         if old is not None and old.source.host != stream.source.host:
-            self._found = [*self._found[-_MOST:], _Double(sender, old, stream.source.host, place)]
+            self._found = [*self._found[-_MOST:], _HostChange(sender, old, stream.source.host, place)]
         self._last[sender] = stream
 
     def closed(self, stream: Stream, last: Place) -> None:
-        """A stream is over; `last` is where anything last came on it."""
+        """Record the end of a stream; `last` is its last packet."""
         for double in self._found:
-            if double.old is stream and last.time_ns > double.place.time_ns + _ON_ITS_WAY_NS:
+            if double.old is stream and last.time_ns > double.place.time_ns + _IN_FLIGHT_NS:
                 double.is_proven = True
 
     def facts(self) -> tuple[TwoHosts, ...]:
-        """Each server and pair of hosts once."""
+        """Return one fact for each duplicated server and pair of hosts."""
         found: dict[tuple[Server, frozenset[str]], TwoHosts] = {}
-        for one in self._found:
-            hosts = one.old.source.host, one.host
-            if one.server.resolved.id is not None and (one.is_proven or one.old.segments > one.segments + 1):
-                found.setdefault((one.server.resolved, frozenset(hosts)), TwoHosts(one.server.name, hosts, one.place))
+        for change in self._found:
+            hosts = change.old.source.host, change.host
+            if change.server.resolved.id is not None and (
+                change.is_proven or change.old.segments > change.segments + 1
+            ):
+                found.setdefault(
+                    (change.server.resolved, frozenset(hosts)), TwoHosts(change.server.name, hosts, change.place)
+                )
         return tuple(found.values())

@@ -1,4 +1,4 @@
-"""Who speaks and who listens on a stream: server ids from handshakes, configurations and what follows from them."""
+"""Identifies the sender and receiver of each stream, from handshakes, configurations and inference."""
 
 from __future__ import annotations
 
@@ -16,36 +16,36 @@ if TYPE_CHECKING:
 
 
 class Identity(NamedTuple):
-    """What is known of the server at one end of a stream."""
+    """The identity of the server at one end of a stream, as far as it is known."""
 
     id: int | None = None
     address: str | None = None
-    """As the server advertises it."""
+    """The address that the server advertises."""
     known_by: KnownBy | None = None
 
 
 _UNKNOWN = Identity()
 _ANYBODY = ("127.0.0.1", "::1")
-"""Where connections to any loopback address come from, unless a program asks for something else: also a forwarder's."""
+"""The default source of all loopback connections, including a proxy's, which therefore identifies no server."""
 
 
 class Identities:
-    """Learns from handshakes, configurations and vote requests which server is where.
+    """Maps streams to server ids, using handshakes, configurations and vote requests.
 
-    A server is identified by the id in its handshake. The receiver of a stream says nothing of itself, so it is found
-    by the address that the stream goes to: one that a server advertises, or one that a configuration names, or else
-    the host that only one server's connections come from (addresses may be host names or lead through proxies). Between
-    servers on one machine the host says nothing.
+    The sender is identified by the id in its handshake. The receiver sends nothing on the stream, so it is found by the
+    destination address: one that a server advertises, or that a configuration lists. Addresses may be host names or
+    lead through proxies, so the fallback is the only server that connects from the destination host. That fallback does
+    not apply between servers on the same host.
     """
 
     def __init__(self) -> None:
         self._by_address: dict[str, Identity] = {}
         self._by_host: dict[str, set[int]] = {}
         self._addresses: dict[int, str] = {}
-        self._candidates: dict[int, int] = {}  # stream number: id in the vote requests on it
+        self._candidates: dict[int, int] = {}  # stream number: the candidate id in its vote requests
         self._cache: dict[tuple[int, bool], Identity] = {}
         self.changes = 0
-        """How often something was learnt, so that other servers may be found from then on."""
+        """Incremented whenever a mapping changes, so that callers can invalidate their caches."""
 
     def opened(self, stream: Stream) -> None:
         handshake = stream.handshake
@@ -75,11 +75,11 @@ class Identities:
                 self._learn(server.id, server.address, "configuration")
 
     def joined(self, server: wire.ConfigurationServer) -> None:
-        """A new member is where another one may have been before."""
+        """Record a new member, which replaces any previous server at its address."""
         self._learn(server.id, server.address, "configuration")
 
     def forget(self, open_streams: Collection[int]) -> None:
-        """Forget what was asked about streams that are over."""
+        """Drop the cached identities of closed streams."""
         self._candidates = {number: id_ for number, id_ in self._candidates.items() if number in open_streams}
         self._cache = {key: identity for key, identity in self._cache.items() if key[0] in open_streams}
 
@@ -88,7 +88,7 @@ class Identities:
 
     @property
     def addresses(self) -> Mapping[int, str]:
-        """What each server advertises, by its id; those that are known so far."""
+        """The advertised address of each known server, by id."""
         return self._addresses
 
     def sender(self, stream: Stream) -> Identity:
@@ -116,7 +116,7 @@ class Identities:
         return self._at_host(stream.source, stream.destination)
 
     def _at_host(self, end: Endpoint, other: Endpoint) -> Identity:
-        """The only server whose connections come from a host, or whose known address is on it."""
+        """Return the only server that connects from a host or has an address on it; otherwise an unknown identity."""
         host = end.host
         if host == other.host:
             return _UNKNOWN

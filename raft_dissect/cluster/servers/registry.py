@@ -1,4 +1,4 @@
-"""The servers of a cluster as the analysis knows them, also before their ids are known."""
+"""The registry of a cluster's servers, including those whose ids are not known yet."""
 
 from __future__ import annotations
 
@@ -21,20 +21,20 @@ if TYPE_CHECKING:
 
 
 Shape = tuple[int, int, int, bool]
-"""What tells layouts apart: message type, version, header length, whether unused bytes of AppendEntries are set."""
+"""The features that distinguish wire formats: type, version, header length, and whether unused bytes are set."""
 
 
 _DIRECT: dict[KnownBy, int] = {"inferred": 0, "configuration": 1, "handshake": 2}
 
 
 def shape_of(preamble: wire.Preamble, stale: bool) -> Shape:
-    """The shape of a message; `stale` says whether it is an AppendEntries whose unused bytes are set."""
+    """Return the shape of a message. `stale` is true for AppendEntries whose unused bytes are not zero."""
     length = 0 if preamble.type == table.APPEND_ENTRIES else preamble.header_length
     return (preamble.type, preamble.version, length, stale)
 
 
 class Server:
-    """One server, known by its id or for the time being by the host that it speaks from."""
+    """One server, identified by its id, or by its host until the id is known."""
 
     __slots__ = (
         "_shapes",
@@ -56,9 +56,9 @@ class Server:
         self.host = host
         self.id: int | None = None
         self.merged: Server | None = None
-        """The server that this one turned out to be."""
+        """The server that this one was merged into."""
         self.added: Place | None = None
-        """When it was made a member, if that is in the capture."""
+        """When it was added to the cluster, if that was captured."""
         self.addresses: list[str] = []
         self.roles: list[str | int] = []
         self.handshake: str | None = None
@@ -68,27 +68,27 @@ class Server:
         self.last_seen: Place | None = None
         self._shapes: set[Shape] = set()
         self.labels: frozenset[str] = frozenset()
-        """The layouts of which one is its own; empty if it wrote nothing that tells them apart."""
+        """The wire formats that fit its messages; empty if it sent nothing that distinguishes them."""
 
     @property
     def name(self) -> ServerName:
-        """How facts call it."""
+        """Its name in facts: the id, or else the host."""
         if self.merged is not None:
             return self.merged.name
         return self.host if self.id is None else self.id
 
     @property
     def resolved(self) -> Server:
-        """The server itself, or the one that it turned out to be."""
+        """The server that this one was finally merged into, or itself."""
         return self.merged.resolved if self.merged is not None else self
 
     @property
     def is_new(self) -> bool:
-        """Whether nothing was heard of it, nor of anybody on its host, before it was made a member."""
+        """Whether it was added during the capture, and neither it nor its host had sent a message before."""
         return self.added is not None and (self.first_seen is None or self.first_seen >= self.added)
 
     def was_there(self, place: Place) -> bool:
-        """Whether it was a member at a place, as far as that is known."""
+        """Whether it had been added by `place`; True if the addition was not captured."""
         return self.added is None or place >= self.added
 
     def absorb(self, other: Server) -> None:
@@ -102,7 +102,7 @@ class Server:
             self._learn_layouts(other._shapes, other.labels)
 
     def known(self, known_by: KnownBy | None) -> None:
-        """Take note of how its id is known; what says it most directly counts."""
+        """Record the source of its id. The most direct source wins."""
         if known_by is not None and (self.known_by is None or _DIRECT[known_by] > _DIRECT[self.known_by]):
             self.known_by = known_by
 
@@ -114,7 +114,7 @@ class Server:
             self._learn_layouts({shape}, wire.writers(preamble, header))
 
     def wrote(self, shape: Shape) -> bool:
-        """Whether messages of this shape tell nothing new about its releases."""
+        """Whether it has already sent this message shape, so that another one cannot narrow down its release."""
         return shape in self._shapes
 
     def _seen_at(self, place: Place) -> None:
@@ -129,13 +129,13 @@ class Server:
         self._shapes |= shapes
         both = self.labels & layouts if self.labels else layouts
         if not both and layouts:
-            # No release writes both: the server was upgraded, so what it writes now counts.
+            # No release sends both shapes, so the server was upgraded. Only its current format counts.
             self._shapes = set(shapes)
             both = layouts
         self.labels = both
 
     def fact(self, restarts: tuple[Place, ...] = ()) -> ServerFact:
-        """What is known; `restarts` are those of its id."""
+        """Return the server's fact, with the given restarts."""
         return ServerFact(
             self.name,
             tuple(self.addresses) or (self.host,),
@@ -160,14 +160,14 @@ class Server:
 
 @cache
 def _are_cowsql(labels: frozenset[str]) -> bool | None:
-    """Whether layouts are those of cowsql; None if there are none, or others as well."""
+    """Whether the wire formats are all cowsql's; None if there are none, or if they are mixed."""
     found = {label.startswith("w-") for label in labels}
     return found.pop() if len(found) == 1 else None
 
 
 @cache
 def _releases(labels: frozenset[str]) -> str:
-    """The releases that write some layouts, from the first to the last of each lineage."""
+    """Describe the releases that use the given wire formats, as one range per lineage."""
     layouts = [layout for layout in table.LAYOUTS if layout.label in labels]
     ranges: dict[str, table.Releases] = {}
     for releases in (releases for layout in layouts for releases in layout.releases):
@@ -186,28 +186,28 @@ class Servers:
         self._unknown: dict[str, Server] = {}
         self._ends: dict[tuple[int, bool], Server] = {}
         self.identified = 0
-        """How often a server was identified, so that what was known of one may now be known of another."""
+        """Incremented whenever a server that was known by its host gets an id, so that callers can invalidate names."""
 
     def facts(self, since_ns: int | None = None) -> tuple[ServerFact, ...]:
-        """Every server; with a time they have the restarts since then, and the last before it."""
+        """Return the facts of all servers; with `since_ns`, they include only the recent restarts."""
         restarts = self.restarts.places(since_ns)
         return tuple(server.fact(restarts.get(server, ())) for server in self.all())
 
     def forget(self, before_ns: int, open_streams: Collection[int]) -> None:
-        """Forget restarts before a time, and which servers stood at the ends of streams that are over."""
+        """Drop the restarts before `before_ns`, and the cached ends of closed streams."""
         self._ends = {key: server for key, server in self._ends.items() if key[0] in open_streams}
         self.identities.forget(open_streams)
         self.restarts.forget(before_ns)
 
     def all(self) -> list[Server]:
-        """Every server, those with an id first."""
+        """Return all servers, those with an id first."""
         return [*(self._by_id[id_] for id_ in sorted(self._by_id)), *self._unknown.values()]
 
     def known(self, id_: int) -> Server | None:
         return self._by_id.get(id_)
 
     def role(self, configured: wire.ConfigurationServer) -> Server:
-        """Take note of what a configuration says of a server, and give the server."""
+        """Record a server's address and role from a configuration, and return the server."""
         host = split(configured.address)[0]
         server = self._identified(configured.id, host, configured.address)
         server.known("configuration")
@@ -229,10 +229,10 @@ class Servers:
             server.handshake = stream.handshake.kind
         return self._remember(stream, True, server)
 
-    def spoke(self, stream: Stream) -> None:
-        """A message came on a stream; its beginning may not have been captured, and it is open all the same."""
+    def mark_open(self, stream: Stream) -> None:
+        """Record that a stream carried a message, and so is open even if its start was not captured."""
         if stream.handshake is None:
-            self.restarts.speaks(stream, self.sender(stream))
+            self.restarts.mark_open(stream, self.sender(stream))
 
     def receiver(self, stream: Stream) -> Server:
         known = self._ends.get((stream.number, False))
@@ -244,7 +244,7 @@ class Servers:
         return self._remember(stream, False, server)
 
     def names(self, stream: Stream) -> tuple[ServerName, ServerName]:
-        """How the servers at both ends are called, the sender first; asking changes nothing of what is known."""
+        """Return the names of a stream's sender and receiver, without registering any server."""
         sender, receiver = self.identities.sender(stream).id, self.identities.receiver(stream).id
         source, destination = stream.source, stream.destination
         return (
@@ -267,7 +267,7 @@ class Servers:
         return server
 
     def _identified(self, id_: int, host: str, address: str) -> Server:
-        """The server with an id; what was known by its host or address before is known of it."""
+        """Return the server with an id, and merge into it any server that was known only by its host or address."""
         server = self._by_id.get(id_)
         for name in (host, address):
             unknown = self._unknown.pop(name, None)
@@ -284,7 +284,7 @@ class Servers:
 
 
 def _name_of(end: Endpoint, other: Endpoint, ephemeral: bool) -> str:
-    """What to call a server whose id is unknown; on one machine its host alone says nothing."""
+    """Name a server whose id is unknown. On a shared host, the name needs the port too."""
     if end.host == other.host or end.host.startswith("127."):
         return f"{end} (sender)" if ephemeral else str(end)
     return end.host

@@ -1,11 +1,11 @@
-"""Which servers were started anew, as the ends and the beginnings of their connections prove."""
+"""Detects server restarts from the ends and the starts of their connections."""
 
 from __future__ import annotations
 
 from bisect import bisect_left, insort
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.cluster.tail import lately
+from raft_dissect.cluster.tail import tail_since
 from raft_dissect.util.addresses import is_literal, split
 
 if TYPE_CHECKING:
@@ -13,10 +13,10 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place, Stream, StreamEnd
 
 _MAX_ENDED = 64
-"""Connections of a server that ended, and that are remembered until it opens the next one."""
+"""Maximum closed connections that are retained per server until it opens the next one."""
 
 
-class _Ended(NamedTuple):
+class _ConnectionEnd(NamedTuple):
     """The end of a connection that a server had opened."""
 
     destination: Endpoint
@@ -27,21 +27,21 @@ class _Ended(NamedTuple):
 class _Connections:
     def __init__(self) -> None:
         self.open: set[int] = set()
-        """Numbers of the streams on which it may speak still."""
+        """The numbers of its open outgoing streams."""
         self.taken: dict[int, Place] = {}
-        """When others opened those on which they may speak to it still, by the numbers of their streams."""
-        self.closed: list[_Ended] = []
-        """Those that it closed itself since it opened one."""
+        """The start of each open incoming stream, by stream number."""
+        self.closed: list[_ConnectionEnd] = []
+        """The connections that it has closed itself since it last opened one."""
         self.place: Place | None = None
-        """When it opened one after it had closed others: a restart, if those of `doubt` had ended by then, too."""
-        self.doubt: set[int] = set()
+        """A suspected restart. It is proven if all streams in `unsettled` turn out to have ended before it."""
+        self.unsettled: set[int] = set()
         self.proven: list[Place] = []
 
     def absorb(self, other: _Connections) -> None:
         self.open |= other.open
         self.taken |= other.taken
         self.closed += other.closed
-        self.doubt |= other.doubt
+        self.unsettled |= other.unsettled
         self.place = self.place or other.place
         self.proven = sorted(self.proven + other.proven)
 
@@ -51,45 +51,45 @@ class _Connections:
 
 
 class Restarts:
-    """Finds restarts by what only the end of a process does: to end all of its connections.
+    """Detects restarts by the one thing that only a process exit does: ending all of its connections.
 
-    A running server never closes a connection of its own accord, with two exceptions: when writing to it failed, which
-    is after the other side has reset it, and when the other server is found at another address (protocol document
-    section 1.1). So it was started anew when it had closed connections with FIN, all others that it had then ended as
-    well, those that others had opened too, and it then opens one with a handshake. An end that is not in the capture
-    proves nothing, and a forwarder proves nothing about the server behind it: it closes when the other side does.
+    A running server closes a connection in only two cases: after a failed write, which follows a reset by the peer, and
+    when the peer's address changes (protocol document, section 1.1). A server has therefore restarted if it closed
+    connections with FIN, all its other connections in both directions ended too, and it then opens a new one with a
+    handshake. An end that was not captured proves nothing. Neither does a proxy, which closes whenever the other side
+    does.
     """
 
     def __init__(self) -> None:
         self._servers: dict[Server, _Connections] = {}
         self._ended: dict[int, Place] = {}
-        """When either side began to end a connection, by the number of its stream, until both have."""
+        """The first FIN or RST of each half-closed stream, by stream number."""
 
-    def speaks(self, stream: Stream, sender: Server) -> None:
-        """A server has an open connection, whose beginning may not have been captured."""
+    def mark_open(self, stream: Stream, sender: Server) -> None:
+        """Record that a server has an open connection, whose start may not have been captured."""
         self._of(sender).open.add(stream.number)
 
     def closed(self, stream: Stream, sender: Server, receiver: Server, place: Place, reason: StreamEnd) -> None:
         self.left(stream, receiver, place)
         connections = self._of(sender)
         connections.open.discard(stream.number)
-        # Who runs closes as well what the other side has closed.
+        # A running server also closes a connection after its peer did, so that does not count.
         if self._ended.pop(stream.number, place) >= place and reason == "fin":
-            connections.closed.append(_Ended(stream.destination, receiver, place))
+            connections.closed.append(_ConnectionEnd(stream.destination, receiver, place))
             del connections.closed[:-_MAX_ENDED]
         self._settle(connections, stream, place)
 
     def left(self, stream: Stream, receiver: Server, place: Place) -> None:
-        """Either end of a connection to a server was closed or reset."""
+        """Record that either side closed or reset a connection to `receiver`."""
         self._ended.setdefault(stream.number, place)
         connections = self._of(receiver)
         connections.taken.pop(stream.number, None)
         self._settle(connections, stream, place)
 
     def opened(self, stream: Stream, sender: Server, receiver: Server, place: Place) -> bool:
-        """A server opened a connection; say whether that proves that it was started anew."""
+        """Record a new connection, and return whether it proves that its sender restarted."""
         connections = self._of(sender)
-        # Who ends may have asked for a connection before, and waits for the answer.
+        # An exiting process may have sent the SYN before it closed its other connections.
         asked = place if stream.opening is None else stream.opening.asked
         ended = [end for end in connections.closed if end.place <= asked]
         moved = len(ended) == 1 and ended[0].receiver is receiver and ended[0].destination != stream.destination
@@ -97,7 +97,7 @@ class Restarts:
         if ended and not moved and _is_direct(stream):
             last = max(end.place for end in ended)
             taken = {number for number, begun in connections.taken.items() if begun < last}
-            connections.place, connections.doubt = place, (connections.open | taken) - {stream.number}
+            connections.place, connections.unsettled = place, (connections.open | taken) - {stream.number}
             proves = self._prove(connections)
         connections.closed.clear()
         connections.open.add(stream.number)
@@ -105,24 +105,24 @@ class Restarts:
         return proves
 
     def _settle(self, connections: _Connections, stream: Stream, place: Place) -> None:
-        """A connection has ended that may have gone on after the others of its server."""
-        if stream.number not in connections.doubt:
+        """Record the end of a stream. If it outlived a suspected restart, that was no restart."""
+        if stream.number not in connections.unsettled:
             return
-        connections.doubt.discard(stream.number)
-        # A reset is told late, so that what came before it is not lost.
+        connections.unsettled.discard(stream.number)
+        # A reset is reported with a delay, so that the data before it is not lost. Compare places, not arrival order.
         if connections.place is not None and place > connections.place:
             connections.place = None
         self._prove(connections)
 
     def _prove(self, connections: _Connections) -> bool:
-        if connections.place is None or connections.doubt:
+        if connections.place is None or connections.unsettled:
             return False
         insort(connections.proven, connections.place)
         connections.place = None
         return True
 
     def _of(self, server: Server) -> _Connections:
-        """Those of a server, with those of others that turned out to be this one."""
+        """Return a server's connections, including those of servers that were merged into it."""
         server = server.resolved
         connections = self._servers.get(server)
         if connections is None:
@@ -137,15 +137,15 @@ class Restarts:
             connections.proven = [place for place in connections.proven if place.time_ns >= before_ns]
 
     def proven(self, server: int, place: Place) -> bool:
-        """Whether the server with an id was started anew, and a place is in its first packets after that."""
+        """Whether `place` is the first packet after a restart of the server with this id."""
         return any(known.resolved.id == server and of.was_started(place) for known, of in self._servers.items())
 
     def places(self, since_ns: int | None = None) -> dict[Server, tuple[Place, ...]]:
-        """By server that was started anew: the first packets after each time, or after the last since a time."""
+        """Return the first packet after each restart, by server; with `since_ns`, only the recent ones."""
         found: dict[Server, list[Place]] = {}
         for server, connections in self._servers.items():
             if connections.proven:
-                found.setdefault(server.resolved, []).extend(lately(connections.proven, _time_of, since_ns))
+                found.setdefault(server.resolved, []).extend(tail_since(connections.proven, _time_of, since_ns))
         return {server: tuple(sorted(places)) for server, places in found.items()}
 
 
@@ -154,6 +154,6 @@ def _time_of(place: Place) -> int:
 
 
 def _is_direct(stream: Stream) -> bool:
-    """Whether a server connects from the address that it advertises, as far as that is an address and not a name."""
+    """Whether a server connects from the address that it advertises. A host name is assumed to match."""
     host = "" if stream.handshake is None else split(stream.handshake.address)[0]
     return host == stream.source.host or not is_literal(host)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.analysis import Analysis
     from raft_dissect.cluster.facts import ConfigurationFact, ServerName, Traffic
-    from raft_dissect.cluster.leadership.leader_term import Reign
+    from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.replication.commits import LeaderLog
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.cluster.servers.registry import Server
@@ -84,20 +84,20 @@ class Present:
         roles = {} if configuration is None else {member.id: member.role_name for member in configuration.servers}
         logs = {progress.log.leader.resolved: progress.log for progress in progresses}
         end = max(((log.term, log.end) for log in logs.values()), default=(0, -1))[1]
-        reign = self._trackers.leaders.latest()
-        if reign is not None and now_ns - reign.last_ns > SILENT_NS:
-            reign = None
+        leader_term = self._trackers.leaders.latest()
+        if leader_term is not None and now_ns - leader_term.last_ns > SILENT_NS:
+            leader_term = None
         states = []
         for server in servers:
-            if reign is not None and reign.leader.resolved is server:
-                state = self._leader(server, reign, logs.get(server))
+            if leader_term is not None and leader_term.leader.resolved is server:
+                state = self._leader(server, leader_term, logs.get(server))
             else:
                 state = self._other(server, end, _latest(server, progresses))
-                state = state._replace(state=self._part(server, state.seen_ns or 0, reign, now_ns))
+                state = state._replace(state=self._part(server, state.seen_ns or 0, leader_term, now_ns))
             role = None if server.id is None else roles.get(server.id)
             states.append(state._replace(role=role))
         return ClusterState(
-            None if reign is None else reign.leader.name,
+            None if leader_term is None else leader_term.leader.name,
             max((state.term for state in states if state.term is not None), default=None),
             tuple(states),
             tuple(
@@ -109,9 +109,9 @@ class Present:
             tuple((log.leader.name, log.at_least) for log in logs.values() if log.at_least.samples),
         )
 
-    def _leader(self, server: Server, reign: Reign, log: LeaderLog | None) -> ServerState:
-        told = None if log is None or log.told < 0 else log.told
-        return self._server(server)._replace(state="leader", commit=told, heard_ns=reign.last_ns)
+    def _leader(self, server: Server, leader_term: LeaderTerm, log: LeaderLog | None) -> ServerState:
+        commit_index = None if log is None or log.commit_index < 0 else log.commit_index
+        return self._server(server)._replace(state="leader", commit=commit_index, heard_ns=leader_term.last_ns)
 
     def _other(self, server: Server, end: int, progress: Progress | None) -> ServerState:
         """Return the state of a server other than the leader; `end` is the last leader's last index, or -1."""
@@ -119,15 +119,15 @@ class Present:
         if progress is not None and progress.sent_ns >= 0:
             state = state._replace(heard_ns=progress.sent_ns)
         if progress is not None and progress.match >= 0:
-            told, match = progress.log.told, progress.match
-            state = state._replace(last_index=match, commit=min(told, match) if told >= 0 else None)
+            commit_index, match = progress.log.commit_index, progress.match
+            state = state._replace(last_index=match, commit=min(commit_index, match) if commit_index >= 0 else None)
         if end >= 0 and state.last_index is not None:
             state = state._replace(behind=max(end - state.last_index, 0))
         return state
 
-    def _part(self, server: Server, seen_ns: int, reign: Reign | None, now_ns: int) -> State:
+    def _part(self, server: Server, seen_ns: int, leader_term: LeaderTerm | None, now_ns: int) -> State:
         """Return the Raft state of a non-leader. An active server that is not a candidate counts as a follower."""
-        if self._asks(server, 0 if reign is None else reign.term) and now_ns - seen_ns <= _CAMPAIGN_NS:
+        if self._asks(server, 0 if leader_term is None else leader_term.term) and now_ns - seen_ns <= _CAMPAIGN_NS:
             return "candidate"
         speaks = server.last_seen is not None and now_ns - server.last_seen.time_ns <= SILENT_NS
         return "follower" if speaks and self._trackers.leaders.current(server) is None else "unknown"

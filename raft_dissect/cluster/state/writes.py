@@ -21,7 +21,7 @@ _MIN_SAMPLES = 10
 def with_writes(facts: ClusterFacts, evidence: Evidence, progresses: Iterable[Progress]) -> ClusterFacts:
     """Return the facts with `last_commit`, `last_write` and `client_latencies`."""
     end_ns = evidence.end.time_ns
-    commit_ns = max((progress.log.first_sent_ns(progress.log.told) for progress in progresses), default=0)
+    commit_ns = max((progress.log.first_sent_ns(progress.log.commit_index) for progress in progresses), default=0)
     commit = Place(min(commit_ns, end_ns), 0) if commit_ns else None
     write = max(filter(None, (commit, evidence.writes.last_until(end_ns))), default=None)
     runs = (run for _, server in evidence.clients for run in server.failing.values() if run.span_ns >= LONG_NS)
