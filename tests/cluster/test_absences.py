@@ -1,4 +1,4 @@
-"""Servers that are missing: what their machines still do tells whether they crashed, hang, are gone or are cut off."""
+"""Missing servers: the behaviour of their hosts shows whether they crashed, hung, are gone or are cut off."""
 
 from __future__ import annotations
 
@@ -27,82 +27,82 @@ from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
 from tests.support.paths import PCAPS, SITUATIONS
 
 
-def test_nobody_is_missing_while_all_answer() -> None:
+def test_no_server_is_missing_while_all_respond() -> None:
     assert missing(facts(beat(Script(), 0, 5000, 2, 3))) == []
 
 
-def test_a_server_whose_machine_refuses_connections_is_down_until_it_connects_again() -> None:
+def test_a_server_whose_host_refuses_connections_is_down_until_it_reconnects() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 6000)
     beat(script, 6000, 7000, 2, 3)
     assert missing(facts(script, *refused(1500, 2500, 3500, 4500))) == [(2, "down", 1000, 6000)]
 
 
-def test_a_server_that_crashes_again_is_not_down_in_between() -> None:
-    """It is back after a second, and after another one it crashes for good."""
+def test_two_crashes_are_separate_outages() -> None:
+    """It is back after a second, and crashes for good one second later."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 2000)
     script = without_server_2(beat(script, 2000, 3000, 2, 3).at(3000).kill(2), 3000, 8000)
     found = missing(facts(script, *refused(1200, 1500, 1800, 3500, 4500, 5500)))
     assert found == [(2, "down", 1000, 2000), (2, "down", 3000, None)]
 
 
-def test_a_server_is_not_down_again_from_when_another_one_died() -> None:
+def test_an_outage_is_not_backdated_to_the_crash_of_a_peer() -> None:
     """Server 2 crashes, is back after a second, loses server 3 at 4 s, and crashes again at 8 s."""
     script = beat(Script(), 0, 1000, 2, 3).ask(2, 3, 2, pre=1).at(1000).kill(2)
     script = beat(without_server_2(script, 1000, 2000), 2000, 4000, 2, 3).ask(2, 3, 2, pre=1).at(4000).kill(3)
     beat(script, 4000, 8000, 2).at(8000).kill(2)
     found = missing(facts(script, *refused(1200, 1400, 1600, *range(8200, 11_000, 200))))
-    assert [one for one in found if one[0] == 2] == [(2, "down", 1000, 2000), (2, "down", 8000, None)]
+    assert [absence for absence in found if absence[0] == 2] == [(2, "down", 1000, 2000), (2, "down", 8000, None)]
 
 
 @pytest.mark.parametrize("handshakes", [True, False])
-def test_a_server_that_listens_at_another_port_is_not_down_where_it_was(handshakes: bool) -> None:
-    """It is started again at port 9002, the leader finds it there, and server 3 looks for it at 9001."""
+def test_a_server_that_changed_its_port_is_not_down_at_the_old_one(handshakes: bool) -> None:
+    """It restarts on port 9002. The leader finds it there, while server 3 keeps trying 9001."""
     script = without_server_2(beat(Script(handshakes=handshakes), 0, 1000, 2, 3).at(1000).kill(2), 1000, 1500)
     beat(script.listen(2, 2, 9002).opens_anew(), 1500, 25_000, 2, 3)
     found = facts(script, *refused(*range(15_000, 25_000, 500), to=3))
     assert missing(found) == []
-    assert [one.elsewhere for one in found.unreached] == [handshakes]
+    assert [failure.elsewhere for failure in found.unreached] == [handshakes]
 
 
-def test_a_server_that_has_moved_is_down_when_it_is_killed_there() -> None:
-    """Server 3, which looks for it at its old port, is refused before and after that."""
+def test_a_moved_server_is_down_when_it_is_killed_at_its_new_address() -> None:
+    """Server 3 keeps trying the old port, and is refused before and after the kill."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 1500)
     beat(script.listen(2, 2, 9002), 1500, 15_000, 2, 3)
     without_server_2(script.at(15_000).kill(2), 15_000, 25_000)
     assert missing(facts(script, *refused(*range(12_200, 25_000, 500), to=3))) == [(2, "down", 15_000, None)]
 
 
-def test_a_server_whose_machine_acknowledges_nothing_is_gone_until_it_does() -> None:
+def test_a_server_is_gone_while_its_host_acknowledges_nothing() -> None:
     """Its last packet is its answer to the heartbeat at 900 ms."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     found = facts(script, *opened(500), *unacknowledged(1000), (7201, TO_SERVER_2.ack(100)))
     assert missing(found) == [(2, "gone", 902, 7201)]
 
 
-def test_a_server_that_was_gone_is_not_called_cut_off_because_it_speaks_before_tcp_tries_again() -> None:
-    """It is back at 5500 ms, and the segment comes again 1700 ms later."""
+def test_a_gone_server_that_returns_before_the_next_retransmission_is_not_cut_off() -> None:
+    """It is back at 5500 ms, and the segment is retransmitted 1700 ms later."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 5500)
     beat(script, 5500, 9000, 2, 3)
     found = facts(script, *opened(500), *unacknowledged(1000), (7201, TO_SERVER_2.ack(100)))
-    assert [(one.server, one.kind) for one in found.absences] == [(2, "gone")]
+    assert [(absence.server, absence.kind) for absence in found.absences] == [(2, "gone")]
 
 
-def test_a_server_that_was_gone_is_back_although_a_router_said_that_it_cannot_be_reached() -> None:
+def test_a_gone_server_can_return_despite_an_icmp_unreachable_error() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     error = icmp(3, 1, TO_SERVER_2.data(0, bytes(100))[14:])
     found = facts(script, *opened(500), *unacknowledged(1000), (5000, error), (7201, TO_SERVER_2.ack(100)))
     assert missing(found) == [(2, "gone", 902, 7201)]
 
 
-def test_a_server_that_speaks_while_it_acknowledges_nothing_is_cut_off() -> None:
-    """What it sends arrives, and what the leader sends does not."""
+def test_a_server_that_sends_but_acknowledges_nothing_is_cut_off() -> None:
+    """Its packets arrive, but the leader's do not."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     for time in range(2000, 9000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
     assert missing(facts(script, *opened(500), *unacknowledged(1000))) == [(2, "cut_off", 1000, None)]
 
 
-def test_who_speaks_to_others_is_not_gone_because_one_of_them_reaches_it_no_more() -> None:
+def test_a_server_that_one_peer_cannot_reach_is_not_gone_while_it_responds_to_others() -> None:
     """Five attempts of the leader have failed so far, and server 3 gets a response all the time."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 4500)
     for time in range(1000, 4500, 100):
@@ -110,8 +110,8 @@ def test_who_speaks_to_others_is_not_gone_because_one_of_them_reaches_it_no_more
     assert missing(facts(script, *opened(500), *unacknowledged(1000, times=5))) == [(2, "cut_off", 1000, None)]
 
 
-def test_who_speaks_to_others_is_not_gone_because_one_of_them_finds_no_machine_at_its_address() -> None:
-    """The leader's fourth request in vain (ARP) shows that it was not just back when it was heard."""
+def test_a_server_is_not_gone_after_failed_arp_requests_while_it_responds_to_others() -> None:
+    """The leader's fourth failed ARP request shows that the server had not just returned when it last sent."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 5000)
     for time in range(1000, 5000, 100):
         script.at(time).ask(3, 2, 2, pre=1).vote(2, 3, 2, 0, pre=1)
@@ -120,18 +120,18 @@ def test_who_speaks_to_others_is_not_gone_because_one_of_them_finds_no_machine_a
 
 
 @pytest.mark.parametrize("speaks", [True, False])
-def test_who_is_there_is_not_gone_because_another_gave_up_to_ask_for_its_machine(speaks: bool) -> None:
-    """Linux asks three times (ARP); the other one speaks to server 3, or asks for the first in vain as well."""
+def test_an_abandoned_arp_request_does_not_make_a_running_server_gone(speaks: bool) -> None:
+    """Linux sends three ARP requests. The target either sends to server 3, or its own ARP requests fail too."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     for time in range(1000, 9000, 200) if speaks else ():
         script.at(time).ask(2, 3, 2, pre=1)
     asked = [(time, arp(1, "10.0.0.1", "10.0.0.2")) for time in (1100, 2100, 3100)]
     asked += [] if speaks else [(time, arp(1, "10.0.0.2", "10.0.0.1")) for time in (1050, 2050, 3050)]
-    assert "gone" not in {one.kind for one in facts(script, *asked).absences}
+    assert "gone" not in {absence.kind for absence in facts(script, *asked).absences}
 
 
-def test_a_server_is_gone_while_somebody_still_asks_it_for_a_connection_and_until_it_answers() -> None:
-    """Linux sends a SYN again after 1, 3 and 7 seconds (RFC 6298); the last one is answered."""
+def test_a_server_is_gone_from_the_first_unanswered_syn_until_it_responds() -> None:
+    """Linux retransmits a SYN after 1, 3 and 7 seconds (RFC 6298); the last one is answered."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 10_000)
     asking = Connection(Address("10.0.0.1", 50000), Address("10.0.0.2", 9001))
     syns = [(1000 + wait, numbered(asking.syn(), 10 + wait)) for wait in (0, 1000, 3000, 7000)]
@@ -139,28 +139,28 @@ def test_a_server_is_gone_while_somebody_still_asks_it_for_a_connection_and_unti
     assert missing(facts(script, *syns[:3]))[0][1:] == ("gone", 902, None)
     found = facts(script, *syns, answer)
     assert missing(found) == [(2, "gone", 902, 8001)]
-    assert [(one.kind, one.times) for one in found.unreached] == [("unanswered", 4)]
+    assert [(failure.kind, failure.times) for failure in found.unreached] == [("unanswered", 4)]
 
 
 def takes_nothing(*times: int) -> list[Timed]:
-    """The machine of server 2 answers the leader's probes: the window is zero (RFC 9293, section 3.8.6.1)."""
+    """Server 2's host answers the leader's probes with a zero window (RFC 9293, section 3.8.6.1)."""
     closed = windowed(TO_SERVER_2.ack(0), 0)
     return [(time, numbered(closed, 10 + number)) for number, time in enumerate(times)]
 
 
-def test_a_server_that_hung_before_the_capture_began_is_missing_until_it_speaks() -> None:
+def test_a_server_that_hung_before_the_capture_is_missing_until_it_sends() -> None:
     script = without_server_2(Script(), 0, 6000)
     assert missing(facts(script, *takes_nothing(1000, 2500, 5500))) == [("10.0.0.2", "hung", 1000, None)]
     beat(script, 6000, 7000, 2, 3)
     assert missing(facts(script, *takes_nothing(1000, 2500, 5500))) == [(2, "hung", 1000, 6002)]
 
 
-def test_a_server_that_takes_nothing_for_a_moment_is_not_missing() -> None:
+def test_a_brief_zero_window_is_no_absence() -> None:
     script = beat(without_server_2(Script(), 0, 2000), 2000, 7000, 2, 3)
     assert missing(facts(script, *takes_nothing(1000, 1500))) == []
 
 
-def test_a_leader_of_before_that_reaches_nobody_is_cut_off_and_not_those_that_follow_the_next_one() -> None:
+def test_an_isolated_former_leader_is_cut_off_and_the_other_servers_are_not() -> None:
     script = beat(Script(), 0, 1000, 2, 3)
     for time in range(1000, 9000, 100):
         script.at(time).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
@@ -172,7 +172,7 @@ def test_a_leader_of_before_that_reaches_nobody_is_cut_off_and_not_those_that_fo
     assert found == [(1, "cut_off", 1000, None)]
 
 
-def test_who_is_cut_off_is_not_gone_when_its_leader_finds_no_machine_at_the_address_either() -> None:
+def test_a_cut_off_server_is_not_gone_when_arp_fails_too() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 30_000)
     for time in range(2000, 30_000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
@@ -180,15 +180,15 @@ def test_who_is_cut_off_is_not_gone_when_its_leader_finds_no_machine_at_the_addr
     assert missing(facts(script, *opened(500), *unacknowledged(1000), *asked)) == [(2, "cut_off", 1000, None)]
 
 
-def test_who_is_cut_off_stays_so_while_tcp_waits_longer_and_longer_to_try_again() -> None:
-    """It would send the segment again after 25.4 seconds."""
+def test_a_server_stays_cut_off_during_tcp_backoff() -> None:
+    """The next retransmission would come after 25.4 seconds."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 25_000)
     for time in range(2000, 25_000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
     assert missing(facts(script, *opened(500), *unacknowledged(1000, times=7))) == [(2, "cut_off", 1000, None)]
 
 
-def test_who_was_cut_off_is_back_when_a_connection_is_opened_to_it() -> None:
+def test_a_cut_off_server_is_back_when_it_accepts_a_connection() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 16_000)
     for time in range(2000, 16_000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
@@ -199,7 +199,7 @@ def test_who_was_cut_off_is_back_when_a_connection_is_opened_to_it() -> None:
     assert missing(found) == [(2, "cut_off", 1000, 15_000)]
 
 
-def test_who_was_cut_off_from_a_leader_is_back_with_the_next_one_that_reaches_it() -> None:
+def test_a_cut_off_server_is_back_when_the_next_leader_reaches_it() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 4000)
     for time in range(2000, 4000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
@@ -211,15 +211,13 @@ def test_who_was_cut_off_from_a_leader_is_back_with_the_next_one_that_reaches_it
 
 
 @pytest.mark.parametrize(("seconds", "kinds"), [(1.4, []), (2.5, ["gone"])])
-def test_a_leader_whose_cable_is_pulled_is_not_taken_to_hang_before_tcp_tells_it(
-    seconds: float, kinds: list[str]
-) -> None:
-    """Its cable was pulled at 24.8 s, by the log of who did it; it was asked for its vote at 26.02 s."""
+def test_an_unplugged_leader_is_not_reported_as_hung_before_tcp_retransmits(seconds: float, kinds: list[str]) -> None:
+    """The run's log has the cable pulled at 24.8 s. The server was asked for its vote at 26.02 s."""
     packets = captures.packets(SITUATIONS / "cable-pulled.pcap")
     asked_ns = 1797752726_024622325
     soon = [packet for packet in packets if packet.time_ns <= asked_ns + seconds * 1e9]
     (found,) = analyze(soon).clusters
-    assert [one.kind for one in found.absences] == kinds
+    assert [absence.kind for absence in found.absences] == kinds
 
 
 @pytest.mark.parametrize(("acks", "kind"), [((), "unresponsive"), (range(1001, 6000, 500), "hung")])
@@ -230,8 +228,8 @@ def test_a_silent_server_is_hung_only_if_its_host_is_seen_to_acknowledge(acks: r
     assert missing(facts(script, *acknowledged)) == [(2, kind, 1000, 6002)]
 
 
-def test_a_cluster_has_no_leader_from_when_its_only_server_looked_in_vain_for_the_others() -> None:
-    """Server 1 starts alone, server 2 is there after 20 s, and server 3 never is."""
+def test_a_cluster_is_leaderless_from_the_first_refused_connection_of_its_only_server() -> None:
+    """Server 1 starts alone, server 2 starts after 20 s, and server 3 never does."""
     script = Script().at(20_000).ask(1, 2, 2).vote(2, 1, 2, 1)
     for time in range(20_010, 23_000, 100):
         script.at(time).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
@@ -240,35 +238,35 @@ def test_a_cluster_has_no_leader_from_when_its_only_server_looked_in_vain_for_th
     assert (ms(gap.first.time_ns), ms(gap.last.time_ns), gap.cause, gap.begins) == (0, 20_010, "start", True)
 
 
-def test_a_new_member_was_not_down_when_the_one_before_at_its_address_was() -> None:
-    """The capture begins when server 2 is dead, so that nothing tells its id."""
+def test_a_new_member_does_not_inherit_the_outage_of_its_predecessor_at_the_address() -> None:
+    """Server 2 is already dead when the capture begins, so its id is unknown."""
     script = replaced(without_server_2(Script(handshakes=False), 0, 9000), 4)
     found = facts(script, *refused(*range(1500, 9000, 500)))
     assert missing(found) == [("10.0.0.2", "down", 1500, 9002)]
 
 
-def test_what_is_sent_to_a_new_member_is_not_put_down_to_the_one_before_at_its_address() -> None:
+def test_traffic_to_a_new_member_is_not_attributed_to_its_predecessor() -> None:
     script = replaced(without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 9000), 4)
     found = facts(script, *refused(*range(1500, 9000, 500)))
     assert missing(found) == [(2, "down", 1000, 9002)]
-    assert [(one.receiver, one.opened, one.refused) for one in found.paths if one.sender == 1] == [
+    assert [(path.receiver, path.opened, path.refused) for path in found.paths if path.sender == 1] == [
         (2, 1, 15),
         (3, 1, 0),
         (4, 1, 0),
     ]
 
 
-# --- Who could not be reached ---
+# Reachability
 
 
-def test_attempts_that_are_refused_one_after_the_other_are_one_time() -> None:
+def test_consecutive_refused_attempts_are_one_period() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     (one,) = facts(script, *refused(1500, 2500, 3500)).unreached
     assert (one.sender, one.receiver, one.kind, one.times) == (1, 2, "refused", 3)
     assert (ms(one.place.time_ns), ms(one.last.time_ns)) == (1500, 3500)
 
 
-def test_what_is_not_acknowledged_names_its_size_and_when_the_other_was_heard_last() -> None:
+def test_an_unacknowledged_segment_has_its_size_and_the_last_packet_of_the_receiver() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
     (one,) = facts(script, *opened(500), *unacknowledged(1000)).unreached
     assert (one.kind, one.address, one.size, one.times, one.alive) == ("unacknowledged", "10.0.0.2:9001", 100, 6, False)
@@ -276,14 +274,14 @@ def test_what_is_not_acknowledged_names_its_size_and_when_the_other_was_heard_la
     assert ms(one.heard.time_ns) == 902
 
 
-def test_hosts_that_are_no_servers_are_no_concern_of_a_cluster() -> None:
+def test_failures_of_unrelated_hosts_are_ignored() -> None:
     client = Connection(Address("10.0.0.50", 50000), Address("10.0.0.2", 9001))
     attempt = [(100, client.syn()), (100, client.reply(-client.server_isn - 1, b"", RST | ACK))]
     asked = [(200 + 1000 * turn, arp(1, "10.0.0.1", "10.0.0.60")) for turn in range(4)]
     assert facts(beat(Script(), 0, 5000, 2, 3), *attempt, *asked).unreached == ()
 
 
-def test_a_leader_that_is_gone_may_be_back_where_nobody_who_was_captured_tries_to_reach_it() -> None:
+def test_a_former_leader_may_have_returned_unseen_if_no_captured_server_contacts_it() -> None:
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(1)
     for time in range(2000, 8000, 100):
         script.at(time).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
@@ -291,8 +289,8 @@ def test_a_leader_that_is_gone_may_be_back_where_nobody_who_was_captured_tries_t
     assert missing(facts(script, *refused(2500, 4500, 6500, by=1, to=3))) == [(1, "down", 1000, None)]
 
 
-def test_while_nobody_leads_nobody_need_try_to_reach_a_leader_that_is_down() -> None:
-    """Server 3 is elected 3.6 s after server 1 was killed, and connects to it, which has just been started again."""
+def test_a_former_leader_stays_down_without_attempts_while_there_is_no_leader() -> None:
+    """Server 3 is elected 3.6 s after server 1 was killed, and connects to it just after its restart."""
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(1)
     script.at(4600).ask(3, 2, 3).vote(2, 3, 3, 1)
     for time in range(4601, 6000, 100):
@@ -307,18 +305,18 @@ def test_while_nobody_leads_nobody_need_try_to_reach_a_leader_that_is_down() -> 
         "lo-cowsql-0.22.1.pcap",
         "s2-cowsql-0.22.1.pcap",
         "s9-upgrade-canon0.9.25-to-0.18.1.pcap",
-        # Proxies take the connections of servers that do not run.
+        # Proxies accept connections for servers that are not running.
         "s4-ipv6-cowsql-0.22.1.pcap",
         "tls13-cowsql-0.22.1.dsb.pcapng",
     ],
 )
-def test_servers_are_down_from_when_they_were_killed_until_they_speak_again(file: str) -> None:
-    """They need up to 1.5 s for that when they are started; who was killed in the last second is not told of."""
+def test_servers_are_down_from_the_kill_until_their_next_message(file: str) -> None:
+    """A restarted server takes up to 1.5 s to send. A kill in the last second is not reported."""
     log = captures.truth(captures.run_of(file))["orchestrator_events"]
     (found,) = analyze(PCAPS / file).clusters
     assert found.end is not None
     killed = [(e["node"], e["t"]) for e in log if e["what"] == "kill" and e["t"] < found.end.time_ns / 1e9 - 1]
-    assert [(one.server, one.kind) for one in found.absences] == [(node, "down") for node, _ in killed]
+    assert [(absence.server, absence.kind) for absence in found.absences] == [(node, "down") for node, _ in killed]
     for absence, (node, time) in zip(found.absences, killed, strict=True):
         assert absence.begun.time_ns / 1e9 == pytest.approx(time, abs=0.1)
         started = [e["t"] for e in log if e["what"] == "start" and e["node"] == node and e["t"] > time]
@@ -327,15 +325,15 @@ def test_servers_are_down_from_when_they_were_killed_until_they_speak_again(file
             assert started[0] < absence.ended.time_ns / 1e9 < started[0] + 1.5
 
 
-def test_who_loses_its_only_connections_to_a_server_that_goes_down_is_not_down() -> None:
-    """Inside TLS only connections are to be seen; server 3 ran all the time, by the log of who started and killed."""
+def test_a_server_that_loses_its_only_peer_is_not_down() -> None:
+    """TLS leaves only the connections visible. According to the run's log, server 3 ran throughout."""
     report = analyze(PCAPS / "tls13-cowsql-0.22.1.pcap")
-    found = [(one.kind, one.server, one.ended is None) for one in report.estimated[0].absences]
+    found = [(absence.kind, absence.server, absence.ended is None) for absence in report.estimated[0].absences]
     assert found == [("down", "10.77.77.1", False), ("down", "10.77.77.2", True)]
 
 
 def test_followers_are_not_down_when_their_only_peer_goes_down() -> None:
-    """Followers are connected with the leader alone, so its death ends all their connections."""
+    """Followers are connected only to the leader, so its exit ends all their connections."""
     script = beat(Script(), 0, 3000, 2, 3).at(3000).kill(1)
     for time in range(5000, 8000, 100):
         script.at(time).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
@@ -344,9 +342,9 @@ def test_followers_are_not_down_when_their_only_peer_goes_down() -> None:
 
 
 def test_a_server_that_comes_back_behind_a_firewall_is_cut_off_from_then_on() -> None:
-    """By the log of what was done it was stopped for 0.1 s; its next sign is the connection that it opens."""
+    """The run's log has it stopped for 0.1 s. Its next sign of life is the connection that it opens."""
     (found,) = analyze(SITUATIONS / "firewall-reject.pcap").clusters
-    assert [(one.server, one.kind, one.ended is None) for one in found.absences] == [
+    assert [(absence.server, absence.kind, absence.ended is None) for absence in found.absences] == [
         (2, "down", False),
         (2, "cut_off", True),
     ]

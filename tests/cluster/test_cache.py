@@ -1,4 +1,4 @@
-"""Facts that are kept from one look to the next: they are what somebody finds who asks for the first time."""
+"""Facts cached between polls must equal those that a first poll computes."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ SAMPLE = CAPTURES if EVERY else CAPTURES[:3]
 
 
 def flapping(seed: int) -> Script:
-    """Servers that ask for votes again and again; some win, and some lead on while others have another leader."""
+    """Servers keep requesting votes. Some win, and some keep sending as leader after they were deposed."""
     random, script = Random(seed), Script()
     term, led, pace_ms = 1, [], random.choice([100, 100, 900])
     for _ in range(STEPS):
@@ -53,8 +53,8 @@ def flapping(seed: int) -> Script:
 
 
 def look(clusters: Clusters[Analysis], beat_ns: int) -> list[ClusterFacts]:
-    """What is known at a beat, but for the segments of paths, which are not counted then."""
-    found = [one.facts(beat_ns, counted=False, since_ns=beat_ns - RECENT_NS) for one in clusters.present()]
+    """Return the facts at a tick, without the paths' segment counts, which a poll does not update."""
+    found = [analysis.facts(beat_ns, counted=False, since_ns=beat_ns - RECENT_NS) for analysis in clusters.present()]
     return [
         facts._replace(paths=[path._replace(segments=0) for path in facts.paths])
         for facts in found
@@ -63,7 +63,7 @@ def look(clusters: Clusters[Analysis], beat_ns: int) -> list[ClusterFacts]:
 
 
 def assert_same_at_any_look(source: object, looks: int) -> None:
-    """Compare who looks at each beat with others who look once, each of them at another beat."""
+    """Compare an analysis that is polled at every tick with others that are polled once, each at a different tick."""
     beats = sum(beat_ns is not None for _, beat_ns in Dissection(source).beats(BEAT_NS))
     always = Clusters(Analysis)
     once = {beats * number // looks: Clusters(Analysis) for number in range(1, looks + 1)}
@@ -81,18 +81,18 @@ def assert_same_at_any_look(source: object, looks: int) -> None:
 
 
 @pytest.mark.parametrize("path", SAMPLE, ids=lambda path: path.name)
-def test_who_looks_again_and_again_finds_what_a_first_look_finds(path) -> None:
+def test_repeated_polls_give_the_same_facts_as_a_first_poll(path) -> None:
     assert_same_at_any_look(path, looks=4)
 
 
 @pytest.mark.parametrize("seed", range(40 if EVERY else 8))
-def test_the_same_while_leaders_change_all_the_time(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(tail, "MIN_ITEMS", STEPS)  # else a first look lacks what had happened before
+def test_cached_facts_stay_correct_while_leaders_keep_changing(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(tail, "MIN_ITEMS", STEPS)  # otherwise a first poll lacks the older history
     assert_same_at_any_look(flapping(seed).packets(), looks=12)
 
 
 @pytest.mark.parametrize("seed", range(40 if EVERY else 4))
-def test_the_same_while_configurations_come_and_are_decided_in_any_order(seed: int) -> None:
+def test_cached_facts_stay_correct_when_configurations_are_decided_out_of_order(seed: int) -> None:
     random, script = Random(seed), Script()
     for _ in range(STEPS):
         entry = change(random.choice([2, 3]), {1: 1, 2: 1, 3: random.randrange(3)}, {3: random.choice(["a:1", "b:1"])})
@@ -102,15 +102,15 @@ def test_the_same_while_configurations_come_and_are_decided_in_any_order(seed: i
     assert_same_at_any_look(script.packets(), looks=12)
 
 
-def test_a_leader_that_goes_on_after_another_was_elected_is_heard_of_at_the_next_look() -> None:
+def test_the_next_poll_includes_messages_of_a_deposed_leader() -> None:
     script = Script().ask(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
     script.wait(200).ask(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1))
     script.wait(200).append(1, 2, 2, (1, 1)).wait(200).append(3, 2, 3, (1, 1))
     assert_same_at_any_look(script.packets(), looks=6)
 
 
-def test_a_server_is_back_after_a_time_in_which_nothing_shows_that_it_is_still_gone() -> None:
-    """What was sent to it in vain is given up, and on another connection it goes on to answer."""
+def test_cached_facts_stay_correct_when_a_gone_server_returns_on_another_connection() -> None:
+    """The retransmissions to it are abandoned, and it responds again on another connection."""
     script = beat(without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 8000), 8000, 13_000, 2, 3)
     packets = in_order(by_time([*script.packets(), *sent_at(*opened(500), *unacknowledged(1000))]))
     assert_same_at_any_look(packets, looks=12)

@@ -1,4 +1,4 @@
-"""Why there was an election, why there was no leader, who was started anew, and who cannot work together."""
+"""The causes of elections and leaderless periods, and the detection of restarts and incompatible releases."""
 
 from __future__ import annotations
 
@@ -23,10 +23,10 @@ if TYPE_CHECKING:
 
 
 class Processes(Script):
-    """A script in which servers end as processes do."""
+    """A script in which servers exit as real processes do."""
 
     def stop(self, server: int) -> Script:
-        """A server ends: its system closes what it had opened with FIN, and resets what others had opened to it."""
+        """Exit a server: the kernel closes its outgoing connections with FIN, and resets the incoming ones."""
         for pair, (connection, offset) in list(self._connections.items()):
             if pair[0] == server:
                 self._add(connection.fin(offset))
@@ -38,7 +38,7 @@ class Processes(Script):
         return self
 
     def close(self, sender: int, receiver: int, *, after_other: bool = False) -> Script:
-        """A server closes one connection that it had opened, or closes it as well 100 ms after the other side did."""
+        """Close one outgoing connection, either first or 100 ms after the peer did."""
         connection, offset = self._connections.pop((sender, receiver))
         if after_other:
             self._add(connection.reply(0, b"", FIN | ACK))
@@ -48,7 +48,7 @@ class Processes(Script):
 
 
 def led_at(facts: ClusterFacts, milliseconds: float) -> tuple[object, int] | None:
-    """Who led so long after the script began, and in which term."""
+    """Return the leader and its term at a time after the start of the script."""
     leadership = facts.acting_leader(START + round(milliseconds * MILLISECOND))
     return None if leadership is None else (leadership.leader, leadership.term)
 
@@ -74,7 +74,7 @@ def test_election_names_the_leader_and_how_long_it_had_been_silent_to_the_candid
     assert silences(led().at(1201).ask(3, 2, 3).facts()) == [(3, False, 1, 1.0)]
 
 
-def test_leader_that_goes_on_for_others_is_silent_to_the_candidate_alone() -> None:
+def test_leader_can_be_silent_towards_the_candidate_alone() -> None:
     script = led()
     for step in range(10):
         script.at(300 + 100 * step).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
@@ -83,7 +83,7 @@ def test_leader_that_goes_on_for_others_is_silent_to_the_candidate_alone() -> No
     assert gaps(facts) == [("start", "elected", 1)]
 
 
-def test_all_rounds_for_want_of_a_winner_name_the_leader_before_them() -> None:
+def test_repeated_rounds_name_the_same_previous_leader() -> None:
     script = led().at(1201).ask(3, 2, 3, pre=1).vote(2, 3, 3, 1, pre=1).ask(3, 2, 3).at(2201).ask(3, 2, 4)
     assert silences(script.facts()) == [(3, True, 1, 1.0), (3, False, 1, 1.002), (3, False, 1, 2.0)]
 
@@ -97,7 +97,7 @@ def test_leader_that_campaigns_after_it_stepped_down_names_none() -> None:
     assert silences(led().at(2000).ask(1, 2, 3).facts()) == [(1, False, None, None)]
 
 
-# Times without a leader
+# Leaderless periods
 
 
 LEADERLESS: dict[str, tuple[Callable[[Script], Script], tuple[str, str, int]]] = {
@@ -133,13 +133,13 @@ LEADERLESS: dict[str, tuple[Callable[[Script], Script], tuple[str, str, int]]] =
 
 
 @pytest.mark.parametrize("kind", LEADERLESS)
-def test_time_without_a_leader_says_why_and_how_it_ended(kind: str) -> None:
+def test_leaderless_period_has_a_cause_and_an_end(kind: str) -> None:
     happens, expected = LEADERLESS[kind]
     facts = happens(led()).facts()
     assert gaps(facts)[1:] == [expected]
 
 
-def test_leader_that_was_missed_and_came_back_did_not_lead_in_between() -> None:
+def test_leader_that_returns_after_an_election_timeout_did_not_lead_in_between() -> None:
     script = led().at(1201).ask(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1)
     facts = beat(script.at(1900), 1, 2).facts()
     gap = facts.leaderless[1]
@@ -151,12 +151,12 @@ def test_leader_that_was_missed_and_came_back_did_not_lead_in_between() -> None:
     ]
 
 
-def test_begin_of_a_capture_is_the_start_of_a_cluster_only_where_connections_begin() -> None:
+def test_capture_shows_the_cluster_start_only_if_it_has_the_handshakes() -> None:
     assert gaps(elect(Script(), 1, 2).facts())[0] == ("start", "elected", 1)
     assert gaps(elect(Script(handshakes=False), 1, 2).facts())[0] == ("unknown", "elected", 1)
 
 
-def test_split_votes_and_storms_follow_from_the_elections_in_a_time_without_a_leader() -> None:
+def test_split_votes_and_storms_are_derived_from_the_elections_of_a_leaderless_period() -> None:
     """Terms 3 and 4 are split between 2 and 3 of four servers, and 2 wins term 5."""
     script = elect(Script(), 1, 2, voters=(1, 2, 3, 4)).kill(1)
     for term in (3, 4):
@@ -169,10 +169,10 @@ def test_split_votes_and_storms_follow_from_the_elections_in_a_time_without_a_le
     assert {e.term for e in rounds if e.outcome == "split"} == {3, 4}
 
 
-# Who led at a time
+# The leader at a given time
 
 
-def test_leader_at_a_time_is_the_one_heard_of_then() -> None:
+def test_leader_at_a_time_is_the_one_that_was_sending_then() -> None:
     facts = elect(led().kill(1).at(1500), 2, 3, voters=(2, 3)).facts()
     assert [led_at(facts, ms) for ms in (0, 50, 150, 1000, 1502, 9000)] == [
         None,
@@ -184,40 +184,40 @@ def test_leader_at_a_time_is_the_one_heard_of_then() -> None:
     ]
 
 
-def test_of_two_that_speak_as_leaders_the_one_of_the_later_term_leads() -> None:
+def test_the_later_term_wins_when_two_leaders_are_sending() -> None:
     script = led().at(1000).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
     for step in range(5):
         script.at(1100 + 100 * step).append(2, 3, 3, (1, 1)).append(1, 3, 2, (1, 1))
     assert led_at(script.facts(), 1350) == (2, 3)
 
 
-# Reasons that a voter's own state gives
+# Refusals explained by the voter's state
 
 
 def demoted(voter: int) -> Script:
-    """Server 1 is leader in term 2 and makes a voter a standby, which that one stores."""
+    """Server 1 leads term 2 and demotes a voter to stand-by, which that server persists."""
     roles = {1: VOTER, 2: VOTER, 3: VOTER, voter: STANDBY}
     return led().append(1, voter, 2, (1, 1), change(2, roles)).result(voter, 1, 2, 2)
 
 
-def test_server_that_stored_that_it_is_no_voter_refuses_for_that() -> None:
+def test_server_that_persisted_its_demotion_refuses_as_a_non_voter() -> None:
     script = demoted(2).at(400).ask(2, 3, 3).at(900).ask(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "not_a_voter")]
 
 
-def test_server_that_was_sent_a_configuration_but_did_not_store_it_has_the_one_before() -> None:
+def test_server_uses_its_previous_configuration_until_it_persists_the_new_one() -> None:
     script = led().append(1, 2, 2, (1, 1), change(2, {1: VOTER, 2: STANDBY, 3: VOTER}))
     script.at(400).ask(2, 3, 3).at(900).ask(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
 
-def test_server_that_is_a_voter_again_does_not_refuse_for_being_none() -> None:
+def test_promoted_server_no_longer_refuses_as_a_non_voter() -> None:
     script = demoted(2).append(1, 2, 2, (2, 2), change(2, {1: VOTER, 2: VOTER, 3: VOTER})).result(2, 1, 2, 3)
     script.at(400).ask(2, 3, 3).at(900).ask(3, 2, 4, (2, 9)).vote(2, 3, 4, 0)
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
 
-def test_server_that_follows_a_leader_refuses_for_that_before_it_asks_whether_it_is_a_voter() -> None:
+def test_having_a_leader_takes_precedence_over_being_a_non_voter() -> None:
     script = demoted(2).at(400).ask(3, 2, 3, pre=1).vote(2, 3, 3, 0, pre=1)
     assert reasons(script.facts()) == [("pre_vote", 2, 3, "has_leader")]
 
@@ -227,7 +227,7 @@ HANDOVER = {"term": 2, "last_log_index": 100, "last_log_term": 2}
 
 
 def handed_over_during_a_snapshot() -> Script:
-    """Server 1 sends 3 a snapshot, and hands over to 2 meanwhile, which asks 3 for its vote."""
+    """Server 1 sends 3 a snapshot, and meanwhile hands over to 2, which requests 3's vote."""
     script = led().say(1, 3, "InstallSnapshot", INSTALL, roles={1: VOTER, 2: VOTER, 3: VOTER}, data=bytes(64))
     return script.say(1, 2, "TimeoutNow", HANDOVER)
 
@@ -242,8 +242,8 @@ def test_server_that_has_installed_its_snapshot_is_not_busy() -> None:
     assert reasons(script.facts()) == [("request_vote", 3, 2, "unknown")]
 
 
-def test_refusal_that_comes_after_one_got_lost_is_of_the_request_since() -> None:
-    """The connection ended on which server 2 would have answered the first one."""
+def test_refusal_after_a_lost_response_matches_the_later_request() -> None:
+    """The connection that would have carried server 2's first response has ended."""
     script = processes()
     script.ask(1, 2, 3)
     script.close(2, 1)
@@ -268,16 +268,16 @@ def processes() -> Processes:
     return script
 
 
-def test_server_that_closed_all_its_connections_and_opens_one_was_started_anew() -> None:
+def test_closing_all_connections_and_opening_a_new_one_is_a_restart() -> None:
     script = processes().stop(3).at(700)
     assert restarts(script.result(3, 1, 2, 1).result(3, 1, 2, 1).facts()) == [(3, 700)]
 
 
-def test_server_that_speaks_to_another_one_first_after_its_end_was_started_anew() -> None:
+def test_restart_is_detected_when_the_server_reconnects_to_a_different_peer() -> None:
     assert restarts(processes().stop(3).at(700).ask(3, 2, 3).facts()) == [(3, 700)]
 
 
-def test_leader_that_ends_is_started_anew_and_its_followers_are_not() -> None:
+def test_restart_of_the_leader_is_no_restart_of_its_followers() -> None:
     script = processes().stop(1).at(900).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
     script.at(1500).append(2, 1, 3, (1, 1)).result(1, 2, 3, 1)
     assert restarts(script.facts()) == [(1, 1501)]
@@ -288,15 +288,15 @@ def test_connections_that_were_reset_prove_no_restart() -> None:
     assert restarts(script.result(3, 1, 2, 1).facts()) == []
 
 
-def test_server_that_closes_what_all_others_have_closed_goes_on() -> None:
-    """Server 1, the only one that it speaks to, ended before."""
+def test_closing_connections_after_the_peers_did_is_no_restart() -> None:
+    """Its only peer, server 1, exited first."""
     script = processes()
     script.close(1, 3)
     script.close(3, 1, after_other=True)
     assert restarts(script.at(900).result(3, 1, 2, 1).facts()) == []
 
 
-def test_server_that_finds_another_one_at_another_address_goes_on() -> None:
+def test_reconnecting_to_a_moved_peer_is_no_restart() -> None:
     """Server 1 comes back at 10.0.0.11, so 2 closes its connection to the old address and opens one to the new."""
     script = processes()
     script.close(2, 1)
@@ -314,16 +314,16 @@ def test_server_that_finds_another_one_at_another_address_goes_on() -> None:
     assert restarts(facts) == []
 
 
-def test_server_to_which_a_connection_stays_open_goes_on() -> None:
-    """It closes one itself when it knows two addresses of another server, and speaks to it at the other one."""
+def test_server_with_an_open_incoming_connection_has_not_restarted() -> None:
+    """It knows two addresses of a peer, closes its connection to one, and connects to the other."""
     script = processes()
     script.append(1, 3, 2, (1, 1))
     script.close(3, 1)
     assert restarts(script.at(700).result(3, 1, 2, 1).facts()) == []
 
 
-def test_server_that_ends_while_it_waits_for_a_connection_is_not_started_anew() -> None:
-    """It asked for it at 300 ms, ended at 400 ms, and says who it is when the answer is there."""
+def test_connection_requested_before_the_exit_is_no_restart() -> None:
+    """It sent the SYN at 300 ms and exited at 400 ms. The handshake follows when the connection is accepted."""
     script = processes()
     script.at(400)
     script.stop(3)
@@ -337,14 +337,14 @@ def test_server_that_ends_while_it_waits_for_a_connection_is_not_started_anew() 
     assert restarts(facts) == []
 
 
-def test_server_that_keeps_one_of_its_connections_goes_on() -> None:
+def test_server_that_keeps_one_connection_has_not_restarted() -> None:
     script = processes()
     script.ask(3, 2, 3)
     script.close(3, 1)
     assert restarts(script.at(700).result(3, 1, 2, 1).facts()) == []
 
 
-def test_server_that_closes_its_other_connection_only_later_goes_on() -> None:
+def test_server_that_closes_its_other_connection_later_has_not_restarted() -> None:
     script = processes()
     script.ask(3, 2, 3)
     script.close(3, 1)
@@ -354,12 +354,12 @@ def test_server_that_closes_its_other_connection_only_later_goes_on() -> None:
     assert restarts(script.at(1500).append(1, 2, 2, (1, 1)).facts()) == []
 
 
-def test_server_that_ended_and_is_not_seen_again_was_not_started_anew() -> None:
+def test_exit_without_a_return_is_no_restart() -> None:
     assert restarts(processes().stop(3).at(900).append(1, 2, 2, (1, 1)).facts()) == []
 
 
-def test_term_that_nobody_sent_was_brought_along_by_a_restart() -> None:
-    """Server 3 had term 2 when it ended; what it answers then is in term 4, which it had stored unseen."""
+def test_term_that_no_peer_sent_is_attributed_to_the_restart() -> None:
+    """Server 3 exited in term 2. It then responds in term 4, which it had persisted without the capture showing it."""
     script = processes().stop(3).at(700)
     facts = script.append(1, 3, 2, (1, 1)).result(3, 1, 4, 1, rejected=1).facts()
     assert [(c.old, c.new, c.cause) for c in facts.term_changes if c.server == 3] == [
@@ -368,14 +368,14 @@ def test_term_that_nobody_sent_was_brought_along_by_a_restart() -> None:
     ]
 
 
-def test_term_that_was_sent_to_a_server_that_was_started_anew_has_its_usual_cause() -> None:
+def test_term_sent_to_a_restarted_server_keeps_its_usual_cause() -> None:
     script = processes().stop(3).at(700)
     facts = script.ask(2, 3, 4).vote(3, 2, 4, 1).facts()
     assert [(c.old, c.new, c.cause) for c in facts.term_changes if c.server == 3][1:] == [(2, 4, "vote_request")]
 
 
-def test_how_ids_are_known_is_said_by_what_says_it_most_directly() -> None:
-    """1 and 2 are told by their handshakes; 3 only stands in a configuration."""
+def test_the_most_direct_source_of_an_id_is_reported() -> None:
+    """Servers 1 and 2 are known from their handshakes, and server 3 only from a configuration."""
     script = Script().append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
     script.append(1, 2, 2, (1, 1), change(2, {1: VOTER, 2: VOTER, 3: VOTER}))
     assert [(server.name, server.known_by) for server in script.facts().servers] == [
@@ -392,11 +392,11 @@ def test_how_ids_are_known_is_said_by_what_says_it_most_directly() -> None:
     ]
 
 
-# Servers that cannot work together
+# Incompatible servers
 
 
 def mixed(cowsql: str, canonical: str) -> Script:
-    """Server 1 of one layout asks server 2 of another for its vote, and both send what tells their layouts."""
+    """Server 1 requests server 2's vote. They use different wire formats, and both send enough to identify them."""
     script = Script(cowsql).ask(1, 2, 2).append(1, 2, 2, (1, 1), command(2)).vote(1, 3, 2, 1).result(1, 3, 2, 1)
     script.layout = canonical
     return script.ask(2, 3, 2).vote(2, 3, 2, 1).result(2, 3, 2, 1).append(2, 3, 2, (1, 1), command(2))
@@ -410,13 +410,13 @@ PAIRS = [
     ("w-0.22.1", "c-0.11.3", ("refused", False)),
     ("w-0.22.1", "c-0.18.0", None),
     ("w-0.17.4", "c-0.9.21", None),
-    ("c-0.9.0", "w-0.22.1", ("read_beyond_end", False)),  # it writes what v0.20.0 may write, which reads it
+    ("c-0.9.0", "w-0.22.1", ("read_beyond_end", False)),  # its format also fits v0.20.0, which can read it
     ("c-0.9.0", "c-0.18.0", None),
 ]
 
 
 @pytest.mark.parametrize(("writer", "reader", "expected"), PAIRS)
-def test_pair_that_cannot_work_together_is_named(writer: str, reader: str, expected: tuple[str, bool] | None) -> None:
+def test_incompatible_pair_is_reported(writer: str, reader: str, expected: tuple[str, bool] | None) -> None:
     """Protocol document section 8.1, which was measured with the decoder of each release."""
     found = [pair for pair in mixed(writer, reader).facts().incompatible if pair.writer == 1 and pair.reader == 2]
     if expected is None:
@@ -440,7 +440,7 @@ def test_every_kind_of_message_that_a_release_cannot_decode_is_named() -> None:
 # JSON
 
 
-def test_json_says_the_same() -> None:
+def test_json_has_the_causes_and_restarts() -> None:
     script = led().at(1201).ask(3, 2, 3)
     report = analyze(script.packets())
     (cluster,) = report_record(report, Clock())["clusters"]
@@ -455,6 +455,6 @@ def test_json_says_the_same() -> None:
     assert (pair["consequence"], pair["certain"], pair["frame"]) == ("refused", True, 5)
 
 
-def test_transfer_is_an_election_of_the_leader_that_handed_over() -> None:
+def test_transfer_election_names_the_leader_that_handed_over() -> None:
     facts = transfer(Script()).ask(2, 3, 3, disrupt=1).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).facts()
     assert silences(facts) == [(2, False, 1, 0.001)]

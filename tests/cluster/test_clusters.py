@@ -1,4 +1,4 @@
-"""Several clusters in one capture: each is told of as if it were alone, though ids, ports or hosts are the same."""
+"""Several clusters in one capture: each is reported as if it were alone, even with equal ids, ports or hosts."""
 
 from __future__ import annotations
 
@@ -27,7 +27,7 @@ if TYPE_CHECKING:
 
 
 def told(facts: ClusterFacts) -> Any:
-    """All that is told, without the numbers of frames and streams."""
+    """Return the whole report, without frame and stream numbers."""
     return _timed(facts._replace(end=None))
 
 
@@ -42,21 +42,21 @@ def _timed(value: Any) -> Any:
 
 
 def alone(capture: Sequence[Packet], end_ns: int) -> Any:
-    """What is told of a cluster whose capture goes on until the other one ends."""
+    """Return the report of one cluster, with its capture extended to the end of the other's."""
     quiet = capture[-1]._replace(data=b"\0" * 60, original_length=60, time_ns=end_ns)
     (facts,) = analyze(InBlocks([*capture, quiet])).clusters
     return told(facts)
 
 
 def assert_kept_apart(first: Captured, second: Captured) -> None:
-    """Two clusters in one capture are told of as if each were alone."""
+    """Assert that two clusters in one capture are reported as if each were alone."""
     both = by_time([*first, *second])
     end = both[-1].time_ns
     assert [told(facts) for facts in analyze(InBlocks(both)).clusters] == [alone(first, end), alone(second, end)]
 
 
 @pytest.mark.parametrize("ports", [{}, {9001: 9101}], ids=["other hosts", "other ports"])
-def test_two_clusters_with_the_same_ids_are_told_of_as_if_each_were_alone(ports: dict[int, int]) -> None:
+def test_two_clusters_with_the_same_ids_are_reported_as_if_each_were_alone(ports: dict[int, int]) -> None:
     """A snapshot, a transfer, a new member and the death of a leader in both."""
     first = load("healthy").packets
     second = moved(first, ("10.0.0.", "10.0.0." if ports else "10.8.8."), ports)
@@ -73,7 +73,7 @@ OTHERS = {
 
 
 @pytest.mark.parametrize("kind", OTHERS if EVERY else ["restarts", "names"])
-def test_two_real_clusters_are_told_of_as_if_each_were_alone(kind: str) -> None:
+def test_two_real_clusters_are_reported_as_if_each_were_alone(kind: str) -> None:
     file, hosts, ports = OTHERS[kind]
     first = packets("s2-cowsql-0.22.1.pcap")
     assert_kept_apart(first, begun_at(moved(packets(file), hosts, ports), first[0].time_ns + 1_000_003))
@@ -90,7 +90,7 @@ def test_clusters_are_kept_apart_although_no_handshake_was_captured(ports: dict[
 
 
 def midway_on_one_machine(term: int) -> Captured:
-    """Three servers at ports 9001 to 9003 of one machine, whose leader goes on sending heartbeats; no handshakes."""
+    """Three servers on ports 9001 to 9003 of one host, with heartbeats but without handshakes."""
     script = Script(handshakes=False, host="127.0.0.1")
     for step in range(20):
         beat(script.at(100 * step), 1, term)
@@ -98,8 +98,8 @@ def midway_on_one_machine(term: int) -> Captured:
 
 
 @pytest.mark.parametrize("term", [2, 5])
-def test_clusters_on_one_machine_are_told_apart_by_who_answers_whom(term: int) -> None:
-    """Midway nothing says who sends; the second cluster may even be in the same term, with the same log."""
+def test_clusters_on_one_host_are_separated_by_matching_responses(term: int) -> None:
+    """Without handshakes the senders are unknown. The second cluster may even have the same term and the same log."""
     first = midway_on_one_machine(2)
     ports = {9001: 9101, 9002: 9102, 9003: 9103}
     second = begun_at(moved(midway_on_one_machine(term), ("127.", "127."), ports), START + 37 * MILLISECOND)
@@ -111,8 +111,8 @@ def test_clusters_on_one_machine_are_told_apart_by_who_answers_whom(term: int) -
         assert listening == {f"127.0.0.1:{9001 + 100 * number + server}" for server in range(3)}
 
 
-def test_halves_that_turn_out_to_be_one_cluster_are_told_of_as_one() -> None:
-    """1 and 2 talk, and so do 3 and 4, before anybody speaks to the other two."""
+def test_two_halves_of_one_cluster_are_merged() -> None:
+    """Servers 1 and 2 exchange messages, and so do 3 and 4, before the two pairs make contact."""
     script = Script().ask(1, 2, 2).ask(3, 4, 2).vote(2, 1, 2, 1).vote(4, 3, 2, 1).at(500)
     facts = elect(script, 1, 3, voters=(1, 2, 3, 4)).facts()
     assert [server.name for server in facts.servers] == [1, 2, 3, 4]
@@ -127,15 +127,15 @@ def test_halves_that_turn_out_to_be_one_cluster_are_told_of_as_one() -> None:
     assert sent[4, 3] == {"RequestVoteResult": 1}
 
 
-def test_configuration_says_who_belongs_together() -> None:
-    """Of two pairs that never speak to each other in the capture, one names all four servers."""
+def test_a_configuration_merges_its_members_into_one_cluster() -> None:
+    """Two pairs never make contact in the capture, but one has a configuration with all four servers."""
     everybody = dict.fromkeys((1, 2, 3, 4), VOTER)
     script = Script().append(3, 4, 2, (1, 1)).result(4, 3, 2, 1)
     script.append(1, 2, 2, (1, 1), change(2, everybody)).result(2, 1, 2, 2)
     assert [server.name for server in script.facts().servers] == [1, 2, 3, 4]
 
 
-def test_pairs_that_nothing_joins_are_two_clusters() -> None:
+def test_unconnected_pairs_are_two_clusters() -> None:
     script = Script().append(3, 4, 2, (1, 1)).result(4, 3, 2, 1).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
     clusters = analyze(script.packets()).clusters
     assert [[server.name for server in facts.servers] for facts in clusters] == [[3, 4], [1, 2]]
@@ -162,8 +162,8 @@ def test_server_whose_name_is_in_utf8_is_one_server(monkeypatch: pytest.MonkeyPa
     ]
 
 
-def test_clusters_that_have_gone_on_for_long_are_kept_apart_whatever_comes(monkeypatch: pytest.MonkeyPatch) -> None:
-    """What was told of each can no longer be taken together, and one of them is not told with gaps for it."""
+def test_long_running_clusters_are_no_longer_merged(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Their early events can no longer be replayed, and a merge would leave gaps in one of them."""
     monkeypatch.setattr("raft_dissect.cluster.clusters._MAX_EVENTS", 100)
     script = Script()
     for step in range(75):

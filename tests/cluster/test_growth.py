@@ -1,4 +1,4 @@
-"""Ill clusters hold elections for days: what a report needs grows with the capture, and what it says does not."""
+"""Unstable clusters hold elections for days. A report's cost must grow linearly, and its length must stay bounded."""
 
 from __future__ import annotations
 
@@ -43,24 +43,24 @@ def test_twice_as_many_elections_take_twice_the_work() -> None:
     assert steps_of_report(160) < 2.2 * steps_of_report(80)
 
 
-def test_leaders_that_fall_silent_again_and_again_are_one_finding() -> None:
+def test_repeated_leader_silences_are_one_finding() -> None:
     report = analyze(storm(50).packets())
-    assert [(one.severity, one.kind) for one in report.root_causes] == [("problem", "no_leader")]
+    assert [(finding.severity, finding.kind) for finding in report.root_causes] == [("problem", "no_leader")]
     assert report.findings[0].text.startswith("No leader 49 times in 98 s (total ")
     assert {effect.kind for effect in report.findings[0].effects} == {"restless_leadership"}
 
 
 def troubles(times: int) -> ClusterFacts:
-    """Transfers that failed and entries that were replaced, so many times each."""
+    """Build a cluster with this many failed transfers and overwritten entries."""
     place = [at(10 * number) for number in range(times)]
     return NOTHING._replace(
-        transfers=tuple(Transfer(1, 2, term, "ignored", None, one) for term, one in enumerate(place)),
-        truncations=tuple(Truncation(2, 1, 5, 12, 2, one) for one in place),
+        transfers=tuple(Transfer(1, 2, term, "ignored", None, item) for term, item in enumerate(place)),
+        truncations=tuple(Truncation(2, 1, 5, 12, 2, item) for item in place),
     )
 
 
-def test_what_happens_again_and_again_is_one_finding() -> None:
-    assert Counter(one.kind for one in diagnose([troubles(10)])) == {"failed_transfer": 10, "log_truncated": 10}
+def test_a_recurring_fault_is_one_finding() -> None:
+    assert Counter(finding.kind for finding in diagnose([troubles(10)])) == {"failed_transfer": 10, "log_truncated": 10}
     transfers, truncations = diagnose([troubles(1200)])
     assert transfers.text.startswith("Leadership transfer from server 1 to server 2 failed 1,200 times.")
     assert truncations.text.startswith("Server 2 truncated its log 1,200 times (2,400 known entries)")
@@ -75,7 +75,7 @@ def test_twice_as_many_findings_take_twice_the_work() -> None:
     assert steps(lambda: folded(twice)) < 2.2 * steps(lambda: folded(many))
 
 
-def test_twice_as_many_transfers_in_vain_take_twice_the_work() -> None:
+def test_twice_as_many_failed_transfers_take_twice_the_work() -> None:
     def work(transfers: int) -> int:
         script = Script()
         for number in range(transfers):
@@ -93,7 +93,7 @@ def test_twice_as_many_transfers_in_vain_take_twice_the_work() -> None:
     assert work(120) < 2.2 * work(60)
 
 
-def test_text_says_how_many_rows_there_are_beside_those_it_shows() -> None:
+def test_text_states_how_many_rows_are_omitted() -> None:
     report = analyze(storm(100).packets())
     lines = list(report_text(report, Clock(), Style()))
     begin = lines.index("Elections")
@@ -103,16 +103,16 @@ def test_text_says_how_many_rows_there_are_beside_those_it_shows() -> None:
     assert f"  and {len(report.clusters[0].elections) - len(rows)} more; --json and --csv list all" in shown
 
 
-def test_long_outage_of_a_restless_cluster_is_told_apart() -> None:
+def test_long_outage_of_a_flapping_cluster_is_reported_separately() -> None:
     script = storm(50)
     beat(elect(script.at(400_000), 1, 90), 1, 90)
-    found = [one.text.partition(":")[0] for one in analyze(script.packets()).root_causes]
+    found = [finding.text.partition(":")[0] for finding in analyze(script.packets()).root_causes]
     assert len(found) == 2
     assert "No leader for 5 min 02 s" in found
 
 
-def test_times_of_a_connection_take_little_memory() -> None:
-    """A cluster that loses its connections again and again has thousands, each with its round trips."""
+def test_latencies_of_a_connection_take_little_memory() -> None:
+    """A cluster that keeps losing connections has thousands of them, each with its own round-trip times."""
     tracemalloc.start()
     try:
         kept = [Histogram() for _ in range(1000)]
@@ -125,8 +125,8 @@ def test_times_of_a_connection_take_little_memory() -> None:
     assert size < 3_000_000
 
 
-def test_times_that_are_alike_take_hardly_any_memory() -> None:
-    """Of a hundred servers that take turns most pairs say two or three things to each other."""
+def test_equal_latencies_take_hardly_any_memory() -> None:
+    """When a hundred servers take turns as leader, most pairs exchange only two or three messages."""
     tracemalloc.start()
     try:
         kept = [Histogram() for _ in range(1000)]
@@ -138,7 +138,7 @@ def test_times_that_are_alike_take_hardly_any_memory() -> None:
     assert size < 200_000
 
 
-def test_json_of_a_storm_is_written_without_ever_being_whole_in_memory() -> None:
+def test_json_of_a_storm_is_streamed() -> None:
     report = analyze(storm(300).packets())
     tracemalloc.start()
     try:
@@ -149,7 +149,7 @@ def test_json_of_a_storm_is_written_without_ever_being_whole_in_memory() -> None
     assert most < written / 2
 
 
-def test_a_timeline_that_is_sorted_in_parts_is_the_same(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_timeline_sorted_in_chunks_equals_one_sorted_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
     report = analyze(storm(5).packets())
     at_once = list(as_trace.trace_json(report, Clock()))
     monkeypatch.setattr(as_trace, "_SORTED", 7)
@@ -157,7 +157,7 @@ def test_a_timeline_that_is_sorted_in_parts_is_the_same(monkeypatch: pytest.Monk
     assert list(as_trace.trace_json(report, Clock())) == at_once
 
 
-def test_long_lines_are_printed_before_there_are_many(capsys: pytest.CaptureFixture[str]) -> None:
+def test_long_lines_are_flushed_before_many_accumulate(capsys: pytest.CaptureFixture[str]) -> None:
     """Messages with 10,000 entries have lines of half a megabyte."""
     with Printer(500) as printer:
         for _ in range(4):

@@ -1,4 +1,4 @@
-"""The same trouble again and again: the hundredth time takes no more work than the thirtieth."""
+"""Recurring faults: the hundredth occurrence takes no more work than the thirtieth."""
 
 from __future__ import annotations
 
@@ -47,7 +47,7 @@ def repeated(trouble, times):
 
 
 def steps_of_looks(trouble, *times):
-    """What it takes to tell of some of the times at which a trouble comes."""
+    """Count the steps of the polls during the given occurrences of a fault."""
     clusters, found = Clusters(Analysis), dict.fromkeys(times, 0)
     watch = Watch(clusters)
     for batch, beat_ns in Dissection(repeated(trouble, max(times) + 1).packets()).beats(10 * BEAT_NS):
@@ -64,12 +64,12 @@ def steps_of_looks(trouble, *times):
 
 
 @pytest.mark.parametrize("trouble", [other_roles, leader_missed, leader_not_captured])
-def test_telling_of_a_trouble_takes_the_same_work_however_often_it_came_before(trouble):
+def test_polling_a_recurring_fault_takes_constant_work(trouble):
     early, late = steps_of_looks(trouble, 30, 100)
     assert late < 1.2 * early
 
 
-def test_hangs_that_are_remembered_are_not_compared_with_each_other():
+def test_remembered_hangs_do_not_make_a_poll_quadratic():
     assert len(repeated(follower_hangs, 3).facts().silences) == 3
     early, late = steps_of_looks(follower_hangs, 30, 100)
     assert late < 100 / 30 * early
@@ -94,7 +94,7 @@ def test_twice_as_many_configurations_take_twice_the_work():
     assert steps(lambda: analyze(twice)) < 2.05 * steps(lambda: analyze(few))
 
 
-def test_twice_as_many_votes_of_servers_without_names_take_the_audit_twice_the_work(tmp_path):
+def test_twice_as_many_votes_of_unidentified_servers_take_the_audit_twice_the_work(tmp_path):
     def work(votes):
         script, path = Script(handshakes=False), tmp_path / f"{votes}.pcap"
         script.append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
@@ -107,9 +107,12 @@ def test_twice_as_many_votes_of_servers_without_names_take_the_audit_twice_the_w
     assert work(400) < 2.1 * work(200)
 
 
-def test_leaders_that_were_only_answered_are_forgotten_as_others_are():
+def test_unseen_leaders_are_dropped_from_the_history_like_others():
     analysis = Analysis()
     for event in Dissection(repeated(leader_not_captured, 5).packets()):
         analysis.feed(event)
     analysis.forget(START + 4 * PERIOD_MS * MILLISECOND)
-    assert [one.term for one in analysis.facts(START + 6 * PERIOD_MS * MILLISECOND).unseen_leaders] == [6, 7]
+    assert [leadership.term for leadership in analysis.facts(START + 6 * PERIOD_MS * MILLISECOND).unseen_leaders] == [
+        6,
+        7,
+    ]

@@ -1,4 +1,4 @@
-"""How far followers were behind over time: the same in little memory, however many leaders there were."""
+"""Follower lag over time stays exact in little memory, however many leaders there were."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ SECOND = 1_000_000_000
 
 
 @pytest.mark.parametrize("seed", range(20))
-def test_lags_of_who_leads_late_are_those_of_short_intervals(seed: int) -> None:
+def test_lag_of_a_late_leader_matches_that_of_short_intervals(seed: int) -> None:
     random = Random(seed)
     log = LeaderLog(Server("10.0.0.1"), Extent(), Voters(), Decisions())
     first_ns = random.randrange(SECOND)

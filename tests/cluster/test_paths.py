@@ -1,4 +1,4 @@
-"""The paths between servers: connections, failed attempts and retransmissions are put down to the right servers."""
+"""The paths between servers: connections, failed attempts and retransmissions are attributed correctly."""
 
 from __future__ import annotations
 
@@ -42,17 +42,17 @@ def paths_of(*files: str) -> dict[tuple[object, object], PathFact]:
 
 
 class Row(NamedTuple):
-    """A packet as tshark has it."""
+    """A packet as tshark reports it."""
 
     pair: tuple[object, object]
-    """The servers that it comes from and goes to."""
+    """Its sending and receiving server."""
     frame: int
     time_ns: int
     flags: int
     has_data: bool
     is_retransmission: bool
     is_first: bool
-    """Whether nothing was sent or received before it but what opens a connection."""
+    """Whether only the TCP handshake preceded it."""
 
 
 FIELDS = ("ip.src", "ip.dst", "frame.number", "frame.time_epoch", "tcp.flags", "tcp.len", "tcp.seq", "tcp.ack")
@@ -79,8 +79,8 @@ def rows(file: str) -> list[Row]:
 
 @needs_tshark
 @pytest.mark.parametrize("file", [KILLED, PARTITIONED, MIDWAY] if EVERY else [KILLED, PARTITIONED])
-def test_attempts_are_those_of_tshark_from_server_to_server(file: str) -> None:
-    """In these captures every SYN was answered at once, if it was by RST."""
+def test_connection_attempts_match_tshark(file: str) -> None:
+    """In these captures every SYN was answered at once, if only with RST."""
     paths = paths_of(file)
     answered = Counter(row.pair for row in rows(file) if row.flags & (SYN | ACK) == SYN | ACK)
     refused = Counter(row.pair for row in rows(file) if row.flags & RST and row.is_first and not row.has_data)
@@ -92,8 +92,8 @@ def test_attempts_are_those_of_tshark_from_server_to_server(file: str) -> None:
 
 
 @needs_tshark
-def test_elections_name_the_retransmissions_of_tshark_while_the_leader_was_silent() -> None:
-    """The retransmissions begin after the last message that came through: none of them stands at its packet."""
+def test_retransmissions_before_an_election_match_tshark() -> None:
+    """The retransmissions begin after the last delivered message, so none coincides with its packet."""
     silences = [election for election in load(PARTITIONED).facts.elections if election.silent_seconds is not None]
     again = [row for row in rows(PARTITIONED) if row.is_retransmission and row.has_data]
     for election in silences:
@@ -104,7 +104,7 @@ def test_elections_name_the_retransmissions_of_tshark_while_the_leader_was_silen
 
 
 @needs_tshark
-def test_retransmissions_and_segments_are_those_of_tshark_from_server_to_server() -> None:
+def test_retransmissions_and_segments_match_tshark() -> None:
     segments = [row for row in rows(PARTITIONED) if row.has_data]
     paths = paths_of(PARTITIONED)
     again = Counter(row.pair for row in segments if row.is_retransmission)
@@ -113,7 +113,7 @@ def test_retransmissions_and_segments_are_those_of_tshark_from_server_to_server(
 
 
 def test_servers_that_were_killed_refuse_connections_until_they_are_back() -> None:
-    """The script killed server 2 and later server 1; each was started again."""
+    """The script killed server 2 and later server 1, and restarted both."""
     events = captures.truth(captures.run_of(KILLED))["orchestrator_events"]
     paths = paths_of(KILLED)
     refusing = {pair: path.events for pair, path in paths.items() if path.refused}
@@ -126,7 +126,7 @@ def test_servers_that_were_killed_refuse_connections_until_they_are_back() -> No
         assert found[refused + 1].kind == "opened"
 
 
-def test_captures_of_several_points_give_the_paths_of_the_whole() -> None:
+def test_merged_capture_points_give_the_same_paths_as_the_full_capture() -> None:
     def counted(paths: dict[tuple[object, object], PathFact]) -> dict[object, object]:
         return {pair: (p.opened, p.closed, p.segments, p.retransmissions, p.refused) for pair, p in paths.items()}
 
@@ -134,7 +134,7 @@ def test_captures_of_several_points_give_the_paths_of_the_whole() -> None:
     assert counted(merged) == counted(paths_of("s1-5n-cowsql-0.22.1.pcap"))
 
 
-def test_who_tried_to_connect_on_one_machine_is_not_known() -> None:
+def test_source_of_a_failed_attempt_on_a_shared_host_is_unknown() -> None:
     """A server of this capture was killed, but all of them are on 127.0.0.1."""
     file = "lo-cowsql-0.22.1.pcap"
     events = Dissection(PCAPS / file)
@@ -142,7 +142,7 @@ def test_who_tried_to_connect_on_one_machine_is_not_known() -> None:
     assert [path.refused for path in paths_of(file).values() if path.refused] == []
 
 
-# --- Made by hand ---
+# --- Synthetic captures ---
 
 
 def place(milliseconds: float, frame: int = 1) -> Place:
@@ -150,7 +150,7 @@ def place(milliseconds: float, frame: int = 1) -> Place:
 
 
 class Scene:
-    """Servers 1, 2, 3 at 10.0.0.1, ... with port 9001, and what TCP does between them."""
+    """Servers 1, 2 and 3 at 10.0.0.1 and up, on port 9001, and the TCP events between them."""
 
     def __init__(self) -> None:
         self.servers = Servers()
@@ -212,7 +212,7 @@ def test_retransmissions_on_two_connections_are_two_events() -> None:
     assert again == [(first.number, 1), (second.number, 1)]
 
 
-def test_retransmissions_are_counted_in_any_time() -> None:
+def test_retransmissions_are_counted_for_any_period() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)
@@ -224,7 +224,7 @@ def test_retransmissions_are_counted_in_any_time() -> None:
     assert ask(two, one, place(0).time_ns, place(9000).time_ns) == 0
 
 
-def test_round_trips_of_all_connections_count_also_of_those_that_go_on() -> None:
+def test_round_trip_times_include_open_connections() -> None:
     scene = Scene()
     first = scene.open(1, 2)
     scene.open(2, 1)
@@ -243,7 +243,7 @@ def test_round_trips_of_all_connections_count_also_of_those_that_go_on() -> None
     assert (fact.round_trip_seconds, fact.segments, fact.opened) == (spread, 7, 2)
 
 
-def test_failed_attempts_follow_one_another_until_one_succeeds() -> None:
+def test_failed_attempts_are_merged_until_one_succeeds() -> None:
     scene = Scene()
     scene.open(2, 1)
     for number in range(3):
@@ -262,7 +262,7 @@ def test_failed_attempts_follow_one_another_until_one_succeeds() -> None:
 
 
 def test_attempts_count_only_between_servers() -> None:
-    """Port 22 of a server, its own address, an address of nobody, and a client that is no server."""
+    """The attempts go to a server's port 22, to itself and to an unused address, or come from a client."""
     scene = Scene()
     scene.open(1, 2)
     scene.open(2, 1)
@@ -292,7 +292,7 @@ def test_a_scan_of_ports_does_not_hide_the_failures_between_servers() -> None:
     assert len(scene.paths._failures) <= 1000
 
 
-def test_of_very_many_events_the_first_thousand_and_the_last_are_given() -> None:
+def test_the_first_thousand_and_the_last_of_very_many_events_are_kept() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)
@@ -304,7 +304,7 @@ def test_of_very_many_events_the_first_thousand_and_the_last_are_given() -> None
     assert fact.retransmissions == 10_999
 
 
-def test_what_happens_after_the_end_of_a_stream_is_counted_with_it() -> None:
+def test_events_after_the_end_of_a_stream_are_counted_with_it() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)

@@ -1,4 +1,4 @@
-"""A leader's cable is pulled at 07:45:24.85 and put in again at 07:45:33.1: then what waited in TCP comes."""
+"""A leader is unplugged from 07:45:24.85 to 07:45:33.1. Its queued TCP data then arrives in a burst."""
 
 from __future__ import annotations
 
@@ -25,29 +25,29 @@ def facts_of(name: str) -> ClusterFacts:
 
 
 @pytest.mark.parametrize("name", ["cable-pulled.pcap", "clocks-differ.old-leader.pcap"])
-def test_it_led_until_it_was_heard_last_and_not_until_the_queue_came(name: str) -> None:
-    """Seen from a follower, which knows its successor, and from its own side, which does not."""
+def test_queued_messages_do_not_extend_a_leadership(name: str) -> None:
+    """Captured at a follower, which sees the successor, and at the old leader, which does not."""
     old = facts_of(name).leaders[0]
     assert PULLED - 0.1 < old.last.time_ns / 1e9 - BEGIN < STEPPED_DOWN
 
 
-def test_nobody_led_until_its_successor_did() -> None:
+def test_cluster_is_leaderless_until_the_successor_leads() -> None:
     facts = facts_of("cable-pulled.pcap")
     (gap,) = facts.leaderless
     assert gap.first == facts.leaders[0].last
     assert gap.last.time_ns / 1e9 - BEGIN == pytest.approx(SUCCEEDED, abs=0.001)
 
 
-def test_a_vote_that_came_after_seven_seconds_elected_nobody() -> None:
-    """Server 1 got the request when its cable was in again, and granted it; server 2 had followed server 3 for long."""
+def test_a_vote_that_arrives_after_seven_seconds_elects_no_leader() -> None:
+    """Server 1 granted the request after it was plugged in again, long after server 2 had begun to follow server 3."""
     first = facts_of("cable-pulled.pcap").elections[0]
     assert (first.candidate, first.pre_vote, first.granted) == (2, True, ())
     assert first.seconds < 0.1
 
 
-def test_an_answer_is_not_for_a_request_that_was_sent_on_a_connection_of_before() -> None:
+def test_a_response_does_not_match_a_request_from_an_earlier_connection() -> None:
     """Server 2 never gets the request for term 2; it refuses its vote in term 3."""
     script = Script().ask(1, 2, 2).at(5000).reconnect(1, 2).ask(1, 2, 3).vote(2, 1, 3, 0)
     first, second = script.facts().elections
     assert (first.term, first.refused) == (2, ())
-    assert (second.term, [one.voter for one in second.refused]) == (3, [2])
+    assert (second.term, [refusal.voter for refusal in second.refused]) == (3, [2])

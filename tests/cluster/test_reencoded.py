@@ -1,4 +1,4 @@
-"""Real captures written again as other releases would have written them: servers that cannot decode each other."""
+"""Real captures re-encoded in other releases' wire formats, so that servers cannot decode each other."""
 
 from __future__ import annotations
 
@@ -26,9 +26,9 @@ REFUSED = ("RequestVote", "RequestVoteResult", "AppendEntriesResult")
 
 
 def said() -> list[tuple[int, int, Message]]:
-    """Sender, receiver and message; the servers have addresses by their ids."""
-    found = sorted((one for one in messages(packets(FILE)) if isinstance(one, Message)), key=lambda one: one.place)
-    return [(_id(one.stream.source), _id(one.stream.destination), one) for one in found]
+    """Return (sender, receiver, message) tuples. Each server's address follows from its id."""
+    found = sorted((item for item in messages(packets(FILE)) if isinstance(item, Message)), key=lambda fact: fact.place)
+    return [(_id(item.stream.source), _id(item.stream.destination), item) for item in found]
 
 
 def _id(end: Endpoint) -> int:
@@ -36,7 +36,7 @@ def _id(end: Endpoint) -> int:
 
 
 def written_by(canonical: str, cowsql: str) -> ClusterFacts:
-    """What the servers said, in these layouts; zeros stand for the data of entries and snapshots."""
+    """Re-encode the messages in these wire formats, with zeros as the data of entries and snapshots."""
     script = Script(cowsql)
     everything = said()
     began = everything[0][2].place.time_ns
@@ -58,11 +58,11 @@ def test_old_releases_cannot_decode_the_votes_and_results_of_a_new_cowsql(canoni
         if (sent := {message.name for sender, receiver, message in said() if (sender, receiver) == (2, reader)})
     }
     assert len(expected) == 2
-    assert {one[:5] for one in written_by(canonical, "w-0.22.1").incompatible} == expected
+    assert {pair[:5] for pair in written_by(canonical, "w-0.22.1").incompatible} == expected
 
 
 @thorough
-def test_releases_that_were_measured_to_understand_each_other_are_no_pair() -> None:
+def test_releases_measured_as_compatible_are_not_reported() -> None:
     facts = written_by("c-0.18.0", "w-0.22.1")
     assert facts.incompatible == ()
-    assert [(one.term, one.leader) for one in facts.leaders][:1] == [(2, 2)]
+    assert [(leadership.term, leadership.leader) for leadership in facts.leaders][:1] == [(2, 2)]

@@ -1,4 +1,4 @@
-"""What the report says of replication: short scripts worked out by hand."""
+"""Replication statistics, checked against short scripts with known results."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ MS = 0.001
 
 
 def row(facts: ClusterFacts, follower: int = 2) -> ReplicationFact:
-    """What server 1 replicated to a follower, which is known by its host as long as it has not said anything."""
+    """Return server 1's replication to a follower, which is named by its host until it has sent a message."""
     (found,) = [
         fact for fact in facts.replication if fact.leader == 1 and fact.follower in (follower, f"10.0.0.{follower}")
     ]
@@ -36,10 +36,10 @@ def seconds(*values: float) -> list[Any]:
     return [pytest.approx(value, rel=0.02) for value in values]
 
 
-# Requests and their answers
+# Requests and responses
 
 
-def test_answer_is_timed_from_the_last_packet_of_the_request() -> None:
+def test_latency_is_measured_from_the_last_packet_of_the_request() -> None:
     script = Script().append(1, 2, 2, (0, 0), command(2, 4000)).wait(6).result(2, 1, 2, 1)
     fact = row(script.facts())
     assert (fact.requests, fact.heartbeats, fact.answered, fact.unanswered) == (1, 0, 1, 0)
@@ -48,7 +48,7 @@ def test_answer_is_timed_from_the_last_packet_of_the_request() -> None:
     assert [fact.ack_seconds.min, fact.ack_seconds.max] == seconds(7 * MS, 7 * MS)
 
 
-def test_answer_of_a_heartbeat_overtakes_that_of_entries_that_are_being_written() -> None:
+def test_heartbeat_response_overtakes_that_of_a_pending_write() -> None:
     """The entry is sent at 0 and written at 20 ms; the heartbeat is sent at 1 ms and answered at 3 ms."""
     script = Script().append(1, 2, 2, (0, 0), command(2)).append(1, 2, 2, (2, 1))
     fact = row(script.at(3).result(2, 1, 2, 0).at(20).result(2, 1, 2, 1).facts())
@@ -59,7 +59,7 @@ def test_answer_of_a_heartbeat_overtakes_that_of_entries_that_are_being_written(
     assert (fact.store_seconds.samples, [fact.store_seconds.max]) == (1, seconds(20 * MS))
 
 
-def test_entries_that_waited_for_a_process_that_stood_still_say_nothing_about_its_disk() -> None:
+def test_entries_sent_to_a_stalled_process_are_no_disk_latency_samples() -> None:
     """A heartbeat and an entry are sent at 10 ms and answered at 3 s; the next entry is stored within 4 ms."""
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0)
     script.at(10).append(1, 2, 2, (0, 0)).append(1, 2, 2, (0, 0), command(2))
@@ -69,7 +69,7 @@ def test_entries_that_waited_for_a_process_that_stood_still_say_nothing_about_it
     assert (spread.samples, [spread.max]) == (1, seconds(4 * MS))
 
 
-def test_entries_that_a_halt_of_the_disk_held_up_count_once() -> None:
+def test_entries_delayed_by_one_disk_stall_are_one_sample() -> None:
     """Twenty entries are sent from 0 to 19 ms, and are all stored at 100 ms; another one is stored within 4 ms."""
     script = Script()
     for index in range(20):
@@ -108,13 +108,13 @@ def test_requests_of_the_last_second_may_yet_be_answered() -> None:
     assert (fact.requests, fact.answered, fact.unanswered) == (3, 1, 1)
 
 
-def test_requests_on_their_way_when_the_connection_ended_are_not_unanswered() -> None:
+def test_requests_in_flight_when_the_connection_ended_are_not_unanswered() -> None:
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0).append(1, 2, 2, (0, 0)).kill(2)
     fact = row(script.wait(5000).append(1, 3, 2, (0, 0)).facts())
     assert (fact.requests, fact.answered, fact.unanswered) == (2, 1, 0)
 
 
-def test_requests_are_not_unanswered_once_the_connection_for_answers_has_ended() -> None:
+def test_requests_are_not_unanswered_once_the_response_connection_has_ended() -> None:
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0).kill(2).wait(10).append(1, 2, 2, (0, 0))
     fact = row(script.wait(5000).append(1, 3, 2, (0, 0)).facts())
     assert (fact.requests, fact.answered, fact.unanswered) == (2, 1, 0)
@@ -130,7 +130,7 @@ def test_entries_that_a_follower_ignores_while_it_installs_a_snapshot_are_not_un
 
 
 def test_follower_that_could_not_write_has_answered() -> None:
-    """Canonical releases name the first entry then, and not the one before it."""
+    """Canonical releases then report the first entry's index, not the one before it."""
     script = Script("c-0.18.0").append(1, 2, 2, (2, 5), command(2)).result(2, 1, 2, 5, rejected=6)
     assert row(script.facts()).answered == 1
 
@@ -153,14 +153,14 @@ def test_capture_of_one_side_has_no_unanswered_requests() -> None:
     assert (row(facts).requests, row(facts).answered, row(facts).unanswered) == (30, 0, 0)
 
 
-def test_refusal_of_a_request_whose_term_is_over_is_its_answer_and_no_catch_up() -> None:
+def test_rejection_of_a_request_from_a_past_term_is_no_catch_up() -> None:
     script = Script().append(1, 2, 2, (2, 5), command(2)).ask(2, 3, 3).result(2, 1, 3, 0, rejected=5)
     facts = script.facts()
     assert (row(facts).answered, facts.catch_ups) == (1, ())
 
 
-def test_entries_are_sent_again_when_their_index_and_term_were_sent_before() -> None:
-    """Entries 1 and 2, then 1 to 3: two again; then 3 anew in another term, which is another entry."""
+def test_entries_count_as_resent_if_index_and_term_were_sent_before() -> None:
+    """Entries 1 and 2, then 1 to 3, makes two repeats. Entry 3 in another term is a different entry."""
     script = Script().append(1, 2, 2, (0, 0), command(2), command(2))
     script.append(1, 2, 2, (0, 0), command(2), command(2), command(2))
     script.append(1, 2, 3, (2, 2), command(3))
@@ -193,13 +193,13 @@ def test_round_trip_divides_the_time_between_network_and_follower() -> None:
 
 
 def heartbeat(script: Script, index: int, commit: int) -> None:
-    """Server 1 sends no entries to server 2, and says how far it has committed."""
+    """Send server 2 a heartbeat from server 1 with the given commit index."""
     fields = {"term": 2, "prev_log_term": 2, "prev_log_index": index, "leader_commit": commit}
     script.say(1, 2, "AppendEntries", fields)
 
 
 def bounds(script: Script) -> list[tuple[float, float] | None]:
-    """The shortest and the longest time until an entry is committed: at least, and at most."""
+    """Return the minimum and maximum of the commit latency's lower and upper bounds."""
     fact = row(script.facts())
     spreads = fact.commit_at_least_seconds, fact.commit_at_most_seconds
     return [None if spread is None else (spread.min, spread.max) for spread in spreads]
@@ -214,8 +214,8 @@ def test_entry_is_committed_between_the_last_message_without_it_and_the_first_wi
     assert row(script.facts()).commit_seconds is None
 
 
-def test_time_of_a_commit_is_known_when_both_bounds_are_close() -> None:
-    """Not committed after 300 ms, and committed after 400 ms: 350 ms are at most 50 ms wrong."""
+def test_commit_latency_is_estimated_when_both_bounds_are_close() -> None:
+    """Uncommitted at 300 ms and committed at 400 ms, so 350 ms is off by at most 50 ms."""
     script = Script().append(1, 2, 2, (2, 4), command(2)).result(2, 1, 2, 5)
     heartbeat(script.at(300), 5, 4)
     heartbeat(script.at(400), 5, 5)
@@ -231,7 +231,7 @@ FIVE = dict.fromkeys(range(1, 6), VOTER)
 def test_entry_is_not_committed_before_a_majority_of_known_voters_has_it(
     followers: tuple[int, ...], least: float
 ) -> None:
-    """Sent at 0 and acknowledged at 14, 19 and 30 ms: the leader needs two. One that is not seen may be earlier."""
+    """Sent at 0 and acknowledged at 14, 19 and 30 ms; the leader needs two. An uncaptured voter may be earlier."""
     script = Script()
     for follower in followers:
         script.append(1, follower, 2, (0, 0), change(2, FIVE))
@@ -255,7 +255,7 @@ def test_majority_does_not_commit_entries_of_an_earlier_term() -> None:
 # Lag
 
 
-def test_lag_counts_what_the_leader_sent_to_anybody() -> None:
+def test_lag_counts_what_the_leader_sent_to_any_follower() -> None:
     """Server 2 has entry 1. Server 3 is sent 2, 3 and 4, of 100 bytes each, before server 2 gets a heartbeat."""
     script = Script().append(1, 2, 2, (0, 0), command(2, 50)).result(2, 1, 2, 1)
     script.append(1, 3, 2, (2, 1), *[command(2, 100)] * 3).at(100).append(1, 2, 2, (2, 1))
@@ -271,7 +271,7 @@ def test_what_was_sent_just_before_the_end_may_still_be_acknowledged(end: int, e
     assert (behind and behind.entries) == entries
 
 
-def test_lag_has_at_most_200_intervals_and_keeps_the_most() -> None:
+def test_lag_has_at_most_200_intervals_and_keeps_each_maximum() -> None:
     script = Script().append(1, 2, 2, (0, 0)).result(2, 1, 2, 0)
     for index in range(1000):
         script.append(1, 2, 2, (2 if index else 0, index), command(2)).wait(9)
@@ -292,10 +292,10 @@ def test_peak_of_the_lag_stays_when_intervals_become_longer() -> None:
     assert [most.entries for most in lag] == [50] + [0] * (len(lag) - 1)
 
 
-# Catching up, and what is replaced
+# Catch-ups and overwrites
 
 
-def test_catch_up_tells_where_logs_matched_and_how_long_it_took() -> None:
+def test_catch_up_has_the_matching_index_and_the_duration() -> None:
     """Two rejections at 10 and 12 ms, accepted behind entry 3 of 10, all stored at 20 ms."""
     script = Script().append(1, 3, 2, (2, 0), *[command(2)] * 10).at(9).append(1, 2, 2, (2, 10))
     script.at(10).result(2, 1, 2, 5, rejected=10).append(1, 2, 2, (2, 5), *[command(2)] * 5)
@@ -308,7 +308,7 @@ def test_catch_up_tells_where_logs_matched_and_how_long_it_took() -> None:
     assert [catch_up.seconds] == seconds(10 * MS)
 
 
-def test_catch_up_that_does_not_end_has_no_time() -> None:
+def test_unfinished_catch_up_has_no_duration() -> None:
     script = Script().append(1, 2, 2, (2, 10)).result(2, 1, 2, 5, rejected=10)
     (catch_up,) = script.facts().catch_ups
     assert (catch_up.matched, catch_up.behind, catch_up.seconds) == (None, None, None)
@@ -333,5 +333,5 @@ def test_acknowledged_entries_that_are_replaced_are_a_truncation() -> None:
     assert (truncation.first_index, truncation.entries) == (3, 2)
 
 
-def test_entries_are_not_known_to_be_replaced_before_the_follower_says_so() -> None:
+def test_truncation_requires_an_acknowledgement_from_the_follower() -> None:
     assert replaced(acknowledged=False).truncations == ()

@@ -42,7 +42,7 @@ def test_election_is_won_by_the_server_that_leads_the_term_then() -> None:
     assert changes(facts) == [(1, None, 2, "election"), (2, None, 2, "unknown"), (3, None, 2, "unknown")]
 
 
-def test_split_vote_is_won_by_nobody() -> None:
+def test_split_vote_has_no_winner() -> None:
     """Four servers, two candidates: each has two votes of four, and the next term decides."""
     script = Script()
     script.ask(1, 2, 2).ask(3, 4, 2).ask(1, 3, 2).ask(1, 4, 2).ask(3, 1, 2).ask(3, 2, 2)
@@ -85,7 +85,7 @@ def test_pre_vote_round_is_won_when_the_real_one_follows() -> None:
     assert elections(facts) == [(2, 1, True, (2, 3), "won"), (2, 1, False, (2, 3), "won")]
 
 
-def test_pre_vote_that_was_refused_is_lost_although_a_transfer_makes_its_candidate_ask_in_the_same_term() -> None:
+def test_refused_pre_vote_is_lost_although_a_transfer_follows_in_the_same_term() -> None:
     script = beat(Script(), 1, 2).at(2000)
     script.ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).vote(1, 2, 3, 0, pre=1).vote(3, 2, 3, 0, pre=1)
     beat(script, 1, 2).say(1, 2, "TimeoutNow", {"term": 2, "last_log_index": 1, "last_log_term": 1})
@@ -101,8 +101,8 @@ def test_election_without_any_answer_is_abandoned_or_still_open_at_the_end() -> 
     assert elections(script.facts()) == [(2, 1, False, (), "abandoned"), (3, 1, False, (), "unknown")]
 
 
-def test_requests_that_waited_for_a_voter_are_matched_with_their_answers_in_order() -> None:
-    """Server 1 asked in terms 3 to 5 while 2 was away, and led by 3 in term 4: each answer is to its own request."""
+def test_queued_requests_are_matched_with_their_responses_in_order() -> None:
+    """Server 1 campaigned in terms 3 to 5 while 2 was away, and 3 led term 4. Each response has its own request."""
     script = beat(Script(), 3, 4, voters=(2, 3)).at(1000)
     script.ask(1, 2, 3).ask(1, 2, 4).ask(1, 2, 5).vote(2, 1, 4, 0).vote(2, 1, 4, 0).vote(2, 1, 4, 0)
     facts = script.facts()
@@ -113,15 +113,15 @@ def test_requests_that_waited_for_a_voter_are_matched_with_their_answers_in_orde
     ]
 
 
-def test_voter_that_comes_back_refuses_what_is_older_than_its_term_and_grants_what_is_newer() -> None:
-    """Server 2 is in term 3 by its own request when it answers those of server 1, of which one came before that."""
+def test_returning_voter_refuses_older_terms_and_grants_newer_ones() -> None:
+    """Server 2 is in term 3 by its own campaign when it answers server 1's requests, one of which came earlier."""
     script = Script().ask(1, 2, 2).ask(2, 1, 3).ask(1, 2, 3).ask(1, 2, 4)
     facts = script.vote(2, 1, 3, 0).vote(2, 1, 3, 0).vote(2, 1, 4, 1).facts()
     answers = {e.term: (e.granted, [r.voter for r in e.refused]) for e in facts.elections if e.candidate == 1}
     assert answers == {2: ((), [2]), 3: ((), [2]), 4: ((2,), [])}
 
 
-def test_answer_that_got_lost_does_not_shift_the_answers_after_it() -> None:
+def test_lost_response_does_not_shift_later_responses() -> None:
     script = Script().ask(1, 2, 2, pre=1).kill(2).at(1500).ask(1, 2, 2, pre=1).vote(2, 1, 2, 1, pre=1)
     assert [(e.granted, e.outcome) for e in script.facts().elections] == [((), "abandoned"), ((2,), "unknown")]
 
@@ -156,19 +156,19 @@ def test_pre_vote_that_was_granted_is_no_vote() -> None:
     assert reasons(script.facts()) == [("request_vote", 2, 3, "unknown")]
 
 
-def test_leader_that_hands_over_is_no_reason_to_refuse() -> None:
-    """A request with the transfer flag is refused by no voter because of its leader."""
+def test_having_a_leader_is_no_reason_to_refuse_during_a_transfer() -> None:
+    """No voter refuses a request with the transfer flag because it has a leader."""
     facts = beat(Script(), 1, 2).ask(2, 3, 3, disrupt=1).vote(3, 2, 2, 0).facts()
     assert reasons(facts) == [("request_vote", 3, 2, "unknown")]
 
 
 def test_deposed_leader_that_campaigns_has_no_leader() -> None:
-    """It asked for pre-votes itself, so it leads no more: its refusal of another one's pre-vote has another reason."""
+    """It requested pre-votes, so it no longer leads. Its refusal of another pre-vote must have a different reason."""
     script = beat(Script(), 1, 2).at(500).ask(1, 2, 3, pre=1).ask(2, 1, 3, pre=1).vote(1, 2, 3, 0, pre=1)
     assert reasons(script.facts()) == [("pre_vote", 1, 2, "unknown")]
 
 
-def test_answer_that_waited_long_says_only_what_terms_prove() -> None:
+def test_delayed_refusal_is_explained_by_its_term_alone() -> None:
     script = beat(Script(), 1, 2).at(500).ask(2, 3, 3, pre=1).at(3000).vote(3, 2, 3, 0, pre=1)
     assert reasons(script.facts()) == [("pre_vote", 3, 2, "unknown")]
 
@@ -185,7 +185,7 @@ def test_election_is_caused_by_what_happened_to_the_leader(kill: bool, cause: st
     assert [(e.candidate, e.cause, e.outcome) for e in facts.elections] == [(2, cause, "won")]
 
 
-def test_leader_that_lost_its_majority_campaigns_for_a_cause_that_nobody_sees() -> None:
+def test_leader_that_lost_its_quorum_campaigns_with_an_unknown_cause() -> None:
     facts = elect(Script(), 1, 2).at(2000).ask(1, 2, 3).facts()
     assert [(e.term, e.cause) for e in facts.elections] == [(2, "start"), (3, "unknown")]
 
@@ -206,17 +206,17 @@ def test_leader_after_a_transfer_campaigns_later_for_another_cause() -> None:
     assert [(e.term, e.cause) for e in script.facts().elections[1:]] == [(3, "transfer"), (4, "unknown")]
 
 
-def test_a_refusal_of_a_request_that_came_when_its_candidate_followed_another_decided_nothing() -> None:
+def test_a_refusal_after_the_candidate_became_a_follower_decides_nothing() -> None:
     """Server 4 could not be reached until server 3 led the term."""
     script = Script().ask(2, 1, 3, pre=1).vote(1, 2, 3, 0, pre=1)
     script.at(300).ask(3, 1, 3).vote(1, 3, 3, 1).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
     script.at(400).ask(2, 4, 3, pre=1).vote(4, 2, 3, 0, pre=1)
     first = script.facts().elections[0]
-    assert (first.candidate, first.requests, [one.voter for one in first.refused]) == (2, (1, 4), [1])
+    assert (first.candidate, first.requests, [refusal.voter for refusal in first.refused]) == (2, (1, 4), [1])
     assert first.seconds == pytest.approx(0.001)
 
 
-def test_requests_that_waited_for_a_voter_together_are_one_round() -> None:
+def test_requests_that_were_queued_together_are_one_round() -> None:
     script = Script().ask(1, 2, 2, pre=1).ask(1, 2, 2, pre=1).ask(1, 2, 2, pre=1).at(1000).ask(1, 2, 2, pre=1)
     assert [(e.term, len(e.requests)) for e in script.facts().elections] == [(2, 1), (2, 1)]
 
@@ -224,7 +224,7 @@ def test_requests_that_waited_for_a_voter_together_are_one_round() -> None:
 # Terms and leaders
 
 
-def test_terms_that_no_packet_shows_are_one_step() -> None:
+def test_terms_that_no_packet_shows_are_one_term_change() -> None:
     facts = elect(Script(), 1, 6).at(1000).ask(2, 3, 8).vote(3, 2, 8, 1).append(2, 3, 8, (1, 1)).facts()
     assert [c for c in changes(facts) if c[1] is not None] == [(2, 6, 8, "election"), (3, 6, 8, "vote_request")]
 
@@ -250,13 +250,13 @@ def test_term_changes_are_caused_by_what_the_server_received() -> None:
     assert (3, 1, 2, "snapshot") in changes(script.result(3, 1, 2, 9).facts())
 
 
-def test_voter_that_refused_takes_the_term_from_the_leader_it_hears_of_then() -> None:
-    """It kept to its leader and its term; the candidate won without it."""
+def test_voter_that_refused_adopts_the_term_from_the_new_leader() -> None:
+    """It kept its leader and its term, and the candidate won without it."""
     script = elect(Script(), 1, 2).at(1000).ask(3, 2, 3).vote(2, 3, 2, 0).append(3, 2, 3, (1, 1)).result(2, 3, 3, 1)
     assert (2, 2, 3, "append_entries") in changes(script.facts())
 
 
-def test_old_message_that_comes_late_takes_no_term_back() -> None:
+def test_late_message_does_not_lower_a_term() -> None:
     """What was queued for server 3 in term 2 arrives after its sender is in term 3."""
     script = elect(Script(), 1, 2, voters=(1, 2)).at(500).ask(2, 1, 3).vote(1, 2, 3, 1)
     script.append(2, 1, 3, (1, 1)).result(1, 2, 3, 1)
@@ -267,7 +267,7 @@ def test_old_message_that_comes_late_takes_no_term_back() -> None:
     assert milliseconds(old.last) < 500
 
 
-def test_what_a_leader_sent_before_it_was_replaced_does_not_prolong_its_time() -> None:
+def test_queued_messages_of_a_replaced_leader_do_not_extend_its_leadership() -> None:
     script = elect(Script(), 1, 2).at(1000)
     script.ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1)).result(3, 2, 3, 1)
     script.append(1, 3, 2, (1, 1)).result(3, 1, 3, 1, rejected=1)
@@ -300,8 +300,8 @@ def test_leader_ends_as_the_messages_show(word: str) -> None:
     assert script.facts().leaders[0].ended_by == word
 
 
-def test_connection_that_was_reset_before_a_leader_spoke_again_is_not_its_end() -> None:
-    """A reset is known a second later than what came behind it."""
+def test_reset_before_the_next_message_of_a_leader_does_not_end_its_leadership() -> None:
+    """A reset is reported a second later than the packets that followed it."""
     script = beat(elect(Script(), 1, 2).wait(100), 1, 2)
     script.kill(2)
     for time in range(200, 900, 50):
@@ -310,14 +310,14 @@ def test_connection_that_was_reset_before_a_leader_spoke_again_is_not_its_end() 
     assert facts.leaders[0].ended_by == "new_leader"
 
 
-def test_message_that_the_network_had_held_back_is_no_sign_of_life() -> None:
-    """The leader's connections are reset at 200 ms; what comes 50 ms later it had sent before."""
+def test_message_delayed_by_the_network_is_no_sign_of_life() -> None:
+    """The leader's connections are reset at 200 ms. The message that arrives 50 ms later was sent before that."""
     script = beat(elect(Script(), 1, 2).wait(100), 1, 2).at(200).kill(2)
     facts = script.at(250).append(1, 3, 2, (1, 1)).at(3000).ask(3, 2, 3).facts()
     assert facts.leaders[0].ended_by == "connection_lost"
 
 
-def test_time_without_a_leader_is_from_the_last_message_of_one_to_the_first_of_the_next() -> None:
+def test_leaderless_period_runs_from_the_last_message_of_one_leader_to_the_first_of_the_next() -> None:
     script = elect(Script(), 1, 2)  # its AppendEntries are at 4 and 5 ms
     script.kill(1).at(1500).ask(2, 3, 3).vote(3, 2, 3, 1).append(2, 3, 3, (1, 1))
     gaps = [(milliseconds(gap.first), milliseconds(gap.last)) for gap in script.facts().leaderless]
@@ -330,14 +330,14 @@ LAYOUTS = ("c-0.18.0", "w-0.22.1")
 
 
 @pytest.mark.parametrize("layout", LAYOUTS)
-def test_follower_without_the_entry_before_rejects(layout: str) -> None:
+def test_follower_without_the_previous_entry_rejects(layout: str) -> None:
     facts = Script(layout).append(1, 2, 2, (2, 9), command(2)).result(2, 1, 2, 4, rejected=9).facts()
     (rejection,) = facts.rejections
     assert (rejection.kind, rejection.by, rejection.of, rejection.term) == ("append_entries", 2, 1, 2)
     assert (rejection.rejected, rejection.last_log_index, rejection.reason) == (9, 4, "no_such_entry")
 
 
-def test_follower_with_another_term_there_rejects() -> None:
+def test_follower_with_a_conflicting_term_rejects() -> None:
     """Canonical followers say where their log ends, cowsql's cap it below the rejected index."""
     facts = Script("c-0.18.0").append(1, 2, 3, (3, 5)).result(2, 1, 3, 8, rejected=5).facts()
     assert reasons(facts) == [("append_entries", 2, 1, "term_mismatch")]
@@ -384,7 +384,7 @@ def test_snapshot_has_the_outcome_that_its_answer_shows(outcome: str) -> None:
     assert (fact.finished is None) == (outcome == "cut")
 
 
-def test_snapshot_is_none_that_was_installed_when_entries_behind_it_had_come_before() -> None:
+def test_snapshot_is_unnecessary_when_later_entries_had_already_arrived() -> None:
     """Entries up to 102 are being written when a snapshot up to 100 comes: it is answered first, the entries then."""
     script = Script().append(1, 2, 2, (2, 98), *[command(2)] * 4)
     snapshot(script).result(2, 1, 2, 100)
@@ -395,7 +395,7 @@ def test_snapshot_is_none_that_was_installed_when_entries_behind_it_had_come_bef
     assert milliseconds(fact.answered) - milliseconds(fact.started) == 1
 
 
-def test_snapshot_is_none_that_was_installed_when_its_receiver_had_led_with_its_last_entry() -> None:
+def test_snapshot_is_unnecessary_when_its_receiver_had_led_with_its_last_entry() -> None:
     script = Script().append(2, 1, 2, (2, 99), command(2)).result(1, 2, 2, 100)
     script.ask(1, 2, 3, (2, 100)).vote(2, 1, 3, 1)
     (fact,) = snapshot(script, term=3).result(2, 1, 3, 100).facts().snapshots
@@ -425,7 +425,7 @@ def test_snapshot_is_answered_when_its_last_index_is_acknowledged() -> None:
     assert fact.seconds == 0  # its packets have one time
 
 
-def test_same_snapshot_sent_again_while_it_is_installed_gets_no_answer() -> None:
+def test_duplicate_snapshot_during_an_installation_gets_no_response() -> None:
     script = snapshot(snapshot(snapshot(Script()))).wait(10).result(2, 1, 2, 100)
     assert [fact.outcome for fact in script.facts().snapshots] == ["installed", "unanswered", "unanswered"]
 
@@ -494,7 +494,7 @@ def test_configuration_change_is_named_after_what_changes(
     assert {server.id: server.role for server in facts.configurations[-1].servers} == after
 
 
-def test_first_configuration_of_a_capture_changes_nothing_that_is_known() -> None:
+def test_first_configuration_of_a_capture_has_an_unknown_change() -> None:
     (fact,) = Script().append(1, 2, 3, (3, 40), change(3, THREE)).facts().configurations
     assert (fact.conf_index, fact.term, fact.change) == (41, 3, None)
 
@@ -507,20 +507,20 @@ def test_same_entry_sent_to_two_followers_is_one_configuration() -> None:
     assert (fact.conf_index, fact.change) == (1, "bootstrap")
 
 
-def test_roles_of_a_server_are_told_in_their_order() -> None:
+def test_roles_of_a_server_are_listed_in_order() -> None:
     roles: list[dict[int, int]] = [{**ONE, 2: SPARE}, {**ONE, 2: STANDBY}, TWO, ONE]
     script = Script().append(1, 2, 1, (1, 1), *(change(1, r) for r in roles)).result(2, 1, 1, 5)
     first, second = script.facts().servers
     assert (first.roles, second.roles) == (("voter",), ("spare", "standby", "voter"))
 
 
-# Who is who
+# Server identity
 
 
-def test_server_that_is_not_known_at_first_is_one_server_in_the_end() -> None:
-    """Midway: nobody has said its id yet. Then server 2 asks for a vote, and a snapshot names all addresses."""
+def test_server_identified_late_is_reported_once() -> None:
+    """The capture has no handshakes. Then server 2 requests a vote, and a snapshot lists all addresses."""
     script = Script(handshakes=False)
-    for _ in range(3):  # a stream without its begin is recognised once it holds a few messages
+    for _ in range(3):  # a stream without its start is recognised after a few messages
         beat(script, 1, 2)
     facts = script.facts()
     assert [server.name for server in facts.servers] == ["10.0.0.1", "10.0.0.2", "10.0.0.3"]
@@ -544,8 +544,8 @@ def test_server_that_is_not_known_at_first_is_one_server_in_the_end() -> None:
 
 
 @pytest.mark.parametrize("host", ["127.0.0.1", "10.0.0.9"])
-def test_servers_on_one_machine_are_told_apart(host: str) -> None:
-    """A receiver that has not spoken yet is not taken for the only one that has."""
+def test_servers_on_one_host_are_distinguished(host: str) -> None:
+    """A receiver that has not sent yet must not be mistaken for the only server that has."""
     script = Script(host=host)
     facts = elect(script, 1, 2).facts()
     assert [server.name for server in facts.servers] == [1, 2, 3]
@@ -558,8 +558,8 @@ def test_servers_on_one_machine_are_told_apart(host: str) -> None:
     }
 
 
-def test_connections_of_one_server_on_one_machine_become_one_when_it_asks_for_votes() -> None:
-    """Midway on one machine nothing but a vote request says whose a connection is."""
+def test_connections_of_one_server_on_a_shared_host_are_merged_by_its_vote_requests() -> None:
+    """Without handshakes on a shared host, only a vote request identifies a connection's sender."""
     script = Script(handshakes=False, host="127.0.0.1")
     for receiver in (1, 3):
         script.result(2, receiver, 2, 1).result(2, receiver, 2, 1).result(2, receiver, 2, 1)
@@ -588,14 +588,14 @@ def test_traffic_counts_messages_and_their_bytes() -> None:
     ("layout", "family", "release"),
     [("w-0.22.1", "cowsql", "v0.20.0"), ("c-0.9.0", "canonical", "v0.9.0"), ("c-0.11.3", "canonical", "v0.11.3")],
 )
-def test_implementation_is_told_by_its_layouts(layout: str, family: str, release: str) -> None:
+def test_implementation_is_identified_by_wire_format(layout: str, family: str, release: str) -> None:
     facts = Script(layout).vote(2, 1, 2, 1, pre=0).result(2, 1, 2, 1).facts()
     server = next(server for server in facts.servers if server.name == 2)
     assert server.family == family
     assert f"{release}.." in server.releases
 
 
-def test_upgraded_server_is_told_by_what_it_writes_now() -> None:
+def test_upgraded_server_is_identified_by_its_current_wire_format() -> None:
     script = Script("c-0.9.0").result(2, 1, 2, 1).kill(2).at(5000)
     script.layout = "w-0.22.1"
     server = next(server for server in script.result(2, 1, 2, 1).facts().servers if server.name == 2)

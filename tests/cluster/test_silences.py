@@ -1,4 +1,4 @@
-"""Followers that leave their leader without an answer: what is told of them, and when there is nothing to tell."""
+"""Followers that do not respond to their leader: when that is reported, and when it is not."""
 
 from __future__ import annotations
 
@@ -29,17 +29,19 @@ def test_follower_that_hangs_is_silent_until_it_answers_again() -> None:
     assert silence.seconds == pytest.approx(5.002)
     assert silence.ended is not None
     assert (ms(silence.place.time_ns), ms(silence.ended.time_ns)) == (3000, 6002)
-    told = [(one.kind, ms(one.place.time_ns)) for one in events(script.packets()) if isinstance(one.fact, Silence)]
+    told = [
+        (event.kind, ms(event.place.time_ns)) for event in events(script.packets()) if isinstance(event.fact, Silence)
+    ]
     assert told == [("follower_silent", 3000), ("follower_returned", 6002)]
 
 
-def test_follower_that_hangs_to_the_end_is_silent_for_as_long_as_it_was_asked() -> None:
+def test_follower_that_hangs_to_the_end_is_silent_until_the_last_request() -> None:
     (silence,) = silences(beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3))
     assert (silence.follower, silence.ended) == (2, None)
     assert silence.seconds == pytest.approx(4.9)
 
 
-def test_follower_that_asks_for_votes_is_heard_again() -> None:
+def test_vote_request_ends_the_silence_of_a_follower() -> None:
     script = beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3)
     (silence,) = silences(script.ask(2, 3, 3, pre=1))
     assert silence.ended is not None
@@ -49,8 +51,8 @@ def test_short_pause_is_no_silence() -> None:
     assert not silences(beat(beat(beat(Script(), 0, 1000, 2, 3), 1000, 2900, 3), 2900, 9000, 2, 3))
 
 
-def test_follower_is_not_silent_when_the_leader_asks_nothing() -> None:
-    """Both are on a machine that stands still for ten seconds, while the last answer is on its way."""
+def test_follower_is_not_silent_without_requests() -> None:
+    """Both run on a host that stalls for ten seconds while the last response is in flight."""
     script = beat(Script(), 0, 1000, 2, 3).append(1, 2, 2, (1, 1)).at(11_000).append(1, 2, 2, (1, 1))
     assert not silences(beat(script, 11_010, 12_000, 2, 3))
 
@@ -64,19 +66,19 @@ def test_follower_that_installs_a_snapshot_is_not_silent() -> None:
 
 
 def test_follower_whose_connection_ended_is_not_silent() -> None:
-    """What there is to say of it is said of the connection."""
+    """The end of the connection is reported instead."""
     assert not silences(beat(beat(Script(), 0, 1000, 2, 3).kill(2), 1000, 6000, 3))
 
 
-def test_nobody_is_silent_whose_answers_are_not_captured() -> None:
+def test_follower_is_not_silent_if_its_responses_are_not_captured() -> None:
     from_follower = b"\x0a\x00\x00\x02\x0a\x00\x00\x01"
-    packets = [one for one in beat(Script(), 0, 9000, 2, 3).packets() if from_follower not in one.data]
+    packets = [packet for packet in beat(Script(), 0, 9000, 2, 3).packets() if from_follower not in packet.data]
     (facts,) = analyze(packets, ports=[9001]).clusters
     assert not facts.silences
 
 
-def test_nobody_is_silent_whose_answers_the_kernel_dropped() -> None:
-    """Answers are missing for five seconds, in which it is said each second that packets were dropped."""
+def test_follower_is_not_silent_if_the_kernel_dropped_its_responses() -> None:
+    """Responses are missing for five seconds, and dropped packets are reported in each of them."""
     packets: list[Packet | CaptureProblem] = []
     told = 0
     for packet in beat(beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3), 6000, 7000, 2, 3).packets():
@@ -84,6 +86,6 @@ def test_nobody_is_silent_whose_answers_the_kernel_dropped() -> None:
             told += 1
             packets.append(CaptureProblem("dropped", 0, packet.frame, 0, "dropped", 9, packet.time_ns))
         packets.append(packet)
-    kinds = {one.kind for one in events(cast("list[Packet]", packets))}
+    kinds = {event.kind for event in events(cast("list[Packet]", packets))}
     assert "leader" in kinds
     assert not kinds & {"follower_silent", "follower_returned"}

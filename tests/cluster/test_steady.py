@@ -1,4 +1,4 @@
-"""The short way of steady messages: it leads to the same facts as asking every tracker about every message."""
+"""The fast path for steady-state messages gives the same facts as passing every message to every tracker."""
 
 from __future__ import annotations
 
@@ -31,13 +31,13 @@ END_NS = 10**19
 LARGEST = 2**64 - 1
 SERVERS = (1, 2, 3)
 Step = tuple[str, int, int, dict[str, int], int, int]
-"""What happens: what, from which server to which one, with which fields, in which variant, and when in nanoseconds."""
+"""One scripted step: its type, sender, receiver, fields, variant, and time in nanoseconds."""
 
 
 def short_way(
     events: Sequence[Event], size: int = 100, batch_of: Callable[[Sequence[Event]], MessageBatch] = MessageBatch.of
 ) -> ClusterFacts | None:
-    """The short way with batches of so many events; it is the same when it is taken for the shortest runs, too."""
+    """Run the fast path with batches of this size, and check that it also works for the shortest runs."""
 
     def found() -> ClusterFacts | None:
         analysis = Analysis()
@@ -52,7 +52,7 @@ def short_way(
 
 
 def in_rows(events: Sequence[Event]) -> MessageBatch:
-    """A batch as the engine makes it, where a whole message without changes is a row and nothing else."""
+    """Build a batch as the engine does, in which a complete message without a configuration is only a row."""
     batch = MessageBatch(None)
     batch.begin(b"".join(event.header for event in events if isinstance(event, Message)), 0)
     at = 0
@@ -67,7 +67,7 @@ def in_rows(events: Sequence[Event]) -> MessageBatch:
 
 
 def add_row(batch: MessageBatch, message: Message, at: int) -> None:
-    """Add a message of which the header stands in the batch's buffer."""
+    """Add a message whose header is in the batch's buffer."""
     assert message.payload_length is not None
     row = batch.rows
     batch.rows += 1
@@ -99,7 +99,7 @@ def test_connection_whose_first_message_is_steady_is_known_from_there_on() -> No
 
 
 @pytest.mark.parametrize("file", FILES if EVERY else ["s2-cowsql-0.22.1.pcap", "s4-64k-canon-0.18.1.pcap"])
-def test_both_ways_lead_to_the_same_facts_in_real_captures(file: str) -> None:
+def test_fast_path_gives_the_same_facts_for_real_captures(file: str) -> None:
     events = list(Dissection(PCAPS / file))
     assert short_way(events) == long_way(events)
     analysis = Analysis()
@@ -108,7 +108,7 @@ def test_both_ways_lead_to_the_same_facts_in_real_captures(file: str) -> None:
     assert analysis.facts(END_NS) == long_way(events)
 
 
-def test_both_ways_lead_to_the_same_facts_when_captures_are_merged() -> None:
+def test_fast_path_gives_the_same_facts_for_merged_captures() -> None:
     files = sorted(PCAPS.glob("s1-5n-cowsql-0.22.1.node*.pcap"))
     events = list(Dissection(files))
     assert short_way(events) == long_way(events)
@@ -197,7 +197,7 @@ ANYTHING = st.tuples(
 
 @st.composite
 def scenes(draw: st.DrawFn) -> list[Step]:
-    """What a server does in its role: it replicates, is told off, installs a snapshot, or asks for votes."""
+    """Generate what a server does in its role: replicate, get rejected, install a snapshot, or request votes."""
     one, other = draw(st.sampled_from([(a, b) for a in SERVERS for b in SERVERS if a != b]))
     term, index = draw(st.integers(1, 3)), draw(st.integers(0, 4))
     variant = draw(st.sampled_from([2, 4, 4, 4, 5, 6, 9, 22, 26]))
@@ -227,7 +227,7 @@ def scenes(draw: st.DrawFn) -> list[Step]:
 
 @few(60)
 @given(st.lists(st.one_of(scenes(), scenes(), scenes(), ANYTHING), max_size=14))
-def test_both_ways_lead_to_the_same_facts_whatever_servers_say(said: list[list[Step]]) -> None:
+def test_fast_path_gives_the_same_facts_for_random_traffic(said: list[list[Step]]) -> None:
     talk = Talk()
     for number, step in enumerate((step for steps in said for step in steps), 10):
         talk.take((*step[:5], min(max(step[5] + number, 0), 2**62 - 1)), number)
@@ -263,7 +263,7 @@ def test_steady_messages_are_counted_and_keep_the_leader_in_office() -> None:
     assert (leader.last.time_ns - leader.first.time_ns, leader.ended_by) == (49 * 2_000_000, "capture_end")
 
 
-def test_change_in_the_midst_of_steady_messages_is_seen() -> None:
+def test_configuration_among_steady_messages_is_seen() -> None:
     script = Script()
     for index in range(10):
         script.append(1, 2, 2, (2, index), command(2)).result(2, 1, 2, index + 1)
@@ -293,8 +293,8 @@ def test_snapshot_is_installed_when_a_steady_result_reaches_its_last_entry() -> 
     assert [snapshot.outcome for snapshot in facts.snapshots] == ["installed"]
 
 
-def test_follower_that_heard_its_leader_on_a_new_connection_did_not_lose_it() -> None:
-    """The leader's connection broke, and it went on with another one; the follower's election is for its silence."""
+def test_follower_that_received_on_a_new_connection_did_not_lose_its_leader() -> None:
+    """The leader's connection broke and it opened another, so the follower's election is due to missing heartbeats."""
     script = replicate(Script(), 1, 5).kill(1)
     script = replicate(script, 6, 10).wait(5000).ask(2, 1, 3)
     assert [election.cause for election in script.facts().elections] == ["heartbeats_absent"]
@@ -302,7 +302,7 @@ def test_follower_that_heard_its_leader_on_a_new_connection_did_not_lose_it() ->
     assert [election.cause for election in script.facts().elections] == ["connection_lost"]
 
 
-def test_reign_begins_with_its_earliest_packet_though_it_came_late() -> None:
+def test_leadership_begins_with_its_earliest_packet_even_if_that_came_late() -> None:
     talk = Talk()
     for number, (what, time_ns) in enumerate([("RequestVote", 1), *[("AppendEntries", 10)] * 3, ("AppendEntries", 5)]):
         talk.take((what, 1, 2, {"term": 2, "candidate_id": 1}, 4, time_ns), number)

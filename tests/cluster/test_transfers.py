@@ -1,4 +1,4 @@
-"""Why transfers of leadership are not done; what a target must be to take over is in protocol document section 7.8."""
+"""Why leadership transfers fail. Section 7.8 of the protocol document lists the conditions for the target."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ def ahead() -> Script:
 
 
 def answers_are_missing() -> Script:
-    """The target says nothing of its log: all that is seen of it is its vote."""
+    """The target reveals nothing about its log: only its vote is captured."""
     script = Script().ask(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
     return handed_over(script.append(1, 2, 2, (1, 1), command(2)), 2)
 
@@ -57,25 +57,25 @@ IGNORED: dict[str, tuple[Callable[[], Script], str]] = {
 
 
 @pytest.mark.parametrize("reason", IGNORED)
-def test_target_that_ignores_a_transfer_does_so_for_a_reason(reason: str) -> None:
+def test_ignored_transfer_has_a_reason(reason: str) -> None:
     happens, words = IGNORED[reason]
     script = happens().at(4000).append(1, 3, 2, (1, 1))
     assert transfer(script)[3:5] == ("ignored", None)
     assert transfer(script).reason == reason
-    (finding,) = [one for one in analyze(script.packets()).findings if one.kind == "failed_transfer"]
+    (finding,) = [finding for finding in analyze(script.packets()).findings if finding.kind == "failed_transfer"]
     assert words in finding.text
 
 
-def test_answers_that_the_capture_does_not_have_prove_no_log_that_is_behind() -> None:
+def test_uncaptured_responses_do_not_prove_that_a_log_is_behind() -> None:
     assert transfer(answers_are_missing().at(4000).append(1, 3, 2, (2, 2))).reason == "unknown"
 
 
-def test_connection_that_ends_much_later_does_not_explain_it() -> None:
+def test_connection_that_ends_much_later_does_not_explain_an_ignored_transfer() -> None:
     assert transfer(handed_over(led()).at(3000).kill(2).at(4000).append(1, 3, 2, (1, 1))).reason == "unknown"
 
 
-def test_transfer_to_a_server_of_which_the_capture_has_nothing_is_not_known_to_be_ignored() -> None:
-    """Whether it asked for votes would not be in this capture."""
+def test_transfer_to_an_uncaptured_server_has_an_unknown_outcome() -> None:
+    """Its vote requests would not be in this capture."""
     script = handed_over(Script().append(1, 2, 2, (1, 1)).append(1, 3, 2, (1, 1)).result(3, 1, 2, 1))
     fact = transfer(script.at(4000).append(1, 3, 2, (1, 1)))
     assert (fact.outcome, fact.reason) == ("unknown", None)
@@ -86,7 +86,7 @@ def test_transfer_is_done_although_the_requests_for_votes_are_missing() -> None:
     assert (fact.outcome, fact.seconds, fact.reason) == ("done", 0.5, None)
 
 
-def test_leader_that_the_target_becomes_long_after_it_was_asked_is_none_by_the_transfer() -> None:
+def test_much_later_leadership_of_the_target_is_not_due_to_the_transfer() -> None:
     fact = transfer(handed_over(led()).at(3500).append(2, 3, 3, (1, 1)).at(9000).result(3, 2, 3, 1))
     assert (fact.outcome, fact.reason) == ("ignored", "unknown")
 
@@ -102,16 +102,16 @@ def outvoted() -> Script:
     return script.vote(3, 2, 3, 0).vote(1, 2, 3, 0).at(4000)
 
 
-def test_target_that_more_voters_refuse_than_elect_fails_for_their_reasons() -> None:
+def test_transfer_refused_by_most_voters_lists_their_reasons() -> None:
     script = outvoted()
     fact = transfer(script)
     assert (fact.outcome, fact.reason) == ("failed", "refused")
     assert fact.refused == (Refusal(3, "log_behind"), Refusal(1, "log_behind"))
-    (finding,) = [one for one in analyze(script.packets()).findings if one.kind == "failed_transfer"]
+    (finding,) = [finding for finding in analyze(script.packets()).findings if finding.kind == "failed_transfer"]
     assert "servers 3 and 1 refused (its log is behind)" in finding.text
 
 
-def test_old_leader_goes_on_where_a_heartbeat_undoes_the_transfer() -> None:
+def test_old_leader_stays_in_office_when_a_heartbeat_undoes_the_transfer() -> None:
     """Releases 0.9.21 to 0.10.1 with pre-vote: a pre-vote with the flag, and then the old leader again."""
     script = campaigned(pre=1)
     for step in range(5):
@@ -120,7 +120,7 @@ def test_old_leader_goes_on_where_a_heartbeat_undoes_the_transfer() -> None:
     assert (fact.outcome, fact.reason) == ("failed", "old_leader_went_on")
 
 
-def test_what_the_old_leader_had_in_its_queue_does_not_mean_that_it_went_on() -> None:
+def test_queued_messages_do_not_mean_that_the_old_leader_stayed_in_office() -> None:
     fact = transfer(campaigned().append(1, 3, 2, (1, 1)).at(4000).result(3, 1, 2, 1))
     assert (fact.outcome, fact.reason) == ("failed", "unknown")
 
@@ -130,13 +130,13 @@ def test_another_server_may_be_elected_instead() -> None:
     assert (transfer(script).outcome, transfer(script).reason) == ("failed", "other_leader")
 
 
-def test_campaign_that_the_capture_ends_in_has_not_failed() -> None:
+def test_campaign_at_the_end_of_the_capture_has_not_failed() -> None:
     fact = transfer(campaigned())
     assert (fact.outcome, fact.reason) == ("unknown", None)
     assert transfer(campaigned().vote(3, 2, 3, 1).append(2, 3, 3, (1, 1))).reason is None
 
 
-def test_json_and_text_say_the_same() -> None:
+def test_json_and_text_agree() -> None:
     report = analyze(outvoted().packets())
     (record,) = report_record(report, Clock())["clusters"][0]["transfers"]
     assert (record["outcome"], record["reason"], record["seconds"]) == ("failed", "refused", None)
@@ -144,4 +144,4 @@ def test_json_and_text_say_the_same() -> None:
     assert record["refused"] == reasons
     text = "\n".join(report_text(report, Clock(), Style()))
     (row,) = text.split("\nLeadership transfers\n")[1].split("\n\n")[0].splitlines()[1:]
-    assert "failed  refused by 1 3 (log is behind)" in row
+    assert "failed  refused by 1, 3 (log is behind)" in row

@@ -1,4 +1,4 @@
-"""What a capture that lacks messages says of leaders: not that nobody led where somebody may have."""
+"""A partial capture must not claim that there was no leader when there may have been one."""
 
 from __future__ import annotations
 
@@ -45,36 +45,36 @@ if TYPE_CHECKING:
 
 
 def unknown(facts: ClusterFacts) -> list[tuple[float, float, str]]:
-    return [(milliseconds(one.first), milliseconds(one.last), one.cause) for one in facts.leader_unknown]
+    return [(milliseconds(gap.first), milliseconds(gap.last), gap.cause) for gap in facts.leader_unknown]
 
 
 def gaps(facts: ClusterFacts) -> list[tuple[float, float]]:
-    return [(milliseconds(one.first), milliseconds(one.last)) for one in facts.leaderless]
+    return [(milliseconds(gap.first), milliseconds(gap.last)) for gap in facts.leaderless]
 
 
 # Short scripts
 
 
 def followers_answer() -> Script:
-    """Servers 2 and 3 answer 1 as leader of term 2 from 1 to 5 seconds; none of its messages is there."""
+    """Servers 2 and 3 respond to leader 1 in term 2 from 1 to 5 seconds, but its own messages are not captured."""
     script = Script().ask(2, 3, 1, pre=1).vote(3, 2, 1, 0, pre=1)
     for second in range(1, 6):
         script.at(1000 * second).result(2, 1, 2, 1).result(3, 1, 2, 1)
     return script
 
 
-def test_leader_that_followers_answer_led_although_it_is_not_in_the_capture() -> None:
+def test_responses_prove_a_leader_that_is_not_in_the_capture() -> None:
     script = elect(followers_answer().at(8000), 2, 3, voters=(2, 3))
     facts = script.at(9000).append(2, 3, 3, (1, 1)).facts()
     assert gaps(facts) == []
     assert unknown(facts) == [(0, 8002, "unseen_leader")]
     ((term, leader, first, last),) = facts.unseen_leaders
     assert (term, leader, milliseconds(first), milliseconds(last)) == (2, "10.0.0.1", 1000, 5001)
-    assert [(one.term, one.leader) for one in facts.leaders] == [(3, 2)]
+    assert [(leadership.term, leadership.leader) for leadership in facts.leaders] == [(3, 2)]
 
 
-def test_nobody_leads_between_leaders_of_whom_both_are_seen() -> None:
-    """That another leader is not in the capture says nothing of the time between two that are."""
+def test_period_between_two_captured_leaders_is_leaderless() -> None:
+    """An uncaptured leader has no bearing on the period between two captured ones."""
     script = elect(Script(), 1, 2).kill(1)
     script = elect(script.at(3000), 2, 3, voters=(2, 3))
     for second in range(6, 9):
@@ -85,44 +85,44 @@ def test_nobody_leads_between_leaders_of_whom_both_are_seen() -> None:
     assert facts.leaders[-1].ended_by == "new_leader"
 
 
-def test_answer_that_says_nothing_of_the_log_proves_no_leader() -> None:
+def test_response_without_a_log_index_proves_no_leader() -> None:
     """A newer cowsql server answers an old leader with its own later term and index 0 (protocol document, 7.7)."""
     assert elect(Script(), 1, 2).at(3000).result(3, 1, 7, 0).facts().unseen_leaders == ()
 
 
-def test_server_that_answers_a_leader_of_the_term_of_another_names_no_second_one() -> None:
+def test_response_in_the_term_of_a_known_leader_proves_no_second_leader() -> None:
     assert elect(Script(), 1, 2).at(3000).result(3, 2, 2, 1).facts().unseen_leaders == ()
 
 
-def test_messages_of_one_server_alone_do_not_show_who_else_led() -> None:
+def test_messages_of_one_server_do_not_show_other_leaders() -> None:
     script = Script().ask(2, 1, 2).ask(2, 3, 2).at(3000).append(2, 1, 4, (1, 1)).append(2, 3, 4, (1, 1))
     assert (gaps(script.facts()), unknown(script.facts())) == ([], [(0, 3000, "one_sender")])
 
 
-def test_capture_that_begins_midway_may_begin_between_two_heartbeats() -> None:
+def test_late_capture_may_begin_between_two_heartbeats() -> None:
     script = Script(handshakes=False).result(2, 1, 2, 1).result(3, 2, 2, 0)
     facts = beat(script.at(400), 1, 2).facts()
     assert (gaps(facts)[:1], unknown(facts)) == ([], [(0, 400, "begun_midway")])
 
 
 def at_the_leader() -> Script:
-    """Server 1 leads three servers, and is stopped; what follows is not to be seen where it was."""
+    """Server 1 leads three servers and is stopped. The capture, taken at its host, cannot show what follows."""
     return elect(Script(), 1, 2).kill(1)
 
 
-def test_at_a_server_that_hears_of_no_other_a_new_leader_would_not_be_seen() -> None:
+def test_capture_at_an_isolated_server_cannot_rule_out_a_new_leader() -> None:
     script = at_the_leader().at(9000).ask(1, 2, 3, pre=1)
     facts = beat(script.at(9500), 1, 4).facts()
     assert unknown(facts)[0] == (5, 9500, "one_place")
 
 
-def test_at_a_server_that_is_asked_for_its_vote_there_is_no_leader() -> None:
+def test_vote_request_to_the_capturing_server_shows_that_there_is_no_leader() -> None:
     script = at_the_leader().at(2000).ask(2, 1, 3).vote(1, 2, 3, 1).append(2, 1, 3, (1, 1))
     assert (gaps(script.facts())[1], unknown(script.facts())) == ((5, 2002), [])
 
 
-def test_server_that_asks_again_after_three_to_six_seconds_has_had_no_leader_in_between() -> None:
-    """So long dqlite's election timeout is."""
+def test_vote_request_repeated_after_three_to_six_seconds_shows_no_leader_in_between() -> None:
+    """That is the range of dqlite's election timeout."""
     script = at_the_leader()
     for milliseconds_ in (4000, 8500, 13000, 17500):
         script.at(milliseconds_).ask(2, 1, 3, pre=1)
@@ -131,7 +131,7 @@ def test_server_that_asks_again_after_three_to_six_seconds_has_had_no_leader_in_
 
 
 @pytest.mark.parametrize(("asking", "known"), [((2,), False), ((2, 3), True)])
-def test_of_four_others_two_must_ask_for_votes_before_nobody_can_lead(asking: tuple[int, ...], known: bool) -> None:
+def test_two_of_four_peers_must_request_votes_to_rule_out_a_leader(asking: tuple[int, ...], known: bool) -> None:
     """A leader of five needs three of them: without 1, which died, and 2 there are 3, 4 and 5."""
     script = elect(Script(), 1, 2, voters=(1, 2, 3, 4, 5)).kill(1)
     for second in range(1, 5):
@@ -141,15 +141,15 @@ def test_of_four_others_two_must_ask_for_votes_before_nobody_can_lead(asking: tu
     assert (gaps(facts)[1:], unknown(facts)) == (([(11, 4500)], []) if known else ([], [(11, 4500, "one_place")]))
 
 
-def test_where_others_are_heard_to_speak_with_each_other_a_new_leader_would_be_seen() -> None:
-    """Server 3 once asked 2 for its vote, so the capture shows what is between those."""
+def test_capture_with_traffic_between_peers_would_show_a_new_leader() -> None:
+    """Server 3 once requested 2's vote, so the capture covers the traffic between them."""
     script = Script().ask(3, 2, 1, pre=1).vote(2, 3, 1, 0, pre=1)
     script = elect(script.at(100), 1, 2).kill(1).at(9000).ask(1, 2, 3, pre=1)
     facts = beat(script.at(9500), 1, 4).facts()
     assert (gaps(facts)[1], unknown(facts)) == ((105, 9500), [])
 
 
-def test_two_servers_have_nobody_else_to_speak_with() -> None:
+def test_two_servers_cannot_have_a_hidden_leader() -> None:
     script = elect(Script(), 1, 2, voters=(1, 2)).kill(1).at(9000).ask(1, 2, 3, pre=1)
     facts = beat(script.at(9500), 1, 4, voters=(1, 2)).facts()
     assert unknown(facts) == []
@@ -157,36 +157,36 @@ def test_two_servers_have_nobody_else_to_speak_with() -> None:
 
 def test_server_that_acknowledged_entries_before_it_asks_for_votes_had_a_leader() -> None:
     facts = Script().result(2, 1, 2, 5).at(3000).ask(2, 1, 3, pre=1).ask(2, 3, 3, pre=1).facts()
-    assert [one.cause for one in facts.elections] == ["unknown"]
-    assert [one.cause for one in Script().ask(2, 1, 3, pre=1).facts().elections] == ["start"]
+    assert [election.cause for election in facts.elections] == ["unknown"]
+    assert [election.cause for election in Script().ask(2, 1, 3, pre=1).facts().elections] == ["start"]
 
 
 # Parts of real captures
 
 
 def by_host(capture: Sequence[Packet]) -> Iterator[Sequence[Packet]]:
-    """What one host sends and gets, as a capture on that host has it."""
+    """Return the packets from and to one host, as a capture on that host has them."""
     ends = {packet: (packet.data[26:30], packet.data[30:34]) for packet in capture if tcp_of(packet) is not None}
     for host in sorted({source for source, _ in ends.values()}):
         yield [packet for packet, both in ends.items() if host in both]
 
 
 _MARGIN_NS = 500 * MILLISECOND
-"""A place of a capture may hear of a leader so much earlier or later than others do."""
+"""One capture point may see a leader this much earlier or later than another."""
 
 
 def led_times(capture: Sequence[Packet], whole: ClusterFacts) -> list[int]:
-    """When a leader was heard of in a whole capture, outside of the times in which nobody led."""
+    """Return when a full capture shows an active leader, excluding its leaderless periods."""
     leading = {"AppendEntries", "InstallSnapshot", "TimeoutNow"}
-    heard = [one for one in messages(InBlocks(capture)) if isinstance(one, Message) and one.name in leading]
+    heard = [item for item in messages(InBlocks(capture)) if isinstance(item, Message) and item.name in leading]
     nobody = [(gap.first.time_ns, gap.last.time_ns) for gap in whole.leaderless]
-    times = [one.place.time_ns for one in heard]
+    times = [item.place.time_ns for item in heard]
     return [time for time in times if not any(first < time < last for first, last in nobody)]
 
 
 @pytest.mark.parametrize("capture", CAPTURES)
 @pytest.mark.parametrize("parts", [of_one_direction, by_host, from_the_middle_on, until_the_middle, thinned])
-def test_nobody_is_said_to_lead_where_the_whole_capture_shows_a_leader(capture: str, parts: Parts) -> None:
+def test_partial_capture_is_never_leaderless_where_the_full_capture_has_a_leader(capture: str, parts: Parts) -> None:
     led = led_times(packets_of(capture), whole_of(capture))
     for cluster in chain(*parts_of(capture, parts)):
         for gap in cluster.leaderless:
@@ -195,10 +195,10 @@ def test_nobody_is_said_to_lead_where_the_whole_capture_shows_a_leader(capture: 
 
 
 @pytest.mark.parametrize("capture", CAPTURES)
-def test_leaders_that_are_known_by_answers_are_those_of_the_whole_capture(capture: str) -> None:
+def test_leaders_inferred_from_responses_match_the_full_capture(capture: str) -> None:
     whole = whole_of(capture)
-    hosts = {address.rpartition(":")[0]: one.name for one in whole.servers for address in one.addresses}
-    led = {(one.term, one.leader): one for one in whole.leaders}
+    hosts = {address.rpartition(":")[0]: server.name for server in whole.servers for address in server.addresses}
+    led = {(leadership.term, leadership.leader): leadership for leadership in whole.leaders}
     found = 0
     for cluster in chain(*parts_of(capture, of_one_direction)):
         for unseen in cluster.unseen_leaders:
@@ -210,10 +210,10 @@ def test_leaders_that_are_known_by_answers_are_those_of_the_whole_capture(captur
     assert found >= len(led)
 
 
-# What is shown of it
+# Output
 
 
-def test_all_formats_say_it() -> None:
+def test_all_formats_report_an_unknown_leader() -> None:
     report = analyze(followers_answer().packets())
     cluster = report_record(report, Clock())["clusters"][0]
     assert cluster["leaders"] == cluster["leaderless"] == []

@@ -1,4 +1,4 @@
-"""Repetitions are folded for people: a long storm can be read, and what lasts is told."""
+"""Text output folds repetitions: a long storm stays readable, and lasting losses are still shown."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Reader:
         self.lines += self.text.folded([ClusterEvent(kind, place, fact)])
 
     def storm(self, seconds: int) -> None:
-        """Each second a server follows another as leader."""
+        """Each second, a different server becomes leader."""
         for second in range(seconds):
             self.wait(second)
             self.event("leader", second, 1 + second % 2, second + 1)
@@ -51,7 +51,7 @@ class Reader:
         self.lines += self.text.passed(NOON + round(seconds * SECOND))
 
 
-def test_a_storm_is_told_in_full_at_first_and_then_in_counts() -> None:
+def test_a_storm_is_shown_in_full_at_first_and_then_as_counts() -> None:
     reader = Reader()
     reader.storm(3600)
     assert reader.lines[0] == "12:00:00.000  server 1 is leader in term 1 (frame 1)"
@@ -64,7 +64,7 @@ def test_a_storm_is_told_in_full_at_first_and_then_in_counts() -> None:
     assert len(counts) == 10 + 4
 
 
-def test_a_leader_that_is_lost_for_good_is_told_after_ten_seconds_and_so_is_the_next_one() -> None:
+def test_a_lasting_loss_of_the_leader_is_shown_after_ten_seconds_and_so_is_its_successor() -> None:
     reader = Reader()
     reader.storm(300)
     del reader.lines[:]
@@ -77,12 +77,12 @@ def test_a_leader_that_is_lost_for_good_is_told_after_ten_seconds_and_so_is_the_
     assert reader.lines[1:] == ["12:05:20.000  server 1 is leader in term 301 (frame 601)"]
 
 
-def test_a_program_gets_every_event_of_a_storm_and_a_person_a_fifth_of_the_lines(tmp_path: Path) -> None:
+def test_json_has_every_event_of_a_storm_and_text_a_fifth_of_the_lines(tmp_path: Path) -> None:
     capture = tmp_path / "storm.pcap"
     capture.write_bytes(pcap(*storm(300).packets()))
     records = run("events", "--json", str(capture)).records
     lines = run("events", str(capture)).lines
-    assert [one["term"] for one in records if one["event"] == "leader"] == list(range(2, 302))
+    assert [record["term"] for record in records if record["event"] == "leader"] == list(range(2, 302))
     assert len(lines) < len(records) / 5
     counted = sum(int(line.split()[1].replace(",", "")) for line in lines if "more events in the last minute" in line)
     assert counted + sum("more events in the last minute" not in line for line in lines) == len(records)

@@ -1,4 +1,4 @@
-"""The beats of a capture that are passed over: what is told, and when, is what a look at each of them tells."""
+"""Skipping ticks must give the same events, at the same times, as polling at every tick."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 
 def followed(path: Path) -> tuple[list[tuple[ClusterEvent, int]], int]:
-    """The same as `told`, and at how many beats somebody looked."""
+    """Like `told`, but skipping ticks. Also return the number of polls."""
     dissection, clusters = Dissection(path), Clusters(Analysis)
     watch = Watch(clusters)
     following = Following(clusters, watch, dissection)
@@ -40,7 +40,7 @@ def followed(path: Path) -> tuple[list[tuple[ClusterEvent, int]], int]:
 
 
 def troubled(seed: int) -> Script:
-    """Minutes of heartbeats, with something else between them."""
+    """Minutes of heartbeats, interrupted by random faults."""
     random, script, term = Random(seed), Script(), 2
     for _ in range(6):
         pace_ms = random.choice([40, 499, 499, 900, 1100])
@@ -63,20 +63,20 @@ def troubled(seed: int) -> Script:
 
 
 @pytest.mark.parametrize("seed", range(12 if EVERY else 2))
-def test_events_are_told_at_the_same_beats_as_by_a_look_at_each(seed: int, tmp_path: Path) -> None:
+def test_skipping_ticks_emits_the_same_events_at_the_same_ticks(seed: int, tmp_path: Path) -> None:
     path = tmp_path / "troubled.pcap"
     path.write_bytes(pcap(*troubled(seed).packets()))
     assert followed(path)[0] == told(path)
 
 
-def test_nobody_looks_at_the_beats_of_a_cluster_that_only_works(tmp_path: Path) -> None:
+def test_a_steady_cluster_is_polled_at_few_ticks(tmp_path: Path) -> None:
     path = tmp_path / "calm.pcap"
     path.write_bytes(pcap(*heartbeats(1500).packets()))
     _, looks = followed(path)
     assert looks < 15_000 / 5
 
 
-def test_few_beats_are_looked_at_when_a_connection_was_lost_and_is_back(tmp_path: Path) -> None:
+def test_few_ticks_are_polled_after_a_brief_connection_loss(tmp_path: Path) -> None:
     script = Script()
     for _ in range(2):
         for _ in range(120):
@@ -88,7 +88,7 @@ def test_few_beats_are_looked_at_when_a_connection_was_lost_and_is_back(tmp_path
     assert looks < 1200 / 5
 
 
-def test_damage_before_the_first_packet_does_not_start_the_beats_in_1970(tmp_path: Path) -> None:
+def test_damage_before_the_first_packet_does_not_start_the_ticks_in_1970(tmp_path: Path) -> None:
     packets = heartbeats(1).packets()
     blocks = [enhanced(packet.data, packet.time_ns // 1000) for packet in packets]
     path = tmp_path / "damaged.pcapng"

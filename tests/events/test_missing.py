@@ -1,4 +1,4 @@
-"""What is told of servers that are missing while packets come: each once, when it is certain, and when it is over."""
+"""Events for missing servers: each absence is emitted once when it is certain, and once when it ends."""
 
 from __future__ import annotations
 
@@ -29,9 +29,9 @@ KINDS = ("server_missing", "server_back", "quorum_lost", "quorum_back")
 
 
 def told(script: Script, *others: Timed) -> list[tuple[object, ...]]:
-    """Which events, about whom or how many voters, and the milliseconds of the packets that prove them."""
+    """Return each event's kind, its server or voter count, and the time of its packet in milliseconds."""
     found = events(numbered(by_time([*script.packets(), *sent_at(*others)])))
-    return [(one.kind, about(one.fact), ms(one.place.time_ns)) for one in found if one.kind in KINDS]
+    return [(event.kind, about(event.fact), ms(event.place.time_ns)) for event in found if event.kind in KINDS]
 
 
 def about(fact: object) -> object:
@@ -40,7 +40,7 @@ def about(fact: object) -> object:
     return fact[:3] if isinstance(fact, VoterCount) else fact
 
 
-def test_a_server_that_is_down_is_told_and_that_it_is_back() -> None:
+def test_a_down_server_and_its_return_are_emitted() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 6000)
     beat(script, 6000, 9000, 2, 3)
     expected = [("server_missing", (2, "down"), 1000), ("server_back", (2, "down"), 6000)]
@@ -49,7 +49,7 @@ def test_a_server_that_is_down_is_told_and_that_it_is_back() -> None:
 
 @pytest.mark.parametrize("midway", [True, False])
 def test_a_server_is_not_back_when_a_new_member_takes_its_address(midway: bool) -> None:
-    """Server 2 is down from the beginning of the capture, so that nothing tells its id, or from 1 s on."""
+    """Server 2 is down either from the start of the capture, so that its id is unknown, or from 1 s on."""
     script = Script(handshakes=False) if midway else beat(Script(), 0, 1000, 2, 3).at(1000).kill(2)
     script = replaced(without_server_2(script, 0 if midway else 1000, 9000), 4)
     expected = ("10.0.0.2", 1500) if midway else (2, 1000)
@@ -62,14 +62,14 @@ def test_a_server_that_is_restarted_within_two_seconds_is_not_missing() -> None:
     assert told(beat(script, 2900, 6000, 2, 3), *refused(1200, 1500, 1800, 2100, 2400)) == []
 
 
-def test_a_server_that_crashes_again_and_again_is_not_missing_if_each_time_is_short() -> None:
-    """It was started again 1.2 seconds after each crash."""
+def test_a_restart_loop_with_short_outages_is_no_absence() -> None:
+    """It was restarted 1.2 seconds after each crash."""
     found = events(captures.packets(SITUATIONS / "crash-loop.pcap"))
-    assert [one for one in found if one.kind in KINDS] == []
+    assert [event for event in found if event.kind in KINDS] == []
 
 
 def test_short_crashes_stay_short_however_many_follow() -> None:
-    """Each time it is back after a second; the leader and server 3 go on."""
+    """It is back after a second each time, while the leader and server 3 keep running."""
     script = beat(Script(), 0, 1000, 2, 3)
     for begin in range(1000, 40_000, 2000):
         beat(without_server_2(script.at(begin).kill(2), begin, begin + 1000), begin + 1000, begin + 2000, 2, 3)
@@ -77,14 +77,14 @@ def test_short_crashes_stay_short_however_many_follow() -> None:
     assert told(script, *refused(*down)) == []
 
 
-def test_a_machine_that_acknowledges_nothing_is_gone_until_it_does() -> None:
+def test_a_host_is_gone_while_it_acknowledges_nothing() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 12_000)
     expected = [("server_missing", (2, "gone"), 1000), ("server_back", (2, "gone"), 7201)]
     assert told(script, *opened(500), *unacknowledged(1000), (7201, TO_SERVER_2.ack(100))) == expected
 
 
-def test_who_is_cut_off_is_not_back_when_tcp_waits_longer_to_try_again() -> None:
-    """It would send the segment again after 25.4 seconds."""
+def test_a_cut_off_server_is_not_back_during_tcp_backoff() -> None:
+    """The next retransmission would come after 25.4 seconds."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 25_000)
     for time in range(2000, 25_000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
@@ -92,8 +92,8 @@ def test_who_is_cut_off_is_not_back_when_tcp_waits_longer_to_try_again() -> None
     assert told_so_far == [("server_missing", (2, "cut_off"), 1000)]
 
 
-def test_who_was_never_heard_since_is_not_back_because_one_way_to_reach_it_was_given_up() -> None:
-    """The leader sends no segment any more, and finds no machine at the address (ARP)."""
+def test_a_silent_server_is_not_back_because_one_attempt_to_reach_it_was_abandoned() -> None:
+    """The leader stops retransmitting, and its ARP requests get no reply."""
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 25_000)
     for time in range(2000, 5000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
@@ -101,46 +101,48 @@ def test_who_was_never_heard_since_is_not_back_because_one_way_to_reach_it_was_g
     assert told(script, *opened(500), *unacknowledged(1000), *asked) == [("server_missing", (2, "cut_off"), 1000)]
 
 
-def test_who_is_gone_is_not_back_before_tcp_would_try_again() -> None:
-    """Server 2 speaks again at 7.5 seconds, and the leader's next attempt, at 13.6, is in vain as well."""
+def test_a_gone_server_is_not_back_before_the_next_retransmission() -> None:
+    """Server 2 sends again at 7.5 seconds, but the leader's next attempt, at 13.6, fails too."""
     script = without_server_2(beat(Script().ask(2, 3, 2, pre=1), 0, 1000, 2, 3), 1000, 14_000)
     for time in range(7500, 14_000, 500):
         script.at(time).ask(2, 3, 2, pre=1)
     assert told(script, *opened(500), *unacknowledged(1000, times=7)) == [("server_missing", (2, "gone"), 1000)]
 
 
-def test_a_follower_that_hangs_is_told_of_as_silent_alone() -> None:
+def test_a_hung_follower_is_emitted_only_as_silent() -> None:
     script = beat(beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3), 6000, 7000, 2, 3)
     assert told(script) == []
 
 
-def test_too_few_voters_are_told_when_the_last_leader_is_silent_and_until_enough_are_back() -> None:
-    """Servers 2 and 3 die; server 1 steps down, and can ask nobody for a vote until server 2 is back."""
+def test_quorum_is_lost_when_the_last_leader_is_silent_and_back_when_enough_voters_return() -> None:
+    """Servers 2 and 3 die. Server 1 steps down, and cannot request a vote until server 2 is back."""
     script = beat(Script(), 0, 1000, 2, 3).at(1000).kill(2).kill(3)
     attempts = refused(*range(1200, 15_000, 500))
     to_3 = [(time, frame.replace(b"\x0a\x00\x00\x02", b"\x0a\x00\x00\x03")) for time, frame in attempts]
     script.at(15_000).ask(1, 2, 3).vote(2, 1, 3, 1)
     for time in range(15_100, 18_000, 100):
         script.at(time).append(1, 2, 3, (1, 1)).result(2, 1, 3, 1)
-    found = [one for one in told(script, *attempts, *to_3) if str(one[0]).startswith("quorum")]
+    found = [event for event in told(script, *attempts, *to_3) if str(event[0]).startswith("quorum")]
     assert found == [("quorum_lost", (3, 1, 2), 1000), ("quorum_back", (3, 2, 2), 15_000)]
 
 
 def test_each_server_that_was_killed_is_missing_until_it_runs_again() -> None:
-    """The last one is started again as the others were, and the run ends while it runs."""
+    """The last one is restarted like the others, and is running when the capture ends."""
     file = "s2-cowsql-0.22.1.pcap"
     done = captures.truth(captures.run_of(file))["orchestrator_events"]
-    killed = [one["node"] for one in done if one["what"] == "kill"]
-    found = [(one.kind, about(one.fact)) for one, _ in told_of(file) if one.kind in KINDS]
+    killed = [action["node"] for action in done if action["what"] == "kill"]
+    found = [(event.kind, about(event.fact)) for event, _ in told_of(file) if event.kind in KINDS]
     assert found == [(kind, (node, "down")) for node in killed for kind in ("server_missing", "server_back")]
 
 
 @pytest.mark.parametrize("file", captures.CLEAR if EVERY else ["s6-canon-0.18.1.pcap", "s7-stall-canon-0.18.1.pcap"])
-def test_nobody_is_missing_to_whom_nothing_was_done(file: str) -> None:
-    """The script of each run says whom it killed or stopped, and whom it cut off from others."""
+def test_no_undisturbed_server_is_missing(file: str) -> None:
+    """Each run's script lists the servers that it killed, stopped or partitioned."""
     truth = captures.truth(captures.run_of(file))
-    done = [one for one in truth["orchestrator_events"] if one["what"] in ("kill", "sigstop", "link_down", "cut")]
+    done = [
+        action for action in truth["orchestrator_events"] if action["what"] in ("kill", "sigstop", "link_down", "cut")
+    ]
     of_id = {id_: int(number) for number, id_ in truth.get("raft_ids", {}).items()}
-    names = {one.fact.server for one, _ in told_of(file) if one.kind in KINDS and isinstance(one.fact, Absence)}
+    names = {event.fact.server for event, _ in told_of(file) if event.kind in KINDS and isinstance(event.fact, Absence)}
     numbers = {of_id.get(name, name) if isinstance(name, int) else int(name.rpartition(".")[2]) for name in names}
-    assert numbers <= {one.get(key) for one in done for key in ("node", "a", "b")}
+    assert numbers <= {action.get(key) for action in done for key in ("node", "a", "b")}

@@ -1,4 +1,4 @@
-"""What a look of `events` and `live` costs: as much as has happened since the last one, however much is remembered."""
+"""The cost of a poll depends on what happened since the previous one, not on the length of the history."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 
 def work(script: Script) -> list[int]:
-    """How many functions each look called."""
+    """Count the function calls of each poll."""
     dissection, clusters = Dissection(script.packets()), Clusters(Analysis)
     watch = Watch(clusters)
     calls = []
@@ -41,26 +41,26 @@ def work(script: Script) -> list[int]:
     return calls
 
 
-def test_a_look_costs_the_same_after_a_hundred_elections_as_after_forty(monkeypatch: pytest.MonkeyPatch) -> None:
+def test_a_poll_costs_the_same_after_a_hundred_elections_as_after_forty(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(throttle, "_BURST", 10_000)  # a delayed poll covers several elections
     calls = work(storm(120))
     assert max(calls[-10:]) < 1.1 * max(calls[40:50])
 
 
-def test_a_look_costs_nothing_after_a_minute_in_which_a_leader_was_heard_and_answered() -> None:
+def test_a_poll_costs_nothing_after_a_minute_of_steady_traffic() -> None:
     calls = work(heartbeats(75))
     assert max(calls[:100]) > 100
     assert max(calls[-50:]) < 30
 
 
-def test_a_leader_that_falls_silent_after_minutes_is_missed_within_two_seconds() -> None:
+def test_a_leader_that_falls_silent_after_minutes_is_reported_within_two_seconds() -> None:
     script = heartbeats(130).wait(5000).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
     late = [(event.kind, until - event.place.time_ns) for event, until in told(script.packets())[-2:]]
     assert [kind for kind, _ in late] == ["leader_ended", "leader_returned"]
     assert max(waited for _, waited in late) <= 2 * SECOND
 
 
-def test_a_follower_that_is_silent_for_minutes_is_missed_and_is_heard_again() -> None:
+def test_a_follower_that_is_silent_for_minutes_is_reported_and_so_is_its_return() -> None:
     script = heartbeats(130)
     for _ in range(260):
         script.wait(500).append(1, 2, 2, (1, 1))
