@@ -347,9 +347,12 @@ def unevaluated() -> str:
 
 
 def metrics() -> str:
-    """The metrics of `live`."""
-    rows = ((f"`{one.name}`", one.type, ", ".join(f"`{label}`" for label in one.labels), one.help) for one in METRICS)
-    return _table(("metric", "type", "labels", "meaning"), rows)
+    """The metrics of `live` and `record`."""
+    lines = []
+    for metric in METRICS:
+        labels = f"{{{','.join(metric.labels)}}}" if metric.labels else ""
+        lines.append(f"- `{metric.name}{labels}`{' (histogram)' * (metric.type == 'histogram')}: {metric.help}\n")
+    return "".join(lines)
 
 
 def figures() -> str:
@@ -437,7 +440,6 @@ PARTS: dict[str, Callable[[], str]] = {
     "coverage": coverage,
     "unevaluated": unevaluated,
     "metrics": metrics,
-    "alerts": lambda: f"```yaml\n{(ROOT / 'docs' / 'alerts.yml').read_text()}```\n",
     "figures": figures,
     "writes": writes,
     "wireshark fields": lambda: wireshark_fields(filters()),

@@ -1,4 +1,4 @@
-"""What all captures that are made now have in common, wherever their packets come from."""
+"""The interface that all live captures share, whether they read network interfaces or processes."""
 
 from __future__ import annotations
 
@@ -20,45 +20,45 @@ LiveItem = PacketBlock | CaptureProblem | TimePassed | ProcessEvent
 
 
 class SourceStatistics(NamedTuple):
-    """What was counted since the capture was opened."""
+    """The packet counts of one source since the capture was opened."""
 
     name: str
-    """An interface, or patterns, as they were given; or processes."""
+    """The interface, patterns or processes, as the user gave them."""
     received: int
-    """Packets that passed the kernel's filter and were taken."""
+    """Packets that passed the kernel's filter and were captured."""
     dropped: int
-    """Packets that passed the filter and for which there was no room."""
+    """Packets that passed the filter, but did not fit into the ring or were discarded at the end."""
 
 
 class InterfaceStatistics(NamedTuple):
-    """What was captured on one interface since the capture was opened."""
+    """The packet counts of one interface since the capture was opened."""
 
     number: int
-    """The one that its packets have."""
+    """The interface number in its packets."""
     received: int
     dropped: int | None
-    """Packets that the kernel had to drop; None where it does not say of which interface they were."""
+    """Dropped packets; None if the kernel cannot attribute them to one interface."""
 
 
 class Capturing(ABC):
-    """Packets of interfaces or of processes, to be iterated over once, and a context manager."""
+    """A live capture of interfaces or processes. It can be iterated once, and is a context manager."""
 
     def __init__(self, files: Sequence[str], names: InterfaceNames, shutdown: Shutdown) -> None:
         self.shutdown = shutdown
         self.files = files
-        """What is captured on, as it was given, all patterns as one; `PacketBlock.file` is an index into this list."""
+        """The sources as the user gave them, with all patterns as one. `PacketBlock.file` indexes this list."""
         self.names = names
-        """The interfaces by the numbers that packets have."""
+        """Maps the interface numbers in packets to interfaces."""
         self.frame = 0
-        """Number of the last packet that was given."""
+        """The number of the last packet that was yielded."""
         self._items = self._all_items()
         self._last: list[SourceStatistics] | None = None
-        """What was counted until it was closed."""
+        """The final counts, once it is closed."""
 
     @property
     @abstractmethod
     def link_types(self) -> set[int]:
-        """The LINKTYPE_ numbers of the packets that may come now."""
+        """The LINKTYPE_ numbers of the current sources."""
 
     @property
     def process_link_type(self) -> int | None:
@@ -73,11 +73,11 @@ class Capturing(ABC):
         """Save CPU time by letting light traffic wait in the kernel for up to half a second."""
 
     def blocks(self) -> Iterator[LiveItem]:
-        """Yield packets as they come, in blocks each of which is valid until the next item is asked for.
+        """Yield blocks of packets as they arrive. Each block is valid until the next item is requested.
 
-        When there were none for a quarter of a second a `TimePassed` comes instead. A `CaptureProblem` says what the
-        kernel had no room for, and what became of an interface. It ends with what came before `stop`, or soon after
-        nothing is left to capture on.
+        After a quarter of a second without packets, a `TimePassed` is yielded. A `CaptureProblem` reports drops,
+        skipped payloads and changes of interfaces. The iteration ends after `stop`, or soon after the last source has
+        gone.
         """
         return self._items
 
@@ -89,17 +89,17 @@ class Capturing(ABC):
         self.shutdown.request()
 
     def statistics(self) -> list[SourceStatistics]:
-        """What was counted of each of `files`; it is also known after `close`."""
+        """Return the counts for each of `files`. This also works after `close`."""
         return self._counted() if self._last is None else self._last
 
     def interface_statistics(self) -> list[InterfaceStatistics]:
-        """The same of each interface that there was."""
-        each = []
+        """Return the counts for each interface, including removed ones."""
+        found = []
         for file, source in enumerate(self.statistics()):
             numbers = self.names.of(file)
             dropped = source.dropped if len(numbers) == 1 or not source.dropped else None
-            each += [InterfaceStatistics(number, self.names.received.get(number, 0), dropped) for number in numbers]
-        return each
+            found += [InterfaceStatistics(number, self.names.received.get(number, 0), dropped) for number in numbers]
+        return found
 
     def close(self) -> None:
         if self._last is None:
@@ -121,4 +121,4 @@ class Capturing(ABC):
 
     @abstractmethod
     def _release(self) -> None:
-        """Give back what the kernel has for the capture."""
+        """Free the capture's kernel resources."""

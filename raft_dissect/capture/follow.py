@@ -1,4 +1,4 @@
-"""Follows a file that is still being written: waits at its end for more."""
+"""Follows a file that is still being written, like `tail -f`."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ _POLL_SECONDS = 0.2
 
 
 class FollowedFile:
-    """An unbuffered regular file whose `read` waits for data until the file is removed; it may be renamed meanwhile."""
+    """An unbuffered regular file whose `read` waits for data until the file is deleted. It may be renamed."""
 
     def __init__(self, file: RawFile) -> None:
         self._file = file
@@ -21,19 +21,19 @@ class FollowedFile:
         self.stopped = False
 
     def stop(self) -> None:
-        """Wait no longer: what was read so far is all; a signal handler may call it during `read`."""
+        """Stop waiting, and treat the current position as the end. A signal handler may call this during `read`."""
         self.stopped = True
 
     def read(self, size: int, /) -> bytes:
-        """Return bytes as soon as there are any, none at the end or once stopped; `OSError` if the file shrinks."""
+        """Return data as soon as there is any, or nothing at the end. Raises OSError if the file shrinks."""
         while not self.stopped:
-            # Looked at before reading, so that what was written before the removal is not missed.
+            # Check before reading, so that data written just before the deletion is not missed.
             status = os.fstat(self._file.fileno())
             data = self._file.read(size) or b""
             self._position += len(data)
             if data or status.st_nlink == 0:
                 return data
             if status.st_size < self._position:
-                raise OSError("it became shorter while it was followed; if it is written anew, read it again")
+                raise OSError("the file shrank while it was being followed; if it was rewritten, read it again")
             time.sleep(_POLL_SECONDS)
         return b""

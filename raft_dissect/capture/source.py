@@ -1,4 +1,4 @@
-"""One capture file or standard input: opened, decompressed, recognised, and read to its end."""
+"""Opens one capture file or standard input, detects its compression and format, and reads it."""
 
 from __future__ import annotations
 
@@ -34,19 +34,19 @@ if TYPE_CHECKING:
 STANDARD_INPUT = "-"
 
 BEFORE_ALL_TIMES = -(2**63)
-"""Nanoseconds; no capture time is before it."""
+"""A time in nanoseconds that precedes every capture time."""
 
 _CHUNK_SIZE = 1024 * 1024
 _LARGE_BLOCK = 16 * _CHUNK_SIZE
 _UNKNOWN_SIZE = 1024 * 1024
-"""Bytes by which it is found out what a file is that is no capture."""
+"""Bytes examined to identify a file that is not a capture."""
 _FIRST_LOOK_SIZE = 4096
 _FIRST_LOOK_LIMIT = 1024 * 1024
-"""Bytes of a file's content in which its first packet is looked for before a merge begins."""
+"""Bytes searched for a file's first packet before several files are merged."""
 
 
 class CaptureFile:
-    """One file of a capture, or standard input; of several files the regular ones are closed until their turn comes."""
+    """One file of a capture, or standard input. In a merge, a regular file stays closed until it is needed."""
 
     def __init__(self, path: str, index: int, *, follow: bool = False) -> None:
         self.path = path
@@ -54,18 +54,18 @@ class CaptureFile:
         self._follow = follow
         self.size: int | None = None
         self.first_time_ns = BEFORE_ALL_TIMES
-        """Capture time of the first packet; before all times if it is not known before the file is read."""
+        """The time of the first packet; `BEFORE_ALL_TIMES` if it is unknown until the file is read."""
         self._opened: _OpenFile | None = None
 
     @property
     def bytes_read(self) -> int:
-        """Bytes of the file itself, before decompression, that were read so far."""
+        """Bytes read so far, before decompression."""
         return self._opened.bytes_read if self._opened else 0
 
     def open(self, *, keep_open: bool) -> None:
-        """Open the file and look what it is; raise `CaptureError` if it cannot be read or is no capture."""
-        # The C library of most Linux systems gives back each large block that is freed to the system, until a larger
-        # one was freed: then the pieces that are read need no new pages. This one is never touched, so it has none.
+        """Open the file and detect its format. Raises CaptureError if it is unreadable or not a capture."""
+        # Freeing one large block raises glibc's mmap threshold, so read buffers are reused instead of being mapped and
+        # faulted in each time. This block is never touched, so it costs no memory.
         bytes(_LARGE_BLOCK)
         self._opened = _OpenFile(self.path, follow=self._follow)
         self.size = self._opened.size
@@ -79,14 +79,14 @@ class CaptureFile:
             self._opened.close()
 
     def stop_following(self) -> None:
-        """Take what was read so far for all of a followed file; any other ends as it always does."""
+        """End a followed file at the current position. Other files are not affected."""
         if self._opened:
             self._opened.stop_following()
 
     def items(self, piece: int = _CHUNK_SIZE) -> Generator[Item, None, None]:
-        """Yield what the file holds, and close it; a block is valid until the next item is asked for.
+        """Yield the file's items, and close it. A block is valid until the next item is requested.
 
-        So many bytes are read at a time.
+        `piece` is the number of bytes read at a time.
         """
         with closing(self._items(piece)) as items:
             yield from in_order(items, self.path)
@@ -95,7 +95,7 @@ class CaptureFile:
         try:
             opened = self._opened = self._opened or _OpenFile(self.path, follow=self._follow)
         except CaptureError as error:
-            # It could be read before, so this is no wrong name but a file that changed under way.
+            # The file was readable earlier, so it has changed since.
             yield CaptureProblem("file_damaged", self.index, 0, 0, error.problem)
             return
         reader = opened.reader_class(self.index)
@@ -103,7 +103,7 @@ class CaptureFile:
             while not reader.stopped and (data := opened.content.read(piece)):
                 yield from reader.feed(data)
             for item in reader.close():
-                # Of a file that is still being written the last record may be there in part.
+                # The last record of a file that is still being written may be incomplete.
                 if not (opened.was_stopped and isinstance(item, CaptureProblem) and item.kind == "file_truncated"):
                     yield item
         except CompressionError as error:
@@ -127,10 +127,10 @@ class _WaitingFile:
 
 
 class _OpenFile:
-    """One opened file or standard input, and what it holds once it is decompressed."""
+    """An open file or standard input, with its decompressed content."""
 
     def __init__(self, path: str, *, follow: bool) -> None:
-        """Raise `CaptureError` if it cannot be read or is no capture; `follow` waits at the end of a regular file."""
+        """`follow` waits at the end of a regular file. Raises CaptureError if it is unreadable or not a capture."""
         self._path = path
         self._file = _standard_input() if path == STANDARD_INPUT else _open(path)
         try:
@@ -164,7 +164,7 @@ class _OpenFile:
 
     @property
     def _head_size(self) -> int:
-        # A followed file that is no capture may never have more bytes.
+        # A followed file that is not a capture may never grow to `HEAD_SIZE`.
         return MAGIC_SIZE if self._followed else HEAD_SIZE
 
     def _open_content(self) -> PeekableStream:
@@ -190,7 +190,7 @@ class _OpenFile:
             self.content = PeekableStream(FromTerminal(self.content))
 
     def _peek(self, size: int = 0) -> bytes:
-        """The first bytes of the content, as many as there are without waiting or so many if there are."""
+        """Return the start of the content: `size` bytes, or by default enough to detect the format."""
         try:
             return self.content.peek(max(size, self._head_size))
         except MemoryLimitError as error:
@@ -207,18 +207,18 @@ class _OpenFile:
         found = reader_class(head)
         if found is None:
             from raft_dissect.capture.foreign_formats import (
-                describe_unknown,  # start-up counts: most files are captures
+                describe_unknown,  # imported lazily: most files are captures
             )
 
             inside = "" if self.content is self._raw else "what is compressed in it is no capture: "
-            # Who writes into a pipe may have nothing more to say, and leave it open.
+            # The writer of a pipe may leave it open without sending more.
             head = self._peek(_UNKNOWN_SIZE if self.size is not None else 0)
             raise CaptureError(self._path, inside + describe_unknown(head, self._path))
         return found
 
 
 def _first_time(opened: _OpenFile) -> int:
-    """Return the capture time of a file's first packet, or a time before all others if none is found soon."""
+    """Return the time of a file's first packet, or `BEFORE_ALL_TIMES` if there is none near the start."""
     reader = opened.reader_class()
     looked_at = 0
     try:
@@ -229,7 +229,7 @@ def _first_time(opened: _OpenFile) -> int:
                     return item.time_ns
                 return item.columns.times[item.begin] if isinstance(item, PacketBlock) else BEFORE_ALL_TIMES
     except (CompressionError, OSError):
-        # Reported at its place when the file is read.
+        # The error is reported later, when the file is read.
         return BEFORE_ALL_TIMES
     return BEFORE_ALL_TIMES
 
@@ -249,7 +249,7 @@ def _standard_input() -> RawFile:
     if sys.stdin.isatty():
         raise CaptureError(STANDARD_INPUT, "it is a terminal; pipe a capture into it")
     buffered = sys.stdin.buffer
-    # Without its buffer a pipe gives at once what has arrived, which live capture needs.
+    # An unbuffered pipe returns data as soon as it arrives, which live analysis needs.
     raw: RawFile = getattr(buffered, "raw", buffered)
     return raw
 
@@ -263,7 +263,7 @@ def _regular_size(file: RawFile) -> int | None:
 
 
 def _reason(error: OSError) -> str:
-    """Say what an error of the operating system means for a capture file, and what to do."""
+    """Return the user message for an OS error on a capture file."""
     if isinstance(error, FileNotFoundError):
         return "there is no such file; check the name"
     if isinstance(error, PermissionError):

@@ -1,4 +1,4 @@
-"""What the commands have in common that capture now."""
+"""The options and the set-up that all commands with a live capture share."""
 
 from __future__ import annotations
 
@@ -21,36 +21,41 @@ if TYPE_CHECKING:
 
 
 def add_sources(command: Options) -> None:
-    """Add the options that say where to capture, for how long, and as whom."""
-    command.add_argument("-i", "--interface", action="append", metavar="IFACE", help="capture here; may be given often")
+    """Add the options for the sources, the duration and the user."""
+    command.add_argument(
+        "-i",
+        "--interface",
+        action="append",
+        metavar="IFACE",
+        help="capture on this interface (name, pattern such as 'veth*', or any); repeatable",
+    )
     command.add_argument(
         "--process",
         action="append",
         metavar="NAME|PID",
-        help="read inside this process what it sends encrypted, such as lxd, or auto for all known programs; may be "
-        "given often",
+        help="read the plaintext traffic of this process (name, PID, or auto for all known programs); repeatable",
     )
     command.add_argument(
         "--pid",
         type=_pid,
-        help="without -i and --process: the local server to watch, if there are several or it is not recognised",
+        help="the local server to watch, if there are several or it is not detected; excludes -i and --process",
     )
-    command.add_argument("--for", dest="seconds", type=seconds, metavar="SECONDS", help="end after so long")
+    command.add_argument("--for", dest="seconds", type=seconds, metavar="SECONDS", help="stop after this many seconds")
     command.add_argument(
         "--user",
         metavar="NAME",
-        help="when started as root: go on as this user; without it as the one who called sudo, or as nobody",
+        help="switch from root to this user once capturing has started (default: the caller of sudo, or nobody)",
     )
 
 
 def seconds(text: str) -> float:
-    """A length of time."""
+    """Parse a positive number of seconds."""
     try:
         seconds = float(text)
     except ValueError:
         seconds = 0.0
     if not 0 < seconds < 1e9:
-        raise argparse.ArgumentTypeError(f"no number of seconds: {text}")
+        raise argparse.ArgumentTypeError(f"not a positive number of seconds: {text}")
     return seconds
 
 
@@ -86,9 +91,9 @@ def detect(options: argparse.Namespace) -> Sources | None:
 def open_source(
     options: argparse.Namespace, detected: Sources | None, ring_size: int | None = None, *, clients: bool = False
 ) -> Capturing:
-    """Begin to capture the sources that `detect` returned, or else those of the options; raises CaptureError.
+    """Open the sources that `detect` returned, or else those of the options. Raises CaptureError.
 
-    With `clients` what is read inside processes has what dqlite's clients say, too.
+    With `clients`, the processes' traffic with dqlite's clients is captured too.
     """
     from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 
@@ -109,11 +114,11 @@ def open_source(
 
             processes = open_processes(options.process, ring_size=size, clients=clients)
         if not processes.followed:
-            complain(f"{processes.files[-1]}: no process has such a name yet; the first one is waited for")
+            complain(f"{processes.files[-1]}: no such process yet; waiting for it to start")
         return processes
     packets = open_interfaces(options.interface, options.port, ring_size=size)
     if not packets.link_types:
-        complain(f"{' '.join(packets.files)}: no interface has such a name yet; the first one is waited for")
+        complain(f"{' '.join(packets.files)}: no matching interface yet; waiting for one to appear")
     return packets
 
 
@@ -145,17 +150,17 @@ def warn_of_silence(capture: Capturing) -> None:
 
 
 def open_key_log(options: argparse.Namespace) -> KeyLog | None:
-    """The key log that the options name, opened while there are the privileges for it."""
+    """Open the key log of `--tls-keys`, if any. Call this before root is dropped."""
     if options.tls_keys is None:
         return None
-    import raft_dissect.tls.decryption  # noqa: F401 - afterwards the files of Python may be out of reach
+    import raft_dissect.tls.decryption  # noqa: F401 - the module may be unreadable after root is dropped
     from raft_dissect.tls.keylog import KeyLog
 
     return KeyLog(options.tls_keys, grows=True)
 
 
 def import_all(names: Iterable[str]) -> None:
-    """Import everything while this is still possible: root's own folders, where Python may be, are closed to others."""
+    """Import modules before root is dropped: Python may be installed in a directory that only root can read."""
     from importlib import import_module
 
     for name in names:

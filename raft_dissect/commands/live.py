@@ -1,4 +1,4 @@
-"""The command `live`: what happens in clusters while it happens, from interfaces or from the servers' processes."""
+"""The command `live`: reports cluster events as they happen, from interfaces or from the servers' processes."""
 
 from __future__ import annotations
 
@@ -39,13 +39,11 @@ if TYPE_CHECKING:
     from raft_dissect.values import MemberList
 
 _EPILOG = """\
-Without -i and --process, it finds the server on this host: sudo raft-dissect live
-IFACE is the name of an interface, a shell pattern such as 'veth*', or any. With --process the traffic of LXD and other
-programs that encrypt it is read without keys, on the host of a server. Ctrl-C ends it with a summary, and with complete
-files."""
+Without -i and --process, the server on this host is detected. --process reads the encrypted traffic of LXD and similar
+programs without keys, and must run on the server's host. Ctrl-C closes the files and prints a summary."""
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)([kMG]?)i?B?")
 _UNITS = {"": 1, "k": 1 << 10, "M": 1 << 20, "G": 1 << 30}
-_PATIENCE_SECONDS = 3.0
+_BLOCKED_SECONDS = 3.0
 _IMPORTED_LATER = (
     "hashlib",
     "socket",
@@ -64,7 +62,7 @@ _IMPORTED_LATER = (
     "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.traffic",
 )
-"""Modules that this command and what it calls import where they are needed, which may be while packets come."""
+"""Modules that are otherwise imported lazily, perhaps after root has been dropped."""
 _SCREEN = ("raft_dissect.live.screen.app", "textual.drivers.linux_driver", "textual.widgets")
 
 
@@ -76,29 +74,31 @@ def add(commands: Commands) -> None:
     add_reading(command)
     showing = command.add_mutually_exclusive_group()
     showing.add_argument("--json", action="store_true", help="print JSON instead of text")
-    showing.add_argument("--screen", action="store_true", help="show it on a full screen; ? lists its keys")
+    showing.add_argument("--screen", action="store_true", help="show a full-screen view; press ? for its keys")
     command.add_argument(
         "--metrics",
         type=metrics_address,
         metavar="[ADDR]:PORT",
-        help="serve metrics for Prometheus, at 127.0.0.1 where ADDR is left out",
+        help="serve Prometheus metrics (default ADDR: 127.0.0.1)",
     )
     command.add_argument(
         "--clients",
         action="store_true",
-        help="with --process: read what clients of the database ask, for sql, --screen and --metrics; it holds content",
+        help="also capture SQL traffic, including its values, for sql, --screen and --metrics; requires --process",
     )
     command.add_argument(
-        "--ring-size", type=byte_size, metavar="SIZE", help="the kernel's room for packets that wait, 64M by default"
+        "--ring-size", type=byte_size, metavar="SIZE", help="size of the kernel's capture buffer (default: 64M)"
     )
     replaying = command.add_argument_group("replay")
-    replaying.add_argument("files", nargs="*", metavar="FILE", help="with --screen: replay this capture")
-    replaying.add_argument("--speed", type=_speed, metavar="FACTOR", help="replay so many times faster (default: 1)")
-    writing = command.add_argument_group("keeping the packets")
-    writing.add_argument("--write", metavar="FILE", help="write them to FILE.pcapng or FILE.pcap")
-    writing.add_argument("--rotate-size", type=byte_size, metavar="SIZE", help="begin the next file at this size: 100M")
-    writing.add_argument("--rotate-seconds", type=seconds, metavar="N", help="begin the next file after so long")
-    writing.add_argument("--rotate-files", type=_files, metavar="N", help="keep the last N files of this run")
+    replaying.add_argument("files", nargs="*", metavar="FILE", help="replay this capture; requires --screen")
+    replaying.add_argument("--speed", type=_speed, metavar="FACTOR", help="replay speed (default: 1)")
+    writing = command.add_argument_group("output files")
+    writing.add_argument("--write", metavar="FILE", help="write the packets to FILE.pcapng or FILE.pcap")
+    writing.add_argument(
+        "--rotate-size", type=byte_size, metavar="SIZE", help="start a new file at this size, such as 100M"
+    )
+    writing.add_argument("--rotate-seconds", type=seconds, metavar="N", help="start a new file after N seconds")
+    writing.add_argument("--rotate-files", type=_files, metavar="N", help="keep only the last N files of this run")
 
 
 def run(options: argparse.Namespace) -> int:
@@ -117,7 +117,7 @@ def run(options: argparse.Namespace) -> int:
         if lacking := what_is_missing():
             return complain(lacking, MISSING)
     if options.rotate_files is not None and not (options.rotate_size or options.rotate_seconds):
-        usage("--rotate-files needs --rotate-size or --rotate-seconds")
+        usage("--rotate-files requires --rotate-size or --rotate-seconds")
     detected = detect(options)
     members = load_members(options, detected.members if detected else None)  # while root: cluster.yaml belongs to it
     try:
@@ -126,7 +126,7 @@ def run(options: argparse.Namespace) -> int:
             if options.process or detected:
                 capture.shutdown.lower_priority()
             running = RunningTime()
-            metrics = open_metrics(options, running, stack)  # the port may be one that only root may open
+            metrics = open_metrics(options, running, stack)  # the port may be privileged
             key_log = open_key_log(options)
             import_all((*_IMPORTED_LATER, *(_SCREEN if options.screen else ())))
             drop_privileges(options.user, is_loaded=not (options.screen or options.metrics))
@@ -151,14 +151,14 @@ def open_metrics(options: argparse.Namespace, running: RunningTime, stack: ExitS
         view = stack.enter_context(MetricsView(options.metrics, clock=running.present_ns, start=False))
     except MetricsError as error:
         raise UnavailableError("--metrics", str(error)) from error
-    complain(f"metrics are at {view.url}")
+    complain(f"serving metrics at {view.url}")
     return [view]
 
 
 def _writer(options: argparse.Namespace, capture: Capturing) -> CaptureWriter | None:
     if options.write is None:
         if options.rotate_size or options.rotate_seconds:
-            usage("--rotate-size and --rotate-seconds belong to --write FILE")
+            usage("--rotate-size and --rotate-seconds require --write")
         return None
     from raft_dissect.capture.writer import CaptureWriter, Rotation
 
@@ -176,7 +176,7 @@ def _watch(
     key_log: KeyLog | None,
     members: MemberList | None,
 ) -> int:
-    """Go on until somebody ends it, or there is nothing to capture on any more."""
+    """Run the analysis until it is stopped, or no source is left."""
     from raft_dissect.dissection import Dissection
     from raft_dissect.live.loop import Loop
     from raft_dissect.live.recording import Recording
@@ -194,7 +194,7 @@ def _watch(
             ports=options.port,
             layout=options.layout,
             digest_data=True,
-            clients=any(one.wants_statements for one in views),
+            clients=any(candidate.wants_statements for candidate in views),
             tls_keys=key_log,
             watch_sealed=True,
             time=running,
@@ -203,7 +203,7 @@ def _watch(
         ports = options.port or ()
         return Loop(dissection, views, ports=ports, sources=capture.statistics, now_ns=running.present_ns).run()
 
-    # Where nobody takes the lines any more, which is an error of the output, the file still gets all that was captured.
+    # Even if the reader of the output has gone, the file still gets the remaining packets.
     with closing(recording), ended_after(options.seconds, capture):
         if options.screen:
             _show(clock, capture, run, dict(options.name))
@@ -211,7 +211,7 @@ def _watch(
             lines = _lines(options, clock, capture)
             with _ended_by_signals(capture, lines):
                 if not options.json:
-                    _say_where(options, capture)
+                    _announce(options, capture)
                 run(lines)
     for problem in recording.problems:
         complain(problem)
@@ -219,7 +219,7 @@ def _watch(
 
 
 def _show(clock: Clock, capture: Capturing, run: Callable[[View], LiveState], given: Mapping[str, str]) -> None:
-    """Show a full screen until somebody leaves it, and then the summary."""
+    """Run the full screen until the user quits, and then print the summary."""
     from raft_dissect.live.lines import summary_lines
     from raft_dissect.live.screen import ScreenView, run_screen
 
@@ -239,18 +239,18 @@ def _lines(options: argparse.Namespace, clock: Clock, capture: Capturing) -> Liv
     return TextLines(clock, *screen(), dict(options.name))
 
 
-def _say_where(options: argparse.Namespace, capture: Capturing) -> None:
+def _announce(options: argparse.Namespace, capture: Capturing) -> None:
     names = ", ".join(capture.files)
     ports = "" if options.port is None else f", port {', '.join(map(str, options.port))}"
-    complain(f"capturing on {names}{ports}; Ctrl-C ends it")
+    complain(f"capturing on {names}{ports}; press Ctrl-C to stop")
 
 
 @contextmanager
 def _ended_by_signals(capture: Capturing, lines: LiveLines) -> Iterator[None]:
-    """Ctrl-C, SIGTERM and SIGHUP end the capture, so that all of it is told; pressed again Ctrl-C ends the run.
+    """Let Ctrl-C, SIGTERM and SIGHUP stop the capture and print the summary; a second Ctrl-C aborts.
 
-    Nobody may be there to do so after another signal: then lines that nobody takes for some seconds are the last ones.
-    What nohup started goes on when its terminal is closed.
+    After SIGTERM or SIGHUP nobody may be there to abort, so output that blocks for a few seconds ends the run. Under
+    nohup, SIGHUP stays ignored.
     """
 
     def stop(number: int, _: object) -> None:
@@ -259,15 +259,15 @@ def _ended_by_signals(capture: Capturing, lines: LiveLines) -> Iterator[None]:
         if number != signal.SIGINT:
             signal.setitimer(signal.ITIMER_REAL, 1, 1)
 
-    def look(*_: object) -> None:
-        if time.monotonic() - lines.printing_since > _PATIENCE_SECONDS:
+    def check_output(*_: object) -> None:
+        if time.monotonic() - lines.printing_since > _BLOCKED_SECONDS:
             raise BrokenPipeError
 
     numbers = [signal.SIGINT, signal.SIGTERM]
     if signal.getsignal(signal.SIGHUP) != signal.SIG_IGN:
         numbers.append(signal.SIGHUP)
     before = {number: signal.signal(number, stop) for number in numbers}
-    before[signal.SIGALRM] = signal.signal(signal.SIGALRM, look)
+    before[signal.SIGALRM] = signal.signal(signal.SIGALRM, check_output)
     try:
         yield
     finally:
@@ -293,7 +293,7 @@ def ended_after(seconds: float | None, capture: Capturing) -> Iterator[None]:
 
 
 def metrics_address(text: str) -> Address:
-    from raft_dissect.live.metrics.address import parse_address  # here because most runs do without it
+    from raft_dissect.live.metrics.address import parse_address  # imported lazily: few runs need it
 
     try:
         return parse_address(text)
@@ -303,7 +303,7 @@ def metrics_address(text: str) -> Address:
 
 def _files(text: str) -> int:
     if not text.isdecimal() or int(text) == 0:
-        raise argparse.ArgumentTypeError(f"no number of files: {text}")
+        raise argparse.ArgumentTypeError(f"not a positive number of files: {text}")
     return int(text)
 
 
@@ -318,5 +318,5 @@ def byte_size(text: str) -> int:
     match = _SIZE.fullmatch(text)
     size = int(float(match[1]) * _UNITS[match[2]]) if match else 0
     if size <= 0:
-        raise argparse.ArgumentTypeError(f"no size, such as 100M: {text}")
+        raise argparse.ArgumentTypeError(f"not a size such as 100M: {text}")
     return size

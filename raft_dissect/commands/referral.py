@@ -24,7 +24,7 @@ def leader_to_ask(report: Report, conditions: tuple[Condition, ...], local: Sour
     host = hosts[-1] if hosts else leader.host
     if facts.vantage is not None:
         return None if facts.vantage == name else host
-    return None if any(ends.here[0] == host for ends in local.server.sockets) else host
+    return None if any(ends.local[0] == host for ends in local.server.sockets) else host
 
 
 def referred_to_leader(report: Report, conditions: tuple[Condition, ...], local: Sources) -> tuple[Condition, ...]:

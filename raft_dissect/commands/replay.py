@@ -29,7 +29,7 @@ _OF_CAPTURING = (
 
 
 def replay(options: argparse.Namespace) -> int:
-    """Show the files on the full screen until the user leaves it, and then print the summary."""
+    """Replay the files on the full screen until the user quits, and then print the summary."""
     if not options.screen:
         usage("live FILE requires --screen; raft-dissect events FILE prints the events of a capture")
     for name in _OF_CAPTURING:

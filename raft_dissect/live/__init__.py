@@ -1,1 +1,1 @@
-"""Watching clusters while packets come: the loop that takes them, and the views that show what it knows."""
+"""Live analysis: the loop that reads packets as they arrive, and the views that present its results."""

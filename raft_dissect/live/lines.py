@@ -1,4 +1,4 @@
-"""What is told while packets come, as lines of text or of JSON on standard output, each as soon as it is known."""
+"""Prints events and findings to standard output as soon as they are known, as lines of text or JSON."""
 
 from __future__ import annotations
 
@@ -32,37 +32,37 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _PROGRESS_NS = 1_000_000_000
-"""Nanoseconds between two lines about a snapshot that is being sent."""
+"""The interval between progress lines for a snapshot transfer."""
 _LATE_SECONDS, _ON_TIME_SECONDS = 2.0, 1.0
-"""How late the analysis must be for a line about it, and how little for the line that it has caught up."""
-_PATIENCE_NS = 3_000_000_000
-"""Nanoseconds of capture without Raft after which it is said that there is TLS."""
-_UNTOLD = ("note", "chat")
-"""Levels of findings that make no line of text: they are no trouble, and JSON has them."""
+"""The delay above which the analysis is reported as behind, and below which it has caught up."""
+_TLS_HINT_NS = 3_000_000_000
+"""How long to wait for readable Raft before pointing out TLS traffic."""
+_JSON_ONLY_LEVELS = ("note", "chat")
+"""Levels of audit findings that appear only in JSON."""
 
 
 class LiveLines(View):
-    """What lines of text and of JSON have in common."""
+    """The base of the text and the JSON output."""
 
     wants_state = False
 
     def __init__(self) -> None:
         self._late = False
         self._progress: dict[Place, int] = {}
-        """When it was last told how much of a snapshot has come, by its first packet."""
+        """The time of the last progress line of each snapshot, by its first packet."""
         self.printing_since = math.inf
-        """When the lines came that are being printed now, in monotonic seconds."""
+        """When the current write to standard output began, in monotonic seconds; infinity if there is none."""
 
-    def _news(self, snapshot: LiveState) -> Iterator[tuple[str, LiveState | SnapshotInFlight]]:
-        """What there is to tell at a beat: one of `LIVE_KINDS`, and what it is about."""
-        told, self._progress = self._progress, {}
-        for one in snapshot.arriving:
-            first = one.fact.started
-            last_ns = told.get(first, first.time_ns)
+    def _updates(self, snapshot: LiveState) -> Iterator[tuple[str, LiveState | SnapshotInFlight]]:
+        """Yield the status updates that are due at a tick: a key of `LIVE_KINDS`, and its subject."""
+        previous, self._progress = self._progress, {}
+        for transfer in snapshot.arriving:
+            first = transfer.fact.started
+            last_ns = previous.get(first, first.time_ns)
             is_due = snapshot.now_ns - last_ns >= _PROGRESS_NS
             self._progress[first] = snapshot.now_ns if is_due else last_ns
             if is_due:
-                yield "snapshot_progress", one
+                yield "snapshot_progress", transfer
         late = snapshot.late_seconds > (_ON_TIME_SECONDS if self._late else _LATE_SECONDS)
         if late != self._late:
             self._late = late
@@ -80,7 +80,7 @@ class LiveLines(View):
 
 
 class TextLines(LiveLines):
-    """Lines for a person."""
+    """Human-readable lines."""
 
     def __init__(self, clock: Clock, style: Style, width: int | None, given: Mapping[str, str] | None = None) -> None:
         """`given` are the user's names for servers, by id, host or address."""
@@ -91,7 +91,7 @@ class TextLines(LiveLines):
         self._clock = clock
         self._given = given
         self._width = width
-        self._told_tls = False
+        self._has_hinted_tls = False
 
     def happened(self, events: Sequence[ClusterEvent]) -> None:
         self._findings.clusters(max(event.cluster for event in events) + 1)
@@ -99,15 +99,15 @@ class TextLines(LiveLines):
 
     def found(self, finding: AuditFinding) -> None:
         about = finding.rule.id, finding.cluster
-        if level(finding) not in _UNTOLD and self._events.folding.tells("finding", finding.place, *about):
+        if level(finding) not in _JSON_ONLY_LEVELS and self._events.folding.tells("finding", finding.place, *about):
             self._print(self._findings.one(finding))
 
     def beat(self, snapshot: LiveState) -> None:
         self._print(self._events.passed(snapshot.now_ns))
-        for kind, about in self._news(snapshot):
+        for kind, about in self._updates(snapshot):
             self._print(self._events.at(snapshot.now_ns, LIVE_KINDS[kind], about))
-        if snapshot.tls_ports and not self._told_tls and snapshot.now_ns - snapshot.begun_ns >= _PATIENCE_NS:
-            self._told_tls = True
+        if snapshot.tls_ports and not self._has_hinted_tls and snapshot.now_ns - snapshot.begun_ns >= _TLS_HINT_NS:
+            self._has_hinted_tls = True
             text = f"no readable Raft yet; {about_tls(snapshot.tls_ports)}"
             self._print(self._events.timed(snapshot.now_ns, text, "warning"))
 
@@ -117,7 +117,7 @@ class TextLines(LiveLines):
 
 
 class JsonLines(LiveLines):
-    """Lines for a program, one object each."""
+    """One JSON object per line."""
 
     def __init__(self, clock: Clock, sources: Sequence[str]) -> None:
         super().__init__()
@@ -132,7 +132,7 @@ class JsonLines(LiveLines):
         self._print([json.dumps({"event": "finding", **self._findings.finding(finding)})])
 
     def beat(self, snapshot: LiveState) -> None:
-        for kind, about in self._news(snapshot):
+        for kind, about in self._updates(snapshot):
             self._timed(snapshot, kind, **_fields(about))
 
     def finish(self, snapshot: LiveState) -> None:
@@ -173,12 +173,12 @@ def summary_lines(snapshot: LiveState, clock: Clock, given: Mapping[str, str] | 
 
 
 def summary(snapshot: LiveState) -> str:
-    """What was seen, in a few sentences."""
+    """Return the totals of a capture in a few sentences."""
     seconds = duration((snapshot.now_ns - snapshot.begun_ns) / 1e9)
     messages = counted(snapshot.messages.total(), "message")
     parts = [f"{counted(snapshot.packets, 'packet')} with {messages} in {seconds}."]
     parts += [
-        f"The kernel dropped {counted(source.dropped, 'packet')} of {source.name}."
+        f"Dropped {counted(source.dropped, 'packet')} of {source.name}."
         for source in snapshot.sources
         if source.dropped
     ]
@@ -188,9 +188,9 @@ def summary(snapshot: LiveState) -> str:
     if snapshot.gaps:
         parts.append(f"{counted(snapshot.gaps, 'gap')}.")
     happened = ((snapshot.happened[name], kind.noun) for name, kind in KINDS.items())
-    told = [counted(times, noun) for times, noun in happened if times and noun]
-    if told:
-        parts.append(f"{', '.join(told)}.")
+    counts = [counted(times, noun) for times, noun in happened if times and noun]
+    if counts:
+        parts.append(f"{', '.join(counts)}.")
     if snapshot.clusters and not snapshot.estimated:
         violations = sum(times for (_, verdict), times in snapshot.findings.items() if verdict == "violation")
         parts.append(f"{counted(violations, 'violation')} of the protocol found.")

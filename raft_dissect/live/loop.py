@@ -1,4 +1,4 @@
-"""The loop of live capture: takes packets as they come through the same stages as files, and tells the views."""
+"""The live loop: runs packets through the same stages as a file, and passes the results to the views."""
 
 from __future__ import annotations
 
@@ -26,8 +26,8 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
     from raft_dissect.values.clients import ClientGap
 
-_LOOK_NS = 1_000_000_000
-"""Nanoseconds between one look and the next for what takes long to find out."""
+_TLS_POLL_NS = 1_000_000_000
+"""The interval between two searches for TLS ports."""
 
 
 class Loop:
@@ -42,10 +42,10 @@ class Loop:
         sources: Callable[[], Sequence[SourceStatistics]] = tuple,
         now_ns: Callable[[], int] | None = None,
     ) -> None:
-        """`rules_off` are the rules of the audit that are not asked; `sources` says what the packets come from.
+        """`rules_off` are the audit rules to skip; without `audits` all are. `sources` returns the capture's counters.
 
-        `now_ns` gives the present where packets are captured now, so that it can be said how late the analysis is.
-        `ports` are those that are known to carry Raft.
+        `now_ns` returns the current time in a live capture, from which the analysis's delay is computed. `ports` are
+        known to carry Raft.
         """
         self._dissection = dissection
         self._views = views
@@ -56,13 +56,13 @@ class Loop:
         self._happened: Counter[str] = Counter()
         self._findings: Counter[tuple[str, str]] = Counter()
         self._tls_ports: Sequence[int] = ()
-        self._looked_ns = 0
+        self._tls_polled_ns = 0
         self._clients = StatementTracker() if any(view.wants_statements for view in views) else None
         self._poller = ClusterPoller(self._audit, self._watch, ports)
         self._wants_state = any(view.wants_state for view in views)
 
     def run(self) -> LiveState:
-        """Go on until there are no more packets; give what is known then."""
+        """Run until the capture ends, and return the final state."""
         for view in self._views:
             view.begin(self._audit.whereabouts)
         for batch, beat_ns in self._dissection.beats(BEAT_NS):
@@ -72,7 +72,7 @@ class Loop:
                 self._executed(self._clients.feed(batch, self._dissection.take_clients(), now_ns))
             if beat_ns is not None:
                 arriving = self._dissection.arriving()
-                self._tell(beat_ns, arriving)
+                self._emit_events(beat_ns, arriving)
                 snapshot = self._snapshot(beat_ns, arriving)
                 for view in self._views:
                     view.beat(snapshot)
@@ -81,7 +81,7 @@ class Loop:
             self._audit.verdicts(self._dissection)
         if self._clients is not None:
             self._executed(self._clients.close(self._dissection.take_clients()))
-        self._tell(end_ns, (), is_last=True)
+        self._emit_events(end_ns, (), is_last=True)
         last = self._snapshot(end_ns, (), is_last=True)
         for view in self._views:
             view.finish(last)
@@ -94,10 +94,10 @@ class Loop:
             if view.wants_messages and (batch.rows or batch.others):
                 view.batch(batch)
 
-    def _executed(self, heard: Iterable[Statement | ClientGap]) -> None:
+    def _executed(self, items: Iterable[Statement | ClientGap]) -> None:
         statements: list[Statement] = []
         gaps: list[ClientGap] = []
-        for item in heard:
+        for item in items:
             if isinstance(item, Statement):
                 statements.append(item)
             else:
@@ -108,7 +108,7 @@ class Loop:
             if gaps and view.wants_statements:
                 view.missed(gaps)
 
-    def _tell(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> None:
+    def _emit_events(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> None:
         events = self._watch.look(now_ns, arriving, is_last=is_last)
         self._happened.update(event.kind for event in events)
         for view in self._views:
@@ -142,17 +142,17 @@ class Loop:
             statistics.gaps,
             max(late_ns, 0) / 1e9,
             tuple(self._transfers(arriving)),
-            self._sealed(now_ns),
+            self._encrypted_ports(now_ns),
             conditions,
             estimated=not self._audit.present(),
         )
 
-    def _sealed(self, now_ns: int) -> Sequence[int]:
-        """The ports that carry TLS while there is no Raft; there may be many connections, so they are asked rarely."""
+    def _encrypted_ports(self, now_ns: int) -> Sequence[int]:
+        """Return the TLS ports while no Raft has been found. This visits every connection, so it is cached."""
         if self._audit.present():
             return ()
-        if not 0 <= now_ns - self._looked_ns < _LOOK_NS:
-            self._looked_ns = now_ns
+        if not 0 <= now_ns - self._tls_polled_ns < _TLS_POLL_NS:
+            self._tls_polled_ns = now_ns
             self._tls_ports = self._dissection.tls_ports()
         return self._tls_ports
 

@@ -1,4 +1,4 @@
-"""Packets that are written to files on their way to the analysis."""
+"""Writes a live capture to files while passing it on to the analysis."""
 
 from __future__ import annotations
 
@@ -14,18 +14,18 @@ if TYPE_CHECKING:
     from raft_dissect.capture.capturing import Capturing, LiveItem
     from raft_dissect.capture.writer import CaptureWriter
 
-_MOST_PROBLEMS = 10
+_MAX_PROBLEMS = 10
 
 
 class Recording:
     def __init__(self, capture: Capturing, writer: CaptureWriter | None) -> None:
         self._capture = capture
         self._writer = writer
-        self.problems: deque[str] = deque(maxlen=_MOST_PROBLEMS)
-        """What was wrong with the writing of late, in a line each; the capture goes on all the same."""
+        self.problems: deque[str] = deque(maxlen=_MAX_PROBLEMS)
+        """The latest write errors, one line each. They do not stop the capture."""
 
     def blocks(self) -> Iterator[LiveItem]:
-        """Yield what the capture does, and at once what is wrong with the writing."""
+        """Yield the capture's items, and a `not_written` problem as soon as writing fails."""
         for item in self._capture.blocks():
             problem = None if self._writer is None else self._write(self._writer, item)
             if problem is not None:
@@ -49,7 +49,7 @@ class Recording:
         return CaptureProblem("not_written", place.file, place.frame, 0, problem, time_ns=place.time_ns)
 
     def close(self) -> None:
-        """End the capture, and the file with all that was captured by now."""
+        """Stop the capture, write its remaining packets, and close the file."""
         if self._writer is not None:
             self._capture.stop()
             for _ in self.blocks():

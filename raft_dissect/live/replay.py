@@ -17,28 +17,28 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _PART = 64
-"""Packets after which a replay can stop; a block of a quiet cluster lasts for minutes."""
+"""A replay can stop after this many packets. One block of an idle cluster lasts for minutes."""
 _LONGEST_STEP_NS = 1_000_000_000
-"""Beats come every 100 ms. A longer step skips the rest of a silence of more than a minute, and is not waited for."""
+"""Ticks are 100 ms apart. A longer step skips the rest of a silence of over a minute, and is not waited for."""
 _MOST_BEHIND_SECONDS = 1.0
 """After a longer delay, such as Ctrl-Z, the replay resumes its pace instead of catching up."""
 
 
 class Replay(View):
-    """A source of packets that can be stopped, and a view that holds the loop back at each beat."""
+    """Both a packet source that can be stopped, and a view that delays the loop at each tick."""
 
     wants_state = False
 
     def __init__(self, capture: Capture, speed: float) -> None:
-        """`speed` is seconds of the capture per second."""
+        """`speed` is in capture seconds per second."""
         self.damage: list[CaptureProblem] = []
-        """The places so far at which a file is damaged or truncated."""
+        """The damaged or truncated places found so far."""
         self._capture = capture
         self._speed = speed
         self._stopped = Event()
         self._beat_ns: int | None = None
         self._due = 0.0
-        """When the last beat was due, in monotonic seconds."""
+        """When the last tick was due, in monotonic seconds."""
 
     def blocks(self) -> Iterator[Any]:
         for item in self._capture.blocks():

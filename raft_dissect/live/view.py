@@ -1,4 +1,4 @@
-"""What a view of live traffic is told: events, findings, messages, and at each beat the present state."""
+"""The interface between the live loop and its views: events, findings, messages, and the state at each tick."""
 
 from __future__ import annotations
 
@@ -25,40 +25,40 @@ if TYPE_CHECKING:
 
 class SnapshotInFlight(NamedTuple):
     fact: Facts
-    """Who sends it to whom, up to which index, how large it is, and when its first packet came."""
+    """Its sender, receiver, last index, size and first packet."""
     stream: Stream
     received: int
-    """Bytes of its data that have passed, those that the capture lacks included."""
+    """Bytes of its data transferred so far, including those missing from the capture."""
     last_ns: int
-    """Time of the last packet that brought some of them."""
+    """The time of its latest packet."""
 
     @property
     def bytes_per_second(self) -> int | None:
-        """None as long as only the first packet came."""
+        """The mean transfer rate; None after only one packet."""
         seconds = (self.last_ns - self.fact.started.time_ns) / 1e9
         return round(self.received / seconds) if seconds > 0 else None
 
 
 class LiveState(NamedTuple):
     now_ns: int
-    """The time of the beat, in nanoseconds since the epoch."""
+    """The time of the tick, in nanoseconds since the epoch."""
     begun_ns: int
     clusters: tuple[ClusterState, ...]
-    """Those whose messages are decoded, or else the estimated ones. Empty at a beat where no view wants them."""
+    """The decoded clusters, or else the estimated ones. Empty at ticks unless a view sets `wants_state`."""
     sources: Sequence[SourceStatistics]
     packets: int
-    """All counts are since the beginning."""
+    """All counts are since the start of the capture."""
     bytes: int
     happened: Counter[str]
-    """Events by their kind."""
+    """The number of events of each kind."""
     findings: Counter[tuple[str, str]]
-    """Findings of the audit by rule and verdict."""
+    """The number of audit findings by rule and verdict."""
     gaps: int
     late_seconds: float
-    """How far the analysis is behind the packets; 0 where they come from a file."""
+    """The delay of the analysis behind the capture; 0 for a file."""
     arriving: tuple[SnapshotInFlight, ...]
     tls_ports: Sequence[int] = ()
-    """Ports that carry TLS, where no Raft was found: it may be inside."""
+    """The ports that carry TLS, as long as no Raft has been found."""
     conditions: Mapping[int, Condition] = MappingProxyType({})
     """The condition of each of `clusters` by its number, at most a second old; none before its first message."""
     estimated: bool = False
@@ -74,37 +74,37 @@ class LiveState(NamedTuple):
 
 
 class View:
-    """Shows what a loop over packets tells; a view overrides what it needs, and returns soon: packets are waiting."""
+    """Receives the results of the live loop. Override the methods that you need, and return quickly: packets wait."""
 
     wants_messages = False
-    """Whether `batch` is to be called."""
+    """Whether `batch` is called."""
     wants_statements = False
-    """Whether `executed` and `missed` are to be called."""
+    """Whether `executed` and `missed` are called."""
     wants_state = True
-    """Whether snapshots need their clusters at each beat; without it they have them in the end."""
+    """Whether `LiveState.clusters` is needed at each tick; the final state always has it."""
     names: ServerNames | None = None
     """The view's names of servers, which the loop updates before `happened` and `found`."""
 
     def begin(self, whereabouts: Callable[[Stream], Whereabouts | None]) -> None:
-        """Packets are about to come; `whereabouts` says between whom a stream is, to whoever is called here."""
+        """Called before the first packet. `whereabouts` returns a stream's cluster and ends, in the loop's thread only."""
 
     def batch(self, batch: MessageBatch) -> None:
-        """Messages came; the batch is valid until this returns."""
+        """Called with new messages. The batch is valid until this returns."""
 
     def happened(self, events: Sequence[ClusterEvent]) -> None:
-        """Something has become certain."""
+        """Called with events as soon as they are certain."""
 
     def executed(self, statements: Sequence[Statement]) -> None:
-        """Clients had these statements executed, some seconds ago."""
+        """Called with the statements of dqlite's clients, a few seconds after they ran."""
 
     def missed(self, gaps: Sequence[ClientGap]) -> None:
-        """Bytes of clients are not in the capture, and perhaps statements."""
+        """Called when client traffic is missing from the capture, so that statements may be lost."""
 
     def found(self, finding: AuditFinding) -> None:
-        """The audit has found something, once for each finding."""
+        """Called once for each audit finding."""
 
     def beat(self, snapshot: LiveState) -> None:
-        """A tenth of a second of capture time has passed."""
+        """Called at each tick, which is 100 ms of capture time."""
 
     def finish(self, snapshot: LiveState) -> None:
-        """No more packets will come."""
+        """Called with the final state, after the last packet."""

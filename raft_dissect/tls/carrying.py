@@ -249,7 +249,7 @@ class _Direction:
 class Carrying(Packets):
     """Merges packets from interfaces with plaintext from processes, and emits packets in time order."""
 
-    asks_where = True
+    needs_wire_offsets = True
 
     def __init__(self, received: dict[int, int], processes: int, link_type: int) -> None:
         """`received` counts packets per interface. `processes` is the file index for synthesized packets."""

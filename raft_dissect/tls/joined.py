@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET, RingColumns
-from raft_dissect.capture.processes.hearing import Hearing
+from raft_dissect.capture.processes.reader import ProcessReader
 from raft_dissect.tls.carrying import HOLD_NS, Carrying
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, TimePassed
@@ -56,14 +56,16 @@ class JoinedCapture(Capturing):
         # libpcap reads only files with one link type, so the packets of processes take that of the interfaces.
         link_type = min(interfaces.link_types, default=LINK_ETHERNET)
         self._carrying = Carrying(names.received, file, link_type)
-        self._hearing = Hearing(processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients)
+        self._reader = ProcessReader(
+            processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients
+        )
         self._given = 0
-        super().__init__([*interfaces.files, self._hearing.name], names, interfaces.shutdown)
+        super().__init__([*interfaces.files, self._reader.name], names, interfaces.shutdown)
 
     @property
     def followed(self) -> int:
         """The current number of traced processes."""
-        return self._hearing.followed
+        return self._reader.followed
 
     @property
     def link_types(self) -> set[int]:
@@ -74,16 +76,16 @@ class JoinedCapture(Capturing):
         return self._carrying.link_type
 
     def explain_silence(self) -> str | None:
-        return self._hearing.explain_silence()
+        return self._reader.explain_silence()
 
     def read_in_batches(self) -> None:
         self._interfaces.read_in_batches()
 
     def _counted(self) -> list[SourceStatistics]:
-        return [*self._interfaces.statistics(), SourceStatistics(self.files[-1], self._given, self._hearing.lost)]
+        return [*self._interfaces.statistics(), SourceStatistics(self.files[-1], self._given, self._reader.lost)]
 
     def _release(self) -> None:
-        self._hearing.close()
+        self._reader.close()
         self._interfaces.close()
 
     def _all_items(self) -> Generator[LiveItem, None, None]:
@@ -100,16 +102,16 @@ class JoinedCapture(Capturing):
                 yield TimePassed(now_ns - 2 * HOLD_NS)
             elif isinstance(item, CaptureProblem):
                 yield item._replace(frame=self.frame)
-        self._hearing.stop()
+        self._reader.stop()
         end_ns = time.time_ns()
         yield from self._read_processes(NEVER_NS, now_ns)
         yield from self._numbered(NEVER_NS)
-        yield from self._hearing.last_problems(end_ns, self.frame, *self._carrying.discard())
+        yield from self._reader.last_problems(end_ns, self.frame, *self._carrying.discard())
         yield TimePassed(end_ns)
 
     def _read_processes(self, until_ns: int, now_ns: int) -> Iterator[LiveItem]:
         """Queue the system calls up to a time, and yield what the queue has no room for; packets are at `now_ns`."""
-        while self._hearing.read_ns < until_ns and not self.shutdown.is_overdue and self._hearing.hear():
+        while self._reader.read_ns < until_ns and not self.shutdown.is_overdue and self._reader.read():
             if self._carrying.is_full:
                 yield from self._numbered(now_ns)
 
@@ -123,11 +125,11 @@ class JoinedCapture(Capturing):
 
     def _numbered(self, now_ns: int, *, is_losing: bool = False) -> Iterator[LiveItem]:
         """Release the packets that have waited long enough at `now_ns`, with their frame numbers."""
-        yield from self._hearing.problems(max(now_ns, self._hearing.read_ns), self.frame)
+        yield from self._reader.problems(max(now_ns, self._reader.read_ns), self.frame)
         for item in self._carrying.released(now_ns):
             if isinstance(item, PacketBlock):
                 item.frame = self.frame + 1
-                item.losing = is_losing or self._hearing.is_losing
+                item.losing = is_losing or self._reader.is_losing
                 self.frame += len(item)
                 self._given += len(item) * (item.file == len(self.files) - 1)
                 yield item

@@ -101,7 +101,7 @@ def test_a_file_that_becomes_shorter_ends_with_a_problem(followed: tuple[Path, C
     (problem,) = items
     assert isinstance(problem, CaptureProblem)
     assert (problem.kind, problem.frame) == ("file_damaged", 1)
-    assert "became shorter" in problem.detail
+    assert "shrank" in problem.detail
 
 
 def test_a_renamed_file_is_followed_further(followed: tuple[Path, Capture]) -> None:

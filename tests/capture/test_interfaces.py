@@ -560,9 +560,9 @@ def test_statistics_are_known_after_the_end() -> None:
 @pytest.mark.parametrize(
     ("given", "message"),
     [
-        (["eth7"], "eth7: there is no such interface; there are lo, v1, v0"),
-        (["lo", "eth7"], "eth7: there is no such interface; there are lo, v1, v0"),
-        (["any", "lo"], "any: it is all interfaces; leave the others out"),
+        (["eth7"], "eth7: no such interface; available: lo, v1, v0"),
+        (["lo", "eth7"], "eth7: no such interface; available: lo, v1, v0"),
+        (["any", "lo"], "any: it already includes all interfaces; omit the others"),
     ],
 )
 def test_what_cannot_be_captured_on_is_said(given: list[str], message: str) -> None:

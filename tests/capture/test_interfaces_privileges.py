@@ -98,13 +98,13 @@ def test_who_may_not_capture_is_told_how_to_be_allowed_to(given: str, public: Pa
         "print(json.dumps(refused(lambda: open_interfaces([sys.argv[1]]))))", public, given, before=AS_NOBODY
     )
     assert kind == "UnavailableError"
-    assert message == f"{given}: no permission to capture: it needs the capability CAP_NET_RAW"
-    assert advice[0].startswith("once, with root given up as soon as the interface is open: sudo ")
+    assert message == f"{given}: no permission to capture: it requires the capability CAP_NET_RAW"
+    assert advice[0].startswith("for one run, as root, which is dropped once the interface is open: sudo ")
     assert advice[0].endswith(f" {shlex.quote(given)}"), "the command that was given, again"
-    assert advice[-1] == "in a systemd unit: AmbientCapabilities=CAP_NET_RAW beside User="
+    assert advice[-1] == "in a systemd unit: add AmbientCapabilities=CAP_NET_RAW to User="
 
 
-GROUP = "the same for members of one group alone"
+GROUP = "permanently, for one group only"
 ASKS = "print(json.dumps(refused(lambda: open_interfaces(['lo']))))"
 
 
@@ -112,9 +112,18 @@ ASKS = "print(json.dumps(refused(lambda: open_interfaces(['lo']))))"
 @pytest.mark.parametrize(
     ("environment", "whose"),
     [
-        (None, "always"),
+        (None, "permanently, for every"),
         ("--symlinks", GROUP),
-        *([(None, GROUP), ("--symlinks", "always"), ("--copies", "always"), ("--copies", GROUP)] if EVERY else []),
+        *(
+            [
+                (None, GROUP),
+                ("--symlinks", "permanently, for every"),
+                ("--copies", "permanently, for every"),
+                ("--copies", GROUP),
+            ]
+            if EVERY
+            else []
+        ),
     ],
 )
 def test_who_does_what_is_advised_may_capture_and_no_other_python_may(
@@ -145,7 +154,7 @@ def test_no_capability_is_advised_where_the_kernel_ignores_those_of_files(public
     finally:
         subprocess.run(["umount", home], check=True)
     assert [line.partition(":")[0] for line in advice] == [
-        "once, with root given up as soon as the interface is open",
+        "for one run, as root, which is dropped once the interface is open",
         "in a systemd unit",
     ]
 
@@ -215,8 +224,8 @@ with open_interfaces(["lo"]):
     (kind, _message, advice), stays = run(script, public, before=["setpriv", "--bounding-set=-all,+net_raw"])
     assert (kind, stays) == ("UnavailableError", None)
     assert advice == [
-        "stay root, which can do little here: --user root",
-        "or start the container or the service with what it needs (--cap-add SETUID --cap-add SETGID)",
+        "keep running as root: --user root",
+        "or let the container or the service change users (--cap-add SETUID --cap-add SETGID)",
     ]
 
 
@@ -225,7 +234,7 @@ def test_root_is_kept_when_that_is_asked_for_and_when_the_other_user_does_not_ex
 wrong = refused(lambda: drop_privileges("no-such-user"))
 print(json.dumps([wrong, drop_privileges("root"), state()[0]]))
 """
-    message = "no-such-user: there is no such user, as whom to go on without root"
+    message = "no-such-user: no such user to run as"
     assert run(script, public, sudo="daemon") == [["UnavailableError", message, []], None, [0, 0, 0]]
 
 
@@ -234,7 +243,7 @@ def test_a_program_that_the_other_user_may_not_read_is_said_before_it_fails(publ
     (public / "raft_dissect").chmod(0o700)
     kind, message, _advice = run("print(json.dumps(refused(drop_privileges)))", public)
     assert kind == "UnavailableError"
-    assert message.endswith("user nobody, as whom to go on without root, may not read the program")
+    assert message.endswith("user nobody cannot read the program after root is dropped")
     assert message.startswith(str(public))
 
 

@@ -17,7 +17,7 @@ import pytest
 
 from raft_dissect import wire
 from raft_dissect.capture.errors import UnavailableError
-from raft_dissect.capture.processes import bpf, build, hearing, open_processes
+from raft_dissect.capture.processes import bpf, build, open_processes, reader
 from raft_dissect.capture.processes.program import Program
 from raft_dissect.dissection import Dissection
 from raft_dissect.streams.segments import Segment, decode_segment
@@ -160,8 +160,8 @@ def test_what_clients_say_is_kept_where_it_is_asked_for(has_begun: bool) -> None
 @needs_root
 def test_the_programs_around_dqlite_are_found_by_themselves(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The process list and the kernel's table of names are replaced, so that no real server of this host is read."""
-    monkeypatch.setattr(hearing, "processes_of", lambda wanted: [os.getpid()] if wanted == name else [])
-    monkeypatch.setattr(hearing, "Program", lambda _names, size: Program([], size))
+    monkeypatch.setattr(reader, "processes_of", lambda wanted: [os.getpid()] if wanted == name else [])
+    monkeypatch.setattr(reader, "Program", lambda _names, size: Program([], size))
     with open_processes(["auto"], ring_size=SMALLEST_RING) as capture:
         assert capture.followed == 1
 

@@ -72,7 +72,7 @@ def test_a_bug_behind_the_full_screen_reaches_the_main_thread_unprinted(
 ) -> None:
     monkeypatch.setattr(ScreenApp, "run", partialmethod(ScreenApp.run, headless=True))
     monkeypatch.setattr("raft_dissect.live.screen.run.keyboard", nullcontext)
-    monkeypatch.setattr(ScreenApp, "_look", bug if place == "drawing" else ScreenApp._look)
+    monkeypatch.setattr(ScreenApp, "_poll", bug if place == "drawing" else ScreenApp._poll)
     view = ScreenView(Clock(None))
     with pytest.raises(KeyError, match="captured-value"):
         run_screen(view, bug if place == "analysis" else Loop(Dissection(CAPTURE), [view]).run, lambda: None)

@@ -142,7 +142,7 @@ def test_interfaces_that_go_away_are_told_of_each_at_its_time() -> None:
 def test_interfaces_that_are_not_there_yet_are_waited_for() -> None:
     begun_ns = time.time_ns()
     done = run("live", "-i", "w*", "--json", "--for", "0.5")
-    assert done.err == "raft-dissect: w*: no interface has such a name yet; the first one is waited for\n"
+    assert done.err == "raft-dissect: w*: no matching interface yet; waiting for one to appear\n"
     (summary,) = done.records
     assert (done.code, summary["event"]) == (0, "summary")
     assert begun_ns < summary["time_ns"] < time.time_ns()
@@ -153,5 +153,7 @@ def test_number_of_files_that_cannot_be_kept_is_refused(number: str, tmp_path: P
     rotation = ["--write", str(tmp_path / "live.pcapng"), "--rotate-size", "1M", "--rotate-files", number]
     done = run("live", "-i", "lo", "--user", "root", *rotation)
     assert done.code == 2
-    assert done.err.splitlines()[-1].endswith(f"error: argument --rotate-files: no number of files: {number}")
+    assert done.err.splitlines()[-1].endswith(
+        f"error: argument --rotate-files: not a positive number of files: {number}"
+    )
     assert not list(tmp_path.iterdir())

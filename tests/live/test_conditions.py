@@ -125,7 +125,7 @@ def test_server_that_is_back_has_no_lasting_finding_of_its_absence() -> None:
 def test_screen_of_an_encrypted_cluster_has_its_servers_and_findings() -> None:
     title, _, *rest = screen_text(outputs(UNPLUGGED).picture)
     assert title.startswith("leader 10.77.0.1 (estimated)")
-    assert title.endswith("2 of 3 servers up, none to spare")
+    assert title.endswith("2 of 3 servers up, fault tolerance 0")
     assert {tuple(row.split()[:2]) for row in rest[:3]} == {
         ("10.77.0.1", "LEADER"),
         ("10.77.0.2", "gone"),

@@ -140,7 +140,7 @@ def test_it_can_be_asked_whether_there_are_metrics(view: MetricsView) -> None:
 def test_a_port_that_is_taken_is_told(view: MetricsView) -> None:
     with pytest.raises(MetricsError) as error:
         MetricsView(view.address)
-    assert str(error.value) == f"metrics cannot be served at {view.address}: Address already in use"
+    assert str(error.value) == f"cannot serve metrics at {view.address}: Address already in use"
 
 
 def test_an_address_of_another_machine_is_told() -> None:

@@ -70,9 +70,9 @@ def test_each_server_has_its_state_at_the_end_as_it_logged_it(size: tuple[int, i
 
 def test_the_line_of_leaders_names_those_that_were_logged_in_their_order() -> None:
     leaders = [
-        (one["node"], term)
+        (item["node"], term)
         for term, found in captures.truth("s2-cowsql-0.22.1")["leaders_by_term"].items()
-        for one in found
+        for item in found
     ]
 
     async def what(view: Shown) -> None:
@@ -97,7 +97,7 @@ def test_a_server_that_is_down_does_not_count_as_up() -> None:
         assert int(lag) > 0
         assert [row(view, server)[1] for server in "23"] == ["LEADER", "follower"]
         await view.end()
-        assert "2 of 3 voters up, none to spare" in view.panel("cluster")[0]
+        assert "2 of 3 voters up, fault tolerance 0" in view.panel("cluster")[0]
 
     look("lo-cowsql-0.22.1.pcap", what, 4.05)
 
@@ -148,7 +148,7 @@ def test_what_was_seen_stays_when_a_configuration_says_where_all_servers_are() -
     """All connections are older than the capture; two seconds later a server is added."""
     packets = captures.packets("s6-canon-0.18.1.pcap")
     begun = packets[0].time_ns + 3 * SECOND
-    known = [one for one in packets if begun <= one.time_ns < begun + 3 * SECOND]
+    known = [packet for packet in packets if begun <= packet.time_ns < begun + 3 * SECOND]
 
     async def run() -> None:
         async with shown(known, size=(120, 40)) as view:
@@ -185,7 +185,7 @@ def test_the_ladder_has_the_last_messages_with_arrows_between_their_servers(size
 def test_both_ends_of_a_message_are_named_where_servers_are_too_many_to_draw() -> None:
     """Of five servers only the hosts are known, since their connections are older than the capture."""
     packets = captures.packets("s1-5n-cowsql-0.22.1.pcap")
-    known = [one for one in packets if one.time_ns >= packets[0].time_ns + SECOND]
+    known = [packet for packet in packets if packet.time_ns >= packets[0].time_ns + SECOND]
 
     async def run() -> None:
         async with shown(known, within(known, 3)) as view:
@@ -253,7 +253,7 @@ def test_a_filter_chooses_messages_and_events_by_server_term_and_words() -> None
         assert view.panel("ladder")[2:] == []
         await view.press("f", "ctrl+u")
         await view.write("term=x")
-        assert "term= wants a number" in view.text
+        assert "term= requires a number" in view.text
         await view.press("escape")
         await view.press("f", "ctrl+u", "enter")
         assert len(view.panel("ladder")) > 5
@@ -265,10 +265,10 @@ def test_what_is_wrong_with_a_filter_is_said_until_it_is_mended_while_packets_co
     async def what(view: Shown) -> None:
         await view.press("f", *"term", "equals_sign", *"six", "enter")
         await view.end()
-        assert "term= wants a number" in view.lines[-1]
+        assert "term= requires a number" in view.lines[-1]
         await view.press(*["backspace"] * 3, "6", "enter")
         assert "filter: term=6" in view.panel("ladder")[0]
-        assert "term= wants a number" not in view.text
+        assert "term= requires a number" not in view.text
 
     look(STEADY, what, 2)
 
@@ -293,7 +293,7 @@ def test_the_end_of_the_capture_is_said_and_the_view_stays() -> None:
         assert "live" in view.lines[0]
         await view.end()
         assert "ENDED" in view.lines[0]
-        assert "the capture has ended: q leaves" in view.lines[-1]
+        assert "the capture has ended: q quits" in view.lines[-1]
         assert view.app.is_running
         await view.press("q")
         assert not view.app.is_running
@@ -342,7 +342,7 @@ def test_a_cluster_without_a_leader_is_named_where_another_one_is_shown() -> Non
     ended = first[0].time_ns + 5 * SECOND
 
     async def run() -> None:
-        packets = by_time([*first, *(one for one in second if one.time_ns < ended)])
+        packets = by_time([*first, *(packet for packet in second if packet.time_ns < ended)])
         async with shown(packets, len(packets) - 1) as view:
             assert "cluster 1 of 2: leader" in view.panel("cluster")[0]
             assert "c cluster" in view.lines[-1]
@@ -362,7 +362,7 @@ def test_drops_and_gaps_are_said() -> None:
         sources = [SourceStatistics("veth-a", 880, 0), SourceStatistics("veth-b", 900, 12)]
         async with shown(packets, sources=sources) as view:
             notice = "\n".join(view.panel("notices"))
-            assert "packets dropped by the kernel: 12 on veth-b" in notice
+            assert "dropped packets: 12 on veth-b" in notice
             assert "gap" in notice
             assert re.search(r"last \d s ago", notice)
             assert "veth-a veth-b" in view.lines[0]
@@ -382,7 +382,7 @@ def test_a_snapshot_on_its_way_has_a_bar() -> None:
 
     async def run() -> None:
         async with shown([*half, late, late], len(half) + 1) as view:
-            (line,) = view.panel("coming")
+            (line,) = view.panel("incoming")
             assert re.match(r"InstallSnapshot 3 > 1 \[#+\.+\] +\d+% of 64 KiB", line)
 
     asyncio.run(run())
@@ -394,7 +394,7 @@ def test_everything_has_its_place_in_80_columns_and_24_lines(file: str) -> None:
         lines = view.lines
         assert len(lines) == 24
         assert all(len(line) <= 80 for line in lines)
-        assert lines[-1].startswith(" the capture has ended: q leaves")
+        assert lines[-1].startswith(" the capture has ended: q quits")
         text = view.text
         for server in view.panel("servers"):
             assert server.rstrip() in text
@@ -438,6 +438,6 @@ def test_the_lists_are_walked_and_an_event_is_shown_in_full() -> None:
         assert first.split(" ", 1)[1].rstrip(">")[:40] in view.text.replace("\n", " ")
         assert "frame.number == " in view.text
         await view.press("escape", "escape")
-        assert view.of("events").chosen is None
+        assert view.of("events").selected is None
 
     look(KILLS, what)

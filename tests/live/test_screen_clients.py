@@ -79,7 +79,7 @@ def test_long_texts_are_cut_and_shown_whole_when_asked_for() -> None:
 
     async def what(view: Shown) -> None:
         assert "SELECT ... FROM nodes_cluster" in view.text
-        assert re.search(r"and \d+ others that took less", view.text)
+        assert re.search(r"and \d+ others with less total time", view.text)
         await view.press("enter")
         assert whole in " ".join(view.text.split())
 
@@ -129,7 +129,7 @@ def test_clusters_have_pages_of_their_own() -> None:
         assert "found the database locked" not in lost
         assert re.search(r"-- cluster \d of 2: 26 statements, 124 ms in total, 1 failed", locked)
         assert "(name TEXT)" not in locked
-        assert "left out" not in first + view.text
+        assert "not shown" not in first + view.text
 
     look(what, both)
 
@@ -142,16 +142,16 @@ def test_statements_of_no_known_cluster_are_counted_beside_the_others() -> None:
 
     async def what(view: Shown) -> None:
         assert re.search(r"cluster 1 of 2: \d+ statements", view.text)
-        assert "297 statements of clients of other servers" in view.text
+        assert "297 statements sent to servers of an unknown cluster" in view.text
 
     look(what, both)
 
 
 def test_it_is_said_why_there_may_be_nothing() -> None:
     text = " ".join(drawn(ClientsPicture(gaps=2)).split())
-    assert text.startswith("bytes of clients are missing 2 times: statements may be, too No SQL of dqlite's clients")
-    assert "capture at its server" in text
-    assert drawn(ClientsPicture(since_ns=3 * SECOND)) == "No statement since 00:00:03"
+    assert text.startswith("2 gaps in client traffic: statements may be missing No SQL statements")
+    assert "capture on its host" in text
+    assert drawn(ClientsPicture(since_ns=3 * SECOND)) == "No statements since 00:00:03"
 
 
 def test_a_lock_whose_holder_is_not_known_for_certain_says_so() -> None:
@@ -160,5 +160,5 @@ def test_a_lock_whose_holder_is_not_known_for_certain_says_so() -> None:
     conflicts = Conflict(holder, "db", Place(2 * SECOND, 2), 3), Conflict(None, None, Place(SECOND, 1), 1)
     lines = drawn(ClientsPicture(statements=9, conflicts=conflicts), 4 * SECOND).splitlines()
     known, unknown = (" ".join(line.split()) for line in lines[-2:])
-    assert known == "00:00:02 3 db 10.0.0.1:4000 ? 3 s still UPDATE t SET a = ?"
+    assert known == "00:00:02 3 db 10.0.0.1:4000 ? 3 s so far UPDATE t SET a = ?"
     assert unknown == "00:00:01 1 ? not seen ? ?"

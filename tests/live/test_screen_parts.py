@@ -17,10 +17,18 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.screen import ScreenView, lines
 from raft_dissect.live.screen.fields import fields
-from raft_dissect.live.screen.picture import ClusterPicture, EventLine, LeaderSpan, Picture, Rates, Seen, ServerRow
+from raft_dissect.live.screen.filters import parse_filter
+from raft_dissect.live.screen.picture import (
+    ClusterPicture,
+    EventLine,
+    LeaderSpan,
+    Picture,
+    Rates,
+    SampledMessage,
+    ServerRow,
+)
 from raft_dissect.live.screen.sampling import PER_BEAT, Sampler
 from raft_dissect.live.screen.timeline import timeline
-from raft_dissect.live.screen.wanted import understand
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
 from raft_dissect.results.condition import Condition
@@ -34,7 +42,7 @@ from tests.support.paths import PCAPS
 SECOND = 1_000_000_000
 
 
-def seen(message: Message) -> Seen:
+def seen(message: Message) -> SampledMessage:
     """A message as the view keeps it."""
     sampler = Sampler()
     ((_, found),) = sampler.take(MessageBatch.of([message]))
@@ -45,8 +53,8 @@ def row(number: int) -> ServerRow:
     return ServerRow(number, str(number), f"10.0.0.{number}:1", "follower", None, 1, 1, 1, 0, None, None)
 
 
-def cluster(*reigns: LeaderSpan) -> ClusterPicture:
-    return ClusterPicture(0, frozenset([0]), 0, 1, 1, (row(1), row(2)), reigns, Rates(None, None, (), None))
+def cluster(*leader_spans: LeaderSpan) -> ClusterPicture:
+    return ClusterPicture(0, frozenset([0]), 0, 1, 1, (row(1), row(2)), leader_spans, Rates(None, None, (), None))
 
 
 def test_the_timeline_has_a_segment_for_each_leader_as_long_as_it_led() -> None:
@@ -64,10 +72,10 @@ def test_the_timeline_has_a_segment_for_each_leader_as_long_as_it_led() -> None:
 def test_a_spare_of_which_nothing_is_heard_is_no_gap_in_what_is_known() -> None:
     """Leaders send spares nothing, and dqlite has as many as it likes."""
     known = cluster(LeaderSpan(SECOND, 1, 4))
-    for role, told in (("spare", ""), ("voter", "not known yet: state of 3 (nothing heard)")):
+    for role, told in (("spare", ""), ("voter", "not known yet: state of 3 (no messages seen)")):
         silent = row(3)._replace(role=role, term=None, state="unknown")
-        servers = (*(one._replace(role="voter") for one in known.servers), silent)
-        assert lines.unknown(known._replace(servers=servers)) == told
+        servers = (*(server._replace(role="voter") for server in known.servers), silent)
+        assert lines.unknowns(known._replace(servers=servers)) == told
 
 
 @pytest.mark.parametrize(
@@ -103,7 +111,7 @@ def test_servers_with_long_addresses_are_told_apart_and_nothing_is_cut_in_the_mi
     assert said.endswith(("1.0 s", "2 entries/s"))
 
 
-@pytest.mark.parametrize(("missing", "told"), [(0, "1 to spare"), (1, "none to spare"), (2, "too few to lead")])
+@pytest.mark.parametrize(("missing", "told"), [(0, "fault tolerance 1"), (1, "fault tolerance 0"), (2, "quorum lost")])
 def test_the_first_line_of_a_cluster_says_how_many_voters_may_fail(missing: int, told: str) -> None:
     away = tuple(Absence(number, "down", Place(1, 1), Place(1, 1), None) for number in range(missing))
     condition = Condition("degraded" if away else "healthy", Quorum((0, 1, 2), True, True, away, ()), leader=1)
@@ -120,11 +128,11 @@ def test_the_first_line_of_a_cluster_says_how_many_voters_may_fail(missing: int,
 def test_the_timeline_is_as_wide_as_its_place(
     lengths: list[tuple[int, int | str | None]], seconds: int, width: int
 ) -> None:
-    reigns, now = [], 0
+    leader_spans, now = [], 0
     for length, leader in lengths:
-        reigns.append(LeaderSpan(now, leader, 7))
+        leader_spans.append(LeaderSpan(now, leader, 7))
         now += length
-    assert len(timeline(cluster(*reigns), now, seconds, width).plain) == width
+    assert len(timeline(cluster(*leader_spans), now, seconds, width).plain) == width
 
 
 def test_a_second_with_too_many_messages_is_sampled_and_rare_ones_are_seen() -> None:
@@ -158,12 +166,14 @@ def test_leaders_of_the_picture_are_those_that_the_servers_logged(file: str) -> 
     view = ScreenView()
     Loop(Dissection(PCAPS / file), [view]).run()
     (shown,) = view.picture.clusters
-    led = [(reign.leader, reign.term) for reign in shown.reigns if reign.leader is not None]
+    led = [
+        (leader_span.leader, leader_span.term) for leader_span in shown.leader_spans if leader_span.leader is not None
+    ]
     assert sorted(set(led), key=led.index) == [
-        (one["node"], int(term)) for term, found in logged.items() for one in found
+        (item["node"], int(term)) for term, found in logged.items() for item in found
     ]
     for term, found in logged.items():
-        first = next(reign for reign in shown.reigns if reign.term == int(term))
+        first = next(leader_span for leader_span in shown.leader_spans if leader_span.term == int(term))
         # It is told at the first beat after the leader's first message.
         assert 0 <= first.begin_ns / 1e9 - found[0]["t"] < 0.3
 
@@ -174,25 +184,25 @@ def test_rejections_in_a_row_are_one_event() -> None:
     told = [event for event in view.picture.events if event.kind == "rejection"]
     assert sum(event.times for event in told) == captures.truth("s4-64k-canon-0.18.1")["n_rejections_received"]
     assert len(told) < 5
-    assert f"{told[-1].times}x server 1 rejected entries from server 3" in told[-1].told
+    assert f"{told[-1].times}x server 1 rejected entries from server 3" in told[-1].full_text
 
 
 @pytest.mark.parametrize(
-    ("text", "wrong"), [("term=x", "a number"), ("server=", "wants a value"), ("peer=2", "not known")]
+    ("text", "wrong"), [("term=x", "a number"), ("server=", "requires a value"), ("peer=2", "unknown filter")]
 )
 def test_a_filter_that_means_nothing_is_told(text: str, wrong: str) -> None:
     with pytest.raises(ValueError, match=wrong):
-        understand(text)
+        parse_filter(text)
 
 
 def test_a_filter_by_server_takes_whole_names() -> None:
     event = EventLine(1, 0, "leader", "", "server 12 is leader in term 3", None, Place(0, 1))
-    assert not understand("server=1").event(event)
-    assert understand("server=12 term=3 type=lead").event(event)
-    assert not understand("term=13").event(event)
+    assert not parse_filter("server=1").event(event)
+    assert parse_filter("server=12 term=3 type=lead").event(event)
+    assert not parse_filter("term=13").event(event)
     host = event._replace(text="10.0.0.12 is seen; its id is not known yet")
-    assert understand("server=10.0.0.12").event(host)
-    assert not understand("server=10.0.0.1").event(host)
+    assert parse_filter("server=10.0.0.12").event(host)
+    assert not parse_filter("server=10.0.0.1").event(host)
 
 
 @pytest.mark.parametrize(
@@ -216,7 +226,7 @@ def test_fields_of_every_message_add_up_to_its_bytes(file: str) -> None:
 @given(st.binary(max_size=400), st.sampled_from([1, 2, 3, 4, 5, 6, 7]), st.integers(0, 3), st.integers(0, 600))
 def test_whatever_a_header_holds_its_fields_are_printable(data: bytes, type_: int, version: int, more: int) -> None:
     preamble = wire.Preamble(type_, version, len(data) + more, more % 2 == 0)
-    kept = Seen(
+    kept = SampledMessage(
         0, False, Place(0, 1), 0, "a", "b", None, "name", "", "", None, preamble, data, None, None, None
     )  # fmt: skip
     for field in fields(kept):
@@ -230,7 +240,7 @@ def test_names_from_the_wire_are_escaped() -> None:
     configuration = wire.encode_configuration(servers)
     header = struct.pack("<QQQQQ", 1, 1, 1, 1, len(configuration)) + configuration + struct.pack("<QQ", 8, 0)
     preamble = wire.Preamble(table.INSTALL_SNAPSHOT, 0, len(header), True)
-    kept = Seen(
+    kept = SampledMessage(
         0, False, Place(0, 1), 0, "a", "b", None, "InstallSnapshot", "", "", 1, preamble, header, None, 8, 0
     )  # fmt: skip
     (server,) = (field for field in fields(kept) if field.name == "server")

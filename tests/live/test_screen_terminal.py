@@ -123,7 +123,7 @@ def test_nothing_is_torn_and_keys_come_from_the_terminal(tmp_path: Path, size: t
         assert len(lines[bars]) == len(wanted[bars])
         assert re.search(f"[▁▂▃▄▅▆▇█]{{{SECONDS - 1}}}", lines[bars])
         opened.tmux("send-keys", "?")
-        opened.wait_for(lambda text: all(word in text for word in ("leave; what", "filter", "heartbeats", "cluster")))
+        opened.wait_for(lambda text: all(word in text for word in ("quit, and", "filter", "heartbeats", "cluster")))
         opened.tmux("send-keys", "Escape")
         opened.wait_for(is_drawn)
         opened.tmux("send-keys", "q")
@@ -184,7 +184,7 @@ def test_without_colours_everything_is_still_told(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("before", "size", "said"),
     [
-        ("", (70, 20), "needs a terminal of 80x24, and this is 70x20"),
+        ("", (70, 20), "requires a terminal of 80x24, but this one is 70x20"),
         ("TERM=dumb", (80, 24), "TERM is dumb"),
         *([("TERM=", (80, 24), "TERM is not set")] if EVERY else []),
     ],
@@ -196,7 +196,7 @@ def test_a_terminal_that_cannot_is_told_what_is_needed(
         lines = opened.wait_for(lambda text: "code" in text)
         text = " ".join(line.strip() for line in lines if line)
         assert said in re.sub(r" +", " ", "".join(lines)) or said in text
-        assert "leave --screen out" in text
+        assert "for line output" in text
         assert "code 1" in lines
 
 
@@ -212,7 +212,7 @@ def test_without_a_terminal_it_says_so() -> None:
         check=False,
     )
     assert run.stderr == (
-        "the full-screen view needs a terminal as standard output and error; leave --screen out for lines\n"
+        "--screen requires a terminal on standard output and standard error; omit it for line output\n"
     )
     assert run.returncode == 1
 

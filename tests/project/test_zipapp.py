@@ -107,7 +107,7 @@ def test_live_reads_a_process_and_serves_metrics_after_the_file_has_become_unrea
         command = [PYTHON, "-I", "-S", private, *arguments]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as live:
             try:
-                assert "metrics are at" in live.stderr.readline()
+                assert "serving metrics at" in live.stderr.readline()
                 os.unlink(private)
                 both.say(HELLO, HEARTBEAT)
                 wait_for("the message in the metrics", lambda: 'message="AppendEntries"' in _metrics())

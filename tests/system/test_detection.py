@@ -50,7 +50,7 @@ def test_health_at_a_follower_names_the_leaders_host(cluster: DqliteCluster) -> 
 def test_live_falls_back_to_packets_and_says_why(cluster: DqliteCluster) -> None:
     without_bpf = ["setpriv", "--bounding-set=-bpf,-perfmon,-sys_admin"]
     done = run_seeing(cluster, [1], "live", "--for", "2", host=1, before=without_bpf)
-    assert "reading only its packets (no permission to follow processes" in done.stderr
+    assert "reading only its packets (no permission to trace processes" in done.stderr
     assert "10.77.0.1 is leader in term" in done.stdout
 
 

@@ -54,7 +54,7 @@ def test_the_traced_servers_are_listed_first() -> None:
 @pytest.mark.parametrize(
     ("before", "missing"),
     [
-        (["unshare", "--pid", "--fork", "--mount-proc"], "from their host alone, not from inside a container"),
+        (["unshare", "--pid", "--fork", "--mount-proc"], "on the host, not in a container"),
         (["setpriv", "--bounding-set=-bpf,-perfmon,-sys_admin"], "root lacks one of CAP_BPF, CAP_PERFMON"),
     ],
 )

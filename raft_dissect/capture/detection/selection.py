@@ -88,7 +88,7 @@ def _choices(servers: Sequence[LocalServer]) -> list[str]:
     lines = []
     for server in servers:
         option = next((f"--port {port}" for port in server.ports if users[port] == 1 and server.member_addresses), None)
-        hosts = sorted({ends.here[0] for ends in server.sockets if ends.here[1] in server.ports} - WILDCARDS)
+        hosts = sorted({ends.local[0] for ends in server.sockets if ends.local[1] in server.ports} - WILDCARDS)
         where = f"{' at ' * bool(hosts)}{', '.join(hosts)}, port {', '.join(map(str, server.ports))}"
         lines.append(escaped(f"{option or f'--pid {server.pid}':14}  {title(server)}{where}"))
     return lines

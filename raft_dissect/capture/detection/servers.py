@@ -51,7 +51,7 @@ class LocalServer(NamedTuple):
     @property
     def ports(self) -> list[int]:
         """The ports on which it listens; only those of the member list, if that has any of them."""
-        listening = {ends.here[1] for ends in self.sockets if ends.is_listening}
+        listening = {ends.local[1] for ends in self.sockets if ends.is_listening}
         return sorted(listening & {port for _, port in self.member_addresses} or listening)
 
     @property

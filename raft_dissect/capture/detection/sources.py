@@ -89,20 +89,20 @@ def _raft_ports(server: LocalServer, given: Collection[int] | None) -> list[int]
         return sorted(given)
     # Without a list, the port is certain only if the server has no other, and connects to no other.
     own = set(server.ports)
-    dialled = {ends.there[1] for ends in server.sockets if ends.here[1] not in own}
+    dialled = {ends.remote[1] for ends in server.sockets if ends.local[1] not in own}
     return server.ports if len(own | dialled) == 1 else None
 
 
 def _interfaces(server: LocalServer, ports: Collection[int] | None, routes: RouteSocket) -> list[str]:
     """Look up the routes to the peers. A peer that the list has by host name is found by its connection, not by DNS."""
     connections = [ends for ends in server.sockets if not ends.is_listening]
-    dialled = [ends.there for ends in connections if ends.here[1] not in server.ports]
+    dialled = [ends.remote for ends in connections if ends.local[1] not in server.ports]
     addresses = {address for address in dialled if ports is None or address[1] in ports}
     addresses.update(address for address in server.member_addresses if is_literal(address[0]))
     peers = {host for host, port in addresses if not _is_own(server, host, port, routes)}
     found = [routes.route(peer) for peer in peers]
     # Policy routing may send the responses on an accepted connection through another interface.
-    found += [routes.route(ends.there[0], ends.here[0]) for ends in connections if ends.there[0] in peers]
+    found += [routes.route(ends.remote[0], ends.local[0]) for ends in connections if ends.remote[0] in peers]
     names = {link.ifindex: link.name for link in routes.links()}
     interfaces = {names.get(route.ifindex, ANY) if route else ANY for route in found}
     return sorted(interfaces) if interfaces and ANY not in interfaces else [ANY]
@@ -110,6 +110,6 @@ def _interfaces(server: LocalServer, ports: Collection[int] | None, routes: Rout
 
 def _is_own(server: LocalServer, host: str, port: int, routes: RouteSocket) -> bool:
     """Servers on one host may have the same port on different addresses."""
-    bound = {ends.here[0] for ends in server.sockets if ends.is_listening and ends.here[1] == port}
+    bound = {ends.local[0] for ends in server.sockets if ends.is_listening and ends.local[1] == port}
     route = routes.route(host)
     return host in bound or (not bound.isdisjoint(WILDCARDS) and route is not None and route.is_local)

@@ -1,4 +1,4 @@
-"""Where packets come from when they are captured now: network interfaces of Linux."""
+"""Live capture on Linux network interfaces."""
 
 from raft_dissect.capture.capturing import SourceStatistics
 from raft_dissect.capture.interfaces.live import LiveCapture, open_interfaces

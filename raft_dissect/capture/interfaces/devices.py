@@ -1,4 +1,4 @@
-"""The network devices of this machine, or of the network namespace that the process is in."""
+"""Lists the network devices in the process's network namespace."""
 
 from __future__ import annotations
 
@@ -24,10 +24,10 @@ _MESSAGES = 65536
 class Device(NamedTuple):
     name: str
     ifindex: int
-    """The kernel's number for it; a device that is made anew has another one."""
+    """The kernel's index. A recreated device gets a new one."""
     is_up: bool
     link_type: int
-    """The LINKTYPE_ number of packets that are captured on it: Ethernet, or raw IP."""
+    """The LINKTYPE_ number of its packets: Ethernet or raw IP."""
 
 
 def is_pattern(name: str) -> bool:
@@ -47,7 +47,7 @@ class Devices:
 
     @property
     def changes(self) -> int | None:
-        """The number of a file that becomes readable when a device changed; None if the kernel does not tell."""
+        """A file descriptor that becomes readable when a device changes; None if notifications are unavailable."""
         return None if self._changes is None else self._changes.fileno()
 
     def now(self) -> dict[str, Device]:
@@ -63,14 +63,14 @@ class Devices:
             self._changes.close()
 
     def _forget_changes(self) -> None:
-        # It ends when there are no more of them, and also when there were too many to keep.
+        # recv() raises when the queue is empty, and also after it has overflowed.
         with suppress(OSError):
             while self._changes is not None and self._changes.recv(_MESSAGES):
                 pass
 
 
 def _open_changes() -> socket.socket | None:
-    """A netlink socket that gets a message for each change of a device; their content is not needed."""
+    """Open a netlink socket that receives a message for each device change. Only their arrival matters."""
     try:
         changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
         changes.setblocking(False)

@@ -1,10 +1,11 @@
-"""The program by which the kernel passes packets to a capture: classic BPF, assembled from readable steps.
+"""The kernel's packet filter for live capture: a classic BPF program and its assembler.
 
-Those are TCP, and what tells a dead machine from a dead process: ARP, neighbour discovery, and ICMP errors about TCP.
-It only has to leave out what is certainly of no use: fragments and what else it cannot judge are left to the stream
-engine, as long as TCP may be in it.
-Sources: the kernel's Documentation/networking/filter.rst and linux/filter.h; Ethernet with tags of IEEE 802.1Q, ARP
-(RFC 826), IPv4 (RFC 791), ICMP (RFC 792), IPv6 (RFC 8200), ICMPv6 (RFC 4443 and 4861), TCP (RFC 9293).
+It accepts TCP, and the packets that distinguish a dead host from a dead process: ARP, neighbour discovery, and ICMP
+errors about TCP. It rejects only what is certainly useless: fragments and other packets that may hold TCP are left to
+the stream engine.
+
+Sources: the kernel's Documentation/networking/filter.rst and linux/filter.h; IEEE 802.1Q, ARP (RFC 826), IPv4 (RFC
+791), ICMP (RFC 792), IPv6 (RFC 8200), ICMPv6 (RFC 4443 and 4861), TCP (RFC 9293).
 """
 
 from __future__ import annotations
@@ -16,13 +17,13 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
 LONGEST_PACKET = 262144
-"""Bytes that are captured of a packet: offload makes none that is longer, and Wireshark reads no more."""
+"""The snaplen. Offloading produces no longer packets, and Wireshark reads none."""
 
 MOST_PORTS = 50
-"""With more of them the program takes all of TCP, since a conditional jump reaches 255 steps."""
+"""With more ports the filter accepts all TCP, because a conditional jump spans at most 255 instructions."""
 
 MOST_INTERFACES = 2000
-"""The kernel takes programs of up to 4096 steps."""
+"""The kernel accepts programs of up to 4096 instructions."""
 
 _INSTRUCTION = struct.Struct("=HBBI")
 _FARTHEST_JUMP = 255
@@ -44,7 +45,7 @@ _IF_AT_LEAST = 0x35
 _IF_ANY_BIT = 0x45
 _TAKE = 0x06
 
-# Where what the kernel knows of a packet can be loaded from: linux/filter.h.
+# Offsets of packet metadata, from linux/filter.h.
 _PROTOCOL = 0xFFFFF000
 _PACKET_TYPE = 0xFFFFF004
 _INTERFACE = 0xFFFFF008
@@ -60,24 +61,24 @@ _IPV4, _ARP, _IPV6 = 0x0800, 0x0806, 0x86DD
 _TAGS = (0x8100, 0x88A8, 0x9100)
 _MOST_TAGS = 3
 _ETHERTYPE, _TAG = 12, 4
-"""Where an Ethernet header has its ethertype, and bytes of a tag before it."""
+"""The offset of the ethertype, and the size of a VLAN tag."""
 _ICMP, _TCP, _FRAGMENT, _ICMPV6 = 1, 6, 44, 58
 _EXTENSIONS = (0, 43, 51, 60)
-"""Headers of IPv6 that may stand before TCP: hop-by-hop options, routing, authentication, destination options."""
+"""IPv6 extension headers that may precede TCP: hop-by-hop options, routing, authentication, destination options."""
 _IPV6_HEADER = 40
 _UNREACHABLE = 3
-"""The type of ICMP errors about hosts, ports, firewalls and packets that are too large."""
+"""ICMP Destination Unreachable, which also covers firewalls and "fragmentation needed"."""
 _ERRORS_V6 = (1, 2)
-"""The same of ICMPv6: unreachable, and too large."""
+"""ICMPv6 Destination Unreachable and Packet Too Big."""
 _NEIGHBOURS = (135, 136)
-"""Who has an address, and the answer."""
+"""Neighbor Solicitation and Neighbor Advertisement."""
 _ICMP_HEADER = 8
-"""What an error is about begins behind it, with its IP header."""
+"""The IP header of the packet that caused the error follows this header."""
 _LEAF = 8
 
 
 class Instruction(NamedTuple):
-    """One instruction. The jumps are to labels, without one to the next step."""
+    """One instruction. Jump targets are labels; None is the next instruction."""
 
     code: int
     value: int = 0
@@ -86,19 +87,18 @@ class Instruction(NamedTuple):
 
 
 Line = Instruction | str
-"""A step, or the label of the step that comes next."""
+"""An instruction, or the label of the next one."""
 
 _NOTHING = Instruction(_TAKE, 0)
 _ALL = Instruction(_TAKE, LONGEST_PACKET)
 
 
 def device_filter(ports: Collection[int] | None = None, interfaces: Collection[int] | None = None) -> bytes:
-    """The program for packets as devices have them, each with its link-layer header.
+    """Return the filter for packets with their link-layer headers.
 
-    It takes TCP over IPv4 and IPv6 in up to three VLAN tags, from or to one of `ports`, on the devices with the indexes
-    `interfaces`; None takes all. Fragments, packets with extension headers of IPv6, and what the network says of hosts
-    are taken whatever the ports.
-    Of the two copies of each packet on a loopback device the one that comes in is taken, as libpcap does.
+    It accepts TCP over IPv4 and IPv6 inside up to three VLAN tags, from or to one of `ports`, on the devices with the
+    indexes `interfaces`; None accepts all. Fragments, IPv6 extension headers, ARP and ICMP are accepted on any port. A
+    loopback device shows each packet twice; like libpcap, the filter accepts the incoming copy.
     """
     return assemble(
         [
@@ -107,7 +107,7 @@ def device_filter(ports: Collection[int] | None = None, interfaces: Collection[i
             Instruction(_A_WORD_AT, _HARDWARE),
             Instruction(_IF_EQUAL, _ETHERNET, if_true="ethernet"),
             Instruction(_IF_EQUAL, _LOOPBACK, if_true="loopback"),
-            # Whatever the link-layer header is, the kernel knows where it ends.
+            # The kernel knows where the link-layer header ends, whatever its type.
             Instruction(_X_IS, _NETWORK_HEADER),
             Instruction(_A_BYTE_BEHIND_X, 0),
             Instruction(_A_AND, 0xF0),
@@ -125,7 +125,7 @@ def device_filter(ports: Collection[int] | None = None, interfaces: Collection[i
 
 
 def cooked_filter(ports: Collection[int] | None = None) -> bytes:
-    """The same for packets of all devices without link-layer headers; what is in a VLAN tag is taken whatever it is."""
+    """Like `device_filter`, for all devices and without link-layer headers. VLAN-tagged packets are all accepted."""
     return assemble(
         [
             Instruction(_A_WORD_AT, _HARDWARE),
@@ -149,7 +149,7 @@ def empty_filter() -> bytes:
 
 
 def assemble(lines: Sequence[Line]) -> bytes:
-    """The steps as an array of `struct sock_filter`; raises ValueError for a label that its jump cannot reach."""
+    """Encode the program as an array of `struct sock_filter`. Raises ValueError if a jump cannot reach its label."""
     steps = [line for line in lines if isinstance(line, Instruction)]
     places: dict[str, int] = {}
     place = 0
@@ -171,7 +171,7 @@ def _machine_code(step: Instruction, following: int, places: dict[str, int]) -> 
 
 
 def _distance(label: str | None, following: int, places: dict[str, int]) -> int:
-    """Steps that a jump passes over."""
+    """Return the number of instructions that a jump skips."""
     if label is None:
         return 0
     if places.get(label, -1) < following:
@@ -180,7 +180,7 @@ def _distance(label: str | None, following: int, places: dict[str, int]) -> int:
 
 
 def _among(indexes: Sequence[int]) -> list[Line]:
-    """Go to the label `wanted` if A is one of some numbers in ascending order, which are looked up as in a tree."""
+    """Jump to the label `wanted` if A is one of the ascending `indexes`, using a binary search."""
     if len(indexes) <= _LEAF:
         found = f"found {indexes[:1]}"
         return [
@@ -202,7 +202,7 @@ def _among(indexes: Sequence[int]) -> list[Line]:
 
 
 def _ethernet() -> list[Line]:
-    """Find the network header behind an Ethernet header."""
+    """Find the network header after the Ethernet header and its VLAN tags."""
     lines: list[Line] = []
     for tags in range(_MOST_TAGS + 1):
         at = _ETHERTYPE + tags * _TAG
@@ -226,7 +226,7 @@ def _ethernet() -> list[Line]:
 
 
 def _network(ports: Collection[int] | None) -> list[Line]:
-    """Judge the packet whose IP header X points at."""
+    """Accept or reject the packet whose IP header is at X."""
     return [
         "ipv4",
         Instruction(_A_BYTE_BEHIND_X, 9),
@@ -261,7 +261,7 @@ def _network(ports: Collection[int] | None) -> list[Line]:
 
 
 def _icmp() -> list[Line]:
-    """Judge the ICMP packet whose IP header X points at."""
+    """Accept or reject the ICMP packet whose IP header is at X."""
     return [
         "icmp",
         Instruction(_A_HALF_BEHIND_X, 6),
@@ -287,7 +287,7 @@ def _icmp() -> list[Line]:
 
 
 def _ports(ports: Collection[int] | None) -> list[Line]:
-    """Judge the packet whose TCP header X points at."""
+    """Accept or reject the packet whose TCP header is at X."""
     if ports is None or len(ports) > MOST_PORTS:
         return [Instruction(_GO, if_true="all")]
     equal = [Instruction(_IF_EQUAL, port, if_true="all") for port in sorted(ports)]

@@ -1,4 +1,4 @@
-"""One capture of what passes some interfaces now: opened, merged by time, told of what goes wrong."""
+"""Live capture on interfaces: merges their packets by time, and reports drops and interface changes."""
 
 from __future__ import annotations
 
@@ -24,19 +24,19 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import PacketBlock
 
 RING_SIZE = 64 * 1024 * 1024
-"""Bytes of all rings together."""
+"""The default size of all rings together, in bytes."""
 
 _POLL_MILLISECONDS = 100
 _QUIET_SECONDS = 0.25
 _COUNT_SECONDS = 1.0
-_LOOK_SECONDS = 3.0
-_LEAST_BETWEEN_LOOKS = 0.2
+_UPDATE_SECONDS = 3.0
+_MIN_UPDATE_SECONDS = 0.2
 _STOP_SECONDS = 2.0
-"""How long the rest is waited for when it was stopped; the kernel gives it after a fifth of a second."""
+"""How long to wait for the last block after a stop. The kernel normally hands it over within 0.2 s."""
 _SETTLE_SECONDS = 0.02
-"""How long another processor may take to put a packet that passed the filter into the ring."""
+"""How long another CPU may take to put an accepted packet into the ring."""
 _HOLD_NS = 250_000_000
-"""Twice the time after which the kernel gives a block, and some more: what is older is in a ring that can be read."""
+"""A little over twice the kernel's block timeout, so any older packet is already readable."""
 
 
 def open_interfaces(
@@ -46,19 +46,19 @@ def open_interfaces(
     ring_size: int = RING_SIZE,
     promiscuous: bool = True,
 ) -> LiveCapture:
-    """Begin to capture TCP on interfaces: names, shell patterns such as `veth*`, or `any` alone for all.
+    """Start capturing TCP on interfaces: names, shell patterns such as `veth*`, or `any` alone for all.
 
-    With `ports` only what goes from or to one of them is captured, and fragments. `ring_size` is in bytes and is
-    divided among the names, of which all patterns together count as one; the memory is the kernel's from the begin on.
-    With `promiscuous`, what a bridge forwards between others is captured, too. `any` captures as libpcap's device of
-    that name does: with a header of LINKTYPE_LINUX_SLL2, and never promiscuously.
-    Patterns also take interfaces that are made later, and wait for the first one.
-    Raises UnavailableError where capturing is not allowed or not possible, CaptureError for an interface that does not
-    exist or when there is no memory.
+    With `ports`, only packets from or to these ports, and fragments, are captured. `ring_size` is in bytes, is
+    allocated at once, and is divided among the names; all patterns together count as one. `promiscuous` also captures
+    what a bridge forwards between other hosts. Like libpcap's, `any` uses LINKTYPE_LINUX_SLL2 and is never promiscuous.
+    Patterns also match interfaces that are created later, and wait for the first one.
+
+    Raises UnavailableError if capturing is not permitted or not supported, and CaptureError for an unknown interface or
+    a lack of memory.
     """
     if not sys.platform.startswith("linux"):
-        raise UnavailableError(names[0], "interfaces can be captured on under Linux alone; pipe a capture in instead")
-    # Only Linux has what these need.
+        raise UnavailableError(names[0], "capturing on interfaces requires Linux; pipe a capture in instead")
+    # These modules import only on Linux.
     from raft_dissect.capture.interfaces.devices import Devices
     from raft_dissect.capture.interfaces.sources import Options, open_sources
 
@@ -73,11 +73,10 @@ def open_interfaces(
 
 
 class LiveCapture(Capturing):
-    """What passes some interfaces.
+    """The packets of some interfaces, from the moment it is opened.
 
-    The kernel has captured since it was opened. Packets of several interfaces are merged by time, and numbered in that
-    order whatever interface they are of; for that they are held back for a quarter of a second, unless a ring fills.
-    It ends two seconds after the last interface is gone.
+    Packets of several interfaces are merged by time and numbered in that order. For this they are delayed by a quarter
+    of a second, unless a ring is filling up. The capture ends two seconds after its last interface has gone.
     """
 
     def __init__(self, sources: Sequence[InterfaceSource], devices: Devices, names: InterfaceNames) -> None:
@@ -91,8 +90,8 @@ class LiveCapture(Capturing):
         self._read_ns = self._counted_ns
         """The time up to which all packets were yielded."""
         now = time.monotonic()
-        self._next_look = now
-        self._looked = 0.0
+        self._next_update = now
+        self._updated = 0.0
         self._next_count = now + _COUNT_SECONDS
         self._poll = select.poll()
         for source in sources:
@@ -109,7 +108,7 @@ class LiveCapture(Capturing):
 
     def _counted(self) -> list[SourceStatistics]:
         counts = ((source.name, source.ring.counts()) for source in self._sources)
-        return [SourceStatistics(name, each.taken, each.dropped) for name, each in counts]
+        return [SourceStatistics(name, count.taken, count.dropped) for name, count in counts]
 
     def _release(self) -> None:
         for source in self._sources:
@@ -133,7 +132,7 @@ class LiveCapture(Capturing):
                 yield TimePassed(self._read_ns)
             else:
                 self._wait()
-        yield from self._rest()
+        yield from self._drain()
         yield from self._problems(at_end=True)
         for file, source in enumerate(self._sources):
             if count := source.discard():
@@ -148,7 +147,7 @@ class LiveCapture(Capturing):
         yield from self._drops.due(self._read_ns, block.frame - 1)
         yield block
 
-    def _rest(self) -> Generator[PacketBlock | CaptureProblem, None, None]:
+    def _drain(self) -> Generator[PacketBlock | CaptureProblem, None, None]:
         """Yield the packets that were captured before the stop, as far as there is time."""
         for source in self._sources:
             source.stop()
@@ -167,7 +166,7 @@ class LiveCapture(Capturing):
                 time.sleep(_SETTLE_SECONDS / 2)
 
     def _next_block(self, now_ns: int) -> PacketBlock | None:
-        """The next packets in order of time, if all that come before them are there."""
+        """Return the next packets in time order, or None while earlier ones may still arrive."""
         block = self._sources[0].pop_all() if len(self._sources) == 1 else self._merged(now_ns)
         if block is not None:
             block.frame = self.frame + 1
@@ -175,40 +174,40 @@ class LiveCapture(Capturing):
         return block
 
     def _merged(self, now_ns: int) -> PacketBlock | None:
-        """Packets of the source whose turn it is, up to the turn of the next one."""
+        """Return packets of the source with the oldest one, up to the first packet of any other source."""
         times = [(_time(head), number) for number, source in enumerate(self._sources) if (head := source.head())]
         if not times:
             return None
         time_ns, number = min(times)
         turn = self._sources[number]
-        until_ns = min((other for other, each in times if each != number), default=NEVER_NS)
-        # Of a source that has none now older packets may still come, unless the clock was set back.
-        is_certain = len(times) == len(self._sources) or turn.ring.is_pressed or time_ns > now_ns + _HOLD_NS
+        until_ns = min((other_ns for other_ns, other in times if other != number), default=NEVER_NS)
+        # An empty source may still deliver older packets, unless the clock was set back.
+        is_certain = len(times) == len(self._sources) or turn.ring.is_filling or time_ns > now_ns + _HOLD_NS
         if not is_certain:
             until_ns = min(until_ns, now_ns - _HOLD_NS)
         return turn.pop_until(until_ns) if time_ns <= until_ns else None
 
     def _wait(self) -> None:
         if any(source.head() is not None for source in self._sources):
-            time.sleep(_SETTLE_SECONDS)  # it is held back: waiting for more would end at once
+            time.sleep(_SETTLE_SECONDS)  # a block is being delayed, so poll() would return at once
             return
         if self._batching is not None:
             self._batching.pause()
         for number, event in self._poll.poll(_POLL_MILLISECONDS):
             if number == self._devices.changes:
-                self._next_look = max(time.monotonic(), self._looked + _LEAST_BETWEEN_LOOKS)
+                self._next_update = max(time.monotonic(), self._updated + _MIN_UPDATE_SECONDS)
             elif event & ~select.POLLIN:
-                self._next_look = 0.0
+                self._next_update = 0.0
                 for source in self._sources:
                     source.ring.error()
 
     def _problems(self, *, at_end: bool = False) -> Generator[CaptureProblem, None, None]:
         now = time.monotonic()
-        if now >= self._next_look or at_end:
-            self._looked, self._next_look = now, now + _LOOK_SECONDS
+        if now >= self._next_update or at_end:
+            self._updated, self._next_update = now, now + _UPDATE_SECONDS
             present = self._devices.now()
             for source in self._sources:
-                source.look(present)
+                source.update(present)
         for file, source in enumerate(self._sources):
             for change in source.changes():
                 yield self._changed(file, change)
@@ -229,7 +228,7 @@ class LiveCapture(Capturing):
         if change.is_gone:
             detail = f"{change.interface} is gone"
             return CaptureProblem("interface_gone", file, self.frame, 0, detail, time_ns=time.time_ns())
-        detail = f"{change.interface} is down; it is captured on as soon as it is up again"
+        detail = f"{change.interface} is down; capturing resumes when it is up again"
         return CaptureProblem("interface_down", file, self.frame, 0, detail, time_ns=time.time_ns())
 
 

@@ -1,32 +1,32 @@
-"""The numbers by which packets of a live capture say which interface they were captured on."""
+"""Assigns the interface numbers that the packets of a live capture carry."""
 
 from __future__ import annotations
 
 from typing import NamedTuple
 
 MOST_NAMES = 4096
-"""Interfaces that are remembered: over days a host that starts containers has new ones all the time."""
+"""Maximum number of interfaces remembered. A container host creates new ones all the time."""
 
 
 class CapturedInterface(NamedTuple):
     name: str
     file: int
-    """Index of what it was captured by, within the capture's list of files."""
+    """The index of its source in the capture's list of files."""
     process: int = 0
-    """The process whose sockets were read in place of an interface."""
+    """The PID, if this stands for a process instead of an interface."""
     description: str = ""
 
     @property
     def title(self) -> str:
-        """What it is called among others."""
+        """The display name."""
         return f"{self.name}[{self.process}]" if self.process else self.name
 
 
-_FORGOTTEN = CapturedInterface("an interface of long ago", 0)
+_FORGOTTEN = CapturedInterface("a removed interface", 0)
 
 
 class InterfaceNames:
-    """Interfaces by number, counted from 0; one that is made anew under its old name keeps its number."""
+    """Maps numbers, from 0, to interfaces. An interface that is recreated with the same name keeps its number."""
 
     def __init__(self) -> None:
         self._interfaces: dict[int, CapturedInterface] = {}
@@ -39,7 +39,7 @@ class InterfaceNames:
         return self._interfaces.get(number, _FORGOTTEN)
 
     def number(self, name: str, file: int, process: int = 0, description: str = "") -> int:
-        """The number of an interface, which is new if need be; of too many one that is gone is forgotten for it."""
+        """Return an interface's number, and assign one if needed. At the limit, a removed interface is forgotten."""
         interface = CapturedInterface(name, file, process, description)
         known = self._numbers.get(interface)
         if known is not None:

@@ -1,4 +1,4 @@
-"""What to do when capturing is not allowed, with the exact commands."""
+"""Builds the error for a missing capture permission, with the commands that grant it."""
 
 from __future__ import annotations
 
@@ -15,19 +15,19 @@ def not_permitted(name: str) -> UnavailableError:
         problem = "no permission to capture: root lacks the capability CAP_NET_RAW here"
         advice: tuple[str, ...] = ("start the container or the service with it (--cap-add NET_RAW)",)
     else:
-        problem = "no permission to capture: it needs the capability CAP_NET_RAW"
-        advice = (_sudo(), *_file_capability(), "in a systemd unit: AmbientCapabilities=CAP_NET_RAW beside User=")
+        problem = "no permission to capture: it requires the capability CAP_NET_RAW"
+        advice = (_sudo(), *_file_capability(), "in a systemd unit: add AmbientCapabilities=CAP_NET_RAW to User=")
     return UnavailableError(name, problem, advice)
 
 
 def _sudo() -> str:
     command = shlex.join(["sudo", sys.executable or "python3", *sys.orig_argv[1:]])
-    return f"once, with root given up as soon as the interface is open: {command}"
+    return f"for one run, as root, which is dropped once the interface is open: {command}"
 
 
 def _file_capability() -> tuple[str, ...]:
-    """How to give the permission to an interpreter; never to one that others use, whose scripts would all have it."""
-    interpreter = Path(sys.executable or "/usr/bin/python3").resolve()  # it is empty where its path cannot be read
+    """Return commands that grant the capability to a private interpreter; a shared one would pass it to any script."""
+    interpreter = Path(sys.executable or "/usr/bin/python3").resolve()  # sys.executable may be empty
     source = shlex.quote(str(interpreter))
     if sys.prefix != sys.base_prefix:
         own = _own_interpreter()
@@ -38,18 +38,18 @@ def _file_capability() -> tuple[str, ...]:
         folder, path = Path(), "raft-capture/bin/python3"
         copying = f"{source} -m venv --copies --without-pip --system-site-packages raft-capture && "
         running = f" && {shlex.join([path, *sys.orig_argv[1:]])}"
-    if os.statvfs(folder).f_flag & os.ST_NOSUID:  # the kernel ignores capabilities of files there
+    if os.statvfs(folder).f_flag & os.ST_NOSUID:  # the kernel ignores file capabilities on such mounts
         return ()
     setcap = f"sudo setcap cap_net_raw+eip {path}"
     group = f"sudo chgrp GROUP {path} && sudo chmod 750 {path} && "
     return (
-        f"always, for whatever {path} runs: {copying}{setcap}{running}",
-        f"the same for members of one group alone: {copying}{group}{setcap}{running}",
+        f"permanently, for every script that {path} runs: {copying}{setcap}{running}",
+        f"permanently, for one group only: {copying}{group}{setcap}{running}",
     )
 
 
 def _own_interpreter() -> Path:
-    """The file of a virtual environment that its other names of Python lead to; it may be a link to one for all."""
+    """Return the virtual environment's own interpreter file, which may be a link to the system's."""
     prefix = Path(sys.prefix).resolve()
     path = Path(sys.executable)
     while path.is_symlink() and (target := path.parent / path.readlink()).parent.resolve().is_relative_to(prefix):

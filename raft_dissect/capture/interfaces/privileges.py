@@ -1,4 +1,4 @@
-"""Gives up the privileges of root, which only opening interfaces needs."""
+"""Drops root privileges, which are needed only to open the capture."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ from raft_dissect.util.installation import is_zipapp
 _NOBODY = "nobody"
 _PR_SET_NO_NEW_PRIVS = 38
 _CAPABILITY_VERSION = 0x20080522
-"""_LINUX_CAPABILITY_VERSION_3 of linux/capability.h: two sets of 32 capabilities, each with three masks."""
+"""_LINUX_CAPABILITY_VERSION_3 of linux/capability.h: two words of 32 capabilities, each with three masks."""
 
 
 class ProcessIdentity(NamedTuple):
@@ -32,13 +32,13 @@ def user_name(uid: int) -> str:
 
 
 def drop_privileges(user: str | None = None, *, is_loaded: bool = False) -> ProcessIdentity | None:
-    """Run from now on as an ordinary user, with the groups of that user, without any capability, and for good.
+    """Permanently switch to an ordinary user and its groups, and drop all capabilities. Open captures stay open.
 
-    What root runs becomes `user`; without one the user who called sudo, and `nobody` when nobody did. With the user
-    `root` nothing changes, and None is given, as it is where the process is not root's; then it only loses its
-    capabilities. Interfaces that are open stay open. Raises UnavailableError for an unknown user, when anything of root
-    is left, and when that user may not read the program, which is loaded as it is needed, unless `is_loaded` says that
-    all of it has been imported.
+    Root becomes `user`, or by default the caller of sudo, or else `nobody`. A process that is not root only loses its
+    capabilities, and with `user` "root" nothing changes; both cases return None.
+
+    Raises UnavailableError for an unknown user, if any privilege remains, or if the new user cannot read the program's
+    modules. `is_loaded` skips the last check, for callers that have imported everything they need.
     """
     if user == "root":
         return None
@@ -54,7 +54,7 @@ def drop_privileges(user: str | None = None, *, is_loaded: bool = False) -> Proc
 
 
 def wanted_identity(user: str | None) -> ProcessIdentity:
-    """The user that root becomes in `drop_privileges`. Raises UnavailableError if there is no such user."""
+    """Return the user that `drop_privileges` switches to. Raises UnavailableError if there is no such user."""
     try:
         if user is not None:
             entry = pwd.getpwnam(user)
@@ -64,7 +64,7 @@ def wanted_identity(user: str | None) -> ProcessIdentity:
             entry = pwd.getpwnam(_NOBODY)
     except (KeyError, ValueError) as error:
         name = user or os.environ.get("SUDO_UID", _NOBODY)
-        raise UnavailableError(name, "there is no such user, as whom to go on without root") from error
+        raise UnavailableError(name, "no such user to run as") from error
     return ProcessIdentity(entry.pw_name, entry.pw_uid, entry.pw_gid)
 
 
@@ -74,16 +74,16 @@ def _become(identity: ProcessIdentity) -> None:
         os.setresgid(identity.gid, identity.gid, identity.gid)
         os.setresuid(identity.uid, identity.uid, identity.uid)
     except OSError as error:
-        problem = f"the privileges of root cannot be given up: {error.strerror}"
+        problem = f"cannot drop root privileges: {error.strerror}"
         advice = (
-            "stay root, which can do little here: --user root",
-            "or start the container or the service with what it needs (--cap-add SETUID --cap-add SETGID)",
+            "keep running as root: --user root",
+            "or let the container or the service change users (--cap-add SETUID --cap-add SETGID)",
         )
         raise UnavailableError(identity.user, problem, advice) from error
 
 
 def _lose_capabilities() -> None:
-    """Leave no capability, whatever gave it, and no way to get one from a program that is executed."""
+    """Drop all capabilities, and prevent executed programs from gaining any."""
     library = ctypes.CDLL(None, use_errno=True)
     library.prctl(_PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0)
     header, nothing = struct.pack("=Ii", _CAPABILITY_VERSION, 0), bytes(24)
@@ -97,9 +97,9 @@ def _verify(identity: ProcessIdentity) -> None:
             become_root()
         except PermissionError:
             continue
-        raise UnavailableError(identity.user, "the privileges of root could not be given up for good")
+        raise UnavailableError(identity.user, "could not drop root privileges permanently")
     if os.getresuid() != (identity.uid,) * 3 or os.getresgid() != (identity.gid,) * 3:
-        raise UnavailableError(identity.user, "the privileges of root could not be given up")
+        raise UnavailableError(identity.user, "could not drop root privileges")
 
 
 def _check_program(identity: ProcessIdentity) -> None:
@@ -108,9 +108,9 @@ def _check_program(identity: ProcessIdentity) -> None:
         if not os.access(path, os.R_OK):
             raise UnavailableError(
                 path,
-                f"user {identity.user}, as whom to go on without root, may not read the program",
+                f"user {identity.user} cannot read the program after root is dropped",
                 (
-                    "name a user who may with --user, or stay root with --user root",
-                    "or install it where everybody may read it",
+                    "select another user with --user, or keep running as root with --user root",
+                    "or install it in a world-readable directory",
                 ),
             )

@@ -26,10 +26,10 @@ from raft_dissect.capture.memory_barrier import memory_barrier
 from raft_dissect.values.batches import PacketBlock
 
 BLOCK_SIZE = 256 * 1024
-"""Bytes of a block, which holds the longest packet; a small one, since one packet may be all that a block holds."""
+"""Bytes per block: enough for the longest packet, but no more, since a block may hold only one packet."""
 FEWEST_BLOCKS = 2
 BLOCK_MILLISECONDS = 100
-"""The kernel gives a block that has packets and is not full after this time, twice at most."""
+"""The kernel hands over a partly filled block after one or two such periods."""
 
 _SOL_PACKET = 263
 _ADD_MEMBERSHIP, _DROP_MEMBERSHIP = 1, 2
@@ -39,12 +39,12 @@ _PROMISCUOUS = 1
 _TPACKET_V3 = 2
 _ALL_PROTOCOLS = 3
 _OURS = 1
-"""TP_STATUS_USER: the kernel has given us the block."""
+"""TP_STATUS_USER: the block belongs to user space."""
 _LOSING = 4
-"""TP_STATUS_LOSING: it has dropped packets since it was asked last how many."""
+"""TP_STATUS_LOSING: packets were dropped since the statistics were last read."""
 _FRAME_SIZE = 2048
 _ROOM = 32
-"""Bytes that the kernel leaves before each packet: enough for a VLAN tag and for a header of LINKTYPE_LINUX_SLL2."""
+"""Headroom before each packet, for a VLAN tag or a LINKTYPE_LINUX_SLL2 header."""
 _REQUEST = struct.Struct("=7I")
 _BLOCK = struct.Struct("=8xIIII")
 """Status, number of packets, offset of the first one, and length."""
@@ -53,72 +53,71 @@ _STATISTICS_FIELDS = struct.Struct("=III")
 _TOO_LARGE = 1 << 32
 _LARGE_BLOCK = 16 * 1024 * 1024
 _HELD_PARTS = 4
-"""Of how many parts of the ring one is kept back from a kernel that drops packets."""
+"""While the kernel drops packets, blocks are returned to it in batches of a quarter of the ring."""
 
 
 class PacketCounts(NamedTuple):
-    """Packets that passed a filter, by what became of them."""
+    """The counts of the packets that passed the filter."""
 
     taken: int
-    """Those that the kernel has put into the ring so far."""
+    """Packets that the kernel has put into the ring."""
     dropped: int
 
 
 class Ring:
-    """A packet socket with its ring, into which the kernel puts nothing yet: it begins with a filter, and `bind`."""
+    """A packet socket and its ring. It captures nothing until `attach`, and `bind` unless it is for all devices."""
 
     def __init__(self, name: str, size: int, *, cooked: bool = False, all_devices: bool = False) -> None:
-        """Make a ring of about `size` bytes; `cooked` is for packets without their link-layer headers.
+        """Create a ring of about `size` bytes. `cooked` captures packets without their link-layer headers.
 
-        With `all_devices` it need not be bound. `name` is for messages. Raises UnavailableError without the permission,
-        CaptureError when there is no memory.
+        `name` is used in errors. Raises UnavailableError without the permission, and CaptureError for a lack of memory.
         """
         self._name = name
         self._blocks = max(size // BLOCK_SIZE, FEWEST_BLOCKS)
         self._next = 0
         self._held = 0
-        """Blocks that were taken and not given back."""
+        """Blocks that were read but not yet returned to the kernel."""
         self._losing = 0
-        """Blocks to take until a kernel that dropped packets is trusted again."""
+        """The number of further blocks that may have drops between them."""
         self.passed = 0
-        """Packets of the blocks that were taken."""
+        """The number of packets in the blocks that were read."""
         self._taken = self._dropped = 0
         self._socket = _packet_socket(name, socket.SOCK_DGRAM if cooked else socket.SOCK_RAW, all_devices)
         try:
             self.attach(empty_filter())
             self._memory = self._open_ring()
-            # Packets that came before the filter are forgotten with this, as the ring has forgotten them.
+            # Reset the counters, which include packets from before the filter was attached.
             self._socket.getsockopt(_SOL_PACKET, _STATISTICS, _STATISTICS_FIELDS.size)
         except BaseException:
             self._socket.close()
             raise
         self._view = memoryview(self._memory)
         self._statuses = self._view.cast("I")[_STATUS_WORD::_BLOCK_WORDS]
-        # See Source.open: so that the blocks, which are copied, need no new pages.
+        # As in `CaptureFile.open`: lets the copies of the blocks reuse their memory.
         bytes(_LARGE_BLOCK)
 
     def fileno(self) -> int:
-        """The number of the socket, which is readable when there is a block."""
+        """Return the socket's descriptor, which is readable when a block is ready."""
         return self._socket.fileno()
 
     def scan(self, numbers: dict[int, int] | None, received: dict[int, int]) -> RingScan:
         return RingScan(self._view, numbers, received)
 
     def bind(self, device: str) -> None:
-        """Take the packets of one device; raises CaptureError."""
+        """Capture on one device. Raises CaptureError."""
         try:
             self._socket.bind((device, _ALL_PROTOCOLS))
         except OSError as error:
-            raise CaptureError(self._name, f"it cannot be captured on: {error.strerror}") from error
+            raise CaptureError(self._name, f"cannot capture on it: {error.strerror}") from error
 
     def attach(self, program: bytes) -> None:
-        """Let the kernel take what this program takes, in place of the one before."""
+        """Replace the socket's filter program."""
         code = array("B", program)
         address, size = code.buffer_info()
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", size // 8, address))
 
-    def see_all(self, index: int) -> bool:
-        """Let a device take packets that are not for this machine, as bridges need it; say whether it does."""
+    def set_promiscuous(self, index: int) -> bool:
+        """Put a device into promiscuous mode, as bridges need; return whether that worked."""
         request = struct.pack("iHH8x", index, _PROMISCUOUS, 0)
         try:
             self._socket.setsockopt(_SOL_PACKET, _ADD_MEMBERSHIP, request)
@@ -141,7 +140,7 @@ class Ring:
         return count
 
     def error(self) -> int:
-        """The error that waits at the socket, which it forgets; 0 if there is none."""
+        """Return and clear the socket's pending error; 0 if there is none."""
         return self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_ERROR)
 
     @property
@@ -149,17 +148,16 @@ class Ring:
         return self._is_ready(self._next)
 
     @property
-    def is_pressed(self) -> bool:
-        """Whether so much waits in the ring that it should be read first of all."""
+    def is_filling(self) -> bool:
+        """Whether at least a quarter of the ring is waiting to be read."""
         return self._is_ready((self._next + self._blocks // 4) % self._blocks)
 
     def take(self, scan: RingScan, file: int) -> list[PacketBlock]:
-        """The packets of the next block, which is ready, in blocks of one link type each.
+        """Read the next block, which must be ready, as one `PacketBlock` per run of a link type.
 
-        They are valid until the next call. Their frames have no numbers yet.
-
-        A block that is given back to a kernel that drops packets is filled at once, and then it drops again: there
-        would be a hole behind each block. So many are given back together then.
+        They are valid until the next call, and have no frame numbers yet. While the kernel is dropping, it fills a
+        returned block at once and then drops again, which would leave a hole after every block. So blocks are then
+        returned in batches.
         """
         memory_barrier()  # acquire the status that `is_ready` has loaded
         begin = self._next * BLOCK_SIZE
@@ -171,13 +169,13 @@ class Ring:
             scan.run(begin)
             runs.append((before, scan.rows, scan.link_type))
         buffer = bytes(self._view[begin : begin + length])
-        # Blocks that are filled one after the other do not say so, and what follows them does: see the whole ring.
+        # The kernel flags only some of the affected blocks, so the flag holds for one turn of the ring.
         self._losing = self._blocks if status & _LOSING else max(self._losing - 1, 0)
         is_short = self._losing or self._is_full
         self._next = (self._next + 1) % self._blocks
         self._held += 1
         if not is_short or self._held >= self._blocks // _HELD_PARTS or not self.is_ready:
-            self._give_back()
+            self._return_blocks()
         self.passed += packets
         blocks = [
             PacketBlock(scan.columns, start, end, buffer, link, 0, file) for start, end, link in runs if end > start
@@ -187,7 +185,7 @@ class Ring:
         return blocks
 
     def close(self) -> None:
-        """Give the ring back; what `scan` made must be gone."""
+        """Free the ring. Any `RingScan` must have released its view."""
         self._statuses.release()
         self._view.release()
         self._memory.close()
@@ -195,10 +193,10 @@ class Ring:
 
     @property
     def _is_full(self) -> bool:
-        """Whether the kernel has no block that it can fill."""
+        """Whether the kernel has no free block."""
         return self._is_ready((self._next - self._held - 1) % self._blocks)
 
-    def _give_back(self) -> None:
+    def _return_blocks(self) -> None:
         memory_barrier()  # release the blocks, which the scan has read and written
         for number in range(self._next - self._held, self._next):
             self._statuses[number % self._blocks] = 0
@@ -219,14 +217,14 @@ class Ring:
             return mmap.mmap(self._socket.fileno(), size)
         except OSError as error:
             if error.errno == errno.ENOMEM:
-                problem = f"there is no memory for a ring of {size >> 20} MiB; ask for a smaller one"
+                problem = f"not enough memory for a ring of {size >> 20} MiB; reduce --ring-size"
                 raise CaptureError(self._name, problem) from error
-            problem = f"the kernel has no ring for packets: {error.strerror}"
+            problem = f"cannot create a packet ring: {error.strerror}"
             raise UnavailableError(self._name, problem) from error
 
 
 def _packet_socket(name: str, kind: int, all_devices: bool) -> socket.socket:
-    """A socket that takes all packets at once, or with the protocol 0 none before it is bound."""
+    """Open a packet socket. Unless it is for all devices, it has protocol 0 and receives nothing until it is bound."""
     protocol = socket.htons(_ALL_PROTOCOLS) if all_devices else 0
     try:
         return socket.socket(socket.AF_PACKET, kind | socket.SOCK_CLOEXEC, protocol)

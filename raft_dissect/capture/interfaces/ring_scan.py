@@ -1,6 +1,6 @@
-"""Goes through the packets of one block of a ring, many at a time.
+"""Scans the packets of a ring block into columns.
 
-Source: `struct tpacket3_hdr`, `struct sockaddr_ll` of linux/if_packet.h; LINKTYPE_LINUX_SLL2 of the pcap link types.
+Sources: `struct tpacket3_hdr` and `struct sockaddr_ll` of linux/if_packet.h; the pcap link type LINKTYPE_LINUX_SLL2.
 """
 
 from __future__ import annotations
@@ -12,14 +12,14 @@ from typing import cast
 
 from raft_dissect.values.batches import PacketColumns
 
-# What stands here under a name of its own is a C constant in the compiled form.
+# The .pxd declares most of these names as C constants.
 COMPILED = not __file__.endswith(".py")
 _LITTLE = sys.byteorder == "little"
 _HEADER = struct.Struct("=IIIIIIHH4xIH14xiH").unpack_from
 """Offset of the next packet, seconds, nanoseconds, captured and original length, status, places of the link-layer and
 of the network header, VLAN tag and its type; index and hardware type of the device."""
 _ADDRESS = struct.Struct("=2sIHBB8s").unpack_from
-"""From the protocol on: protocol, index of the device, hardware type, packet type, length of the address, address."""
+"""The end of `struct sockaddr_ll`: protocol, device index, hardware type, packet type, address length, address."""
 _COOKED = struct.Struct(">2s2xIHBB8s").pack_into
 _TAG_IS_THERE, _TAG_TYPE_IS_THERE = 1 << 4, 1 << 6
 _TAG_TYPE = 0x8100
@@ -28,19 +28,19 @@ _ETHERNET, _LOOPBACK = 1, 772
 WITH_ETHERNET = (_ETHERNET, _LOOPBACK)
 """Hardware types of devices whose packets have Ethernet headers."""
 LINK_ETHERNET, LINK_RAW, LINK_COOKED = 1, 101, 276
-"""The LINKTYPE_ numbers of the packets: Ethernet, raw IP, and packets of any device."""
+"""The LINKTYPE_ numbers of Ethernet, raw IP and Linux SLL2."""
 COOKED_SIZE = 20
-"""Bytes of the header that is put before a packet without its own."""
+"""The size of the SLL2 header that replaces a packet's link-layer header."""
 _TAG_SIZE = 4
 _PROTOCOL = 50
-"""Where behind the start of a packet its protocol stands."""
+"""The offset of `sll_protocol` from the start of a packet's ring header."""
 _ADDRESSES = 12
 """Bytes of an Ethernet header before its tags."""
 _SECOND = 1_000_000_000
 
 
 class RingColumns(PacketColumns):
-    """Where a ring keeps the packets of its last block, with the number of the interface of each."""
+    """The columns of a ring's last block, with each packet's interface number."""
 
     __slots__ = ("interfaces",)
 
@@ -55,10 +55,10 @@ class RingColumns(PacketColumns):
 
 
 class RingScan:
-    """Goes through the packets of blocks; `ring` is all of the ring, writable.
+    """Scans the blocks of a ring; `ring` is a writable view of all of it.
 
-    `numbers` gives the interface of a device by its index; packets of other devices are left out. It is None where
-    all packets are of interface 0, and get a header of LINKTYPE_LINUX_SLL2.
+    `numbers` maps device indexes to interface numbers, and packets of other devices are skipped. If it is None, all
+    packets belong to interface 0 and get a LINKTYPE_LINUX_SLL2 header.
     """
 
     __slots__ = ("columns", "left", "link_type", "numbers", "place", "received", "ring", "rows")
@@ -70,12 +70,12 @@ class RingScan:
         self.columns = RingColumns()
         self.rows = 0
         self.place = self.left = 0
-        """Where in the ring the next packet begins, and how many there are in its block."""
+        """The ring offset of the next packet, and the number of packets left in its block."""
         self.link_type = 0
-        """Of the packets of the last run."""
+        """The link type of the last run."""
 
-    def run(self, begin: int) -> None:  # noqa: C901 - calls cost more than all it does
-        """Put packets of one link type from the block at `begin` into the columns, with their VLAN tags put back."""
+    def run(self, begin: int) -> None:  # noqa: C901 - function calls would dominate its cost
+        """Scan packets of one link type from the block at `begin` into the columns, and restore their VLAN tags."""
         columns, row = self.columns, self.rows
         starts, lengths, originals, times = columns.starts, columns.captured, columns.originals, columns.times
         interfaces = columns.interfaces
@@ -154,18 +154,18 @@ class RingScan:
 
 
 def _u16(view: memoryview, at: int) -> int:
-    """Read 16 bits as this machine writes them."""
+    """Read 16 bits in native byte order."""
     return view[at] | view[at + 1] << 8 if _LITTLE else view[at] << 8 | view[at + 1]
 
 
 def _u32(view: memoryview, at: int) -> int:
-    """Read 32 bits as this machine writes them."""
+    """Read 32 bits in native byte order."""
     first, second = _u16(view, at), _u16(view, at + 2)
     return first | second << 16 if _LITTLE else first << 16 | second
 
 
 def _put_tag(view: memoryview, start: int, tag_type: int, tag: int) -> None:
-    """Move the addresses of an Ethernet header to `start`, and put a tag behind them."""
+    """Move the addresses of an Ethernet header to `start`, and insert a VLAN tag after them."""
     for place in range(start, start + _ADDRESSES):
         view[place] = view[place + _TAG_SIZE]
     place = start + _ADDRESSES
@@ -176,7 +176,7 @@ def _put_tag(view: memoryview, start: int, tag_type: int, tag: int) -> None:
 
 
 def _put_cooked(view: memoryview, address: int, start: int) -> None:
-    """Write a header of LINKTYPE_LINUX_SLL2 from the address, its protocol on, that the kernel gives with a packet."""
+    """Write a LINKTYPE_LINUX_SLL2 header at `start`, from the `sockaddr_ll` fields that begin at `address`."""
     if not COMPILED:
         _COOKED(view, start, *_ADDRESS(view, address))
         return

@@ -1,4 +1,4 @@
-"""What is captured on: one interface, all that match patterns, or any, each with a ring of its own."""
+"""The sources of a live capture, each with its own ring: one interface, those that match patterns, or `any`."""
 
 from __future__ import annotations
 
@@ -21,39 +21,39 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import PacketBlock
 
 _GONE_SECONDS = 1.0
-"""When an interface is told of as gone at the latest; before that its last packets are waited for."""
+"""How long to wait for the last packets of a removed interface before reporting it."""
 _RETURN_SECONDS = 2.0
-"""How long the capture waits for its last interface to be made anew, as by a restart of the network, before it ends."""
+"""How long to wait for the last interface to be recreated, as in a network restart, before the capture ends."""
 
 ANY = "any"
 
 
 class Options(NamedTuple):
     ports: Collection[int] | None
-    """Of TCP; None takes all."""
+    """TCP ports; None for all."""
     ring_size: int
-    """Bytes."""
+    """In bytes."""
     promiscuous: bool = True
 
 
 class Change(NamedTuple):
     is_gone: bool
-    """Otherwise it was set down."""
+    """Whether the interface was removed; otherwise it was set down."""
     interface: str
 
 
-class _Leaving(NamedTuple):
-    """An interface that is gone, of which there may still be packets in the ring."""
+class _Removal(NamedTuple):
+    """A removed interface that may still have packets in the ring."""
 
     device: Device
     mark: int
-    """Packets that had been taken when it was seen to be gone."""
+    """The ring's packet count when the removal was noticed."""
     deadline: float
-    """When it is told of in any case, in monotonic seconds."""
+    """When the removal is reported at the latest, in monotonic seconds."""
 
 
 class InterfaceSource(ABC):
-    """One ring, and what it captures on; the packets of one come in the order of the kernel."""
+    """One ring and the interfaces that feed it. Its packets are in the kernel's order."""
 
     def __init__(self, name: str, file: int, ring: Ring, numbers: dict[int, int] | None, names: InterfaceNames) -> None:
         self.name = name
@@ -65,29 +65,29 @@ class InterfaceSource(ABC):
         self._scan = ring.scan(numbers, names.received)
         self._blocks: list[PacketBlock] = []
         self._delivered = self._dropped = 0
-        self._leaving: list[_Leaving] = []
+        self._removals: list[_Removal] = []
         self._ends = 0.0
-        """Until when an interface that is gone may come back, in monotonic seconds."""
+        """Until when a removed interface may return, in monotonic seconds."""
         self._down: set[int] = set()
         self._changes: list[Change] = []
 
     @property
     @abstractmethod
     def link_types(self) -> set[int]:
-        """The LINKTYPE_ numbers that packets have, as far as there are interfaces."""
+        """The LINKTYPE_ numbers of the current interfaces."""
 
     @property
     @abstractmethod
     def is_over(self) -> bool:
-        """Whether there is no interface any more, and none came back in time."""
+        """Whether all interfaces have gone, and none has returned in time."""
 
     @abstractmethod
-    def look(self, devices: dict[str, Device]) -> None:
-        """See what became of the interfaces."""
+    def update(self, devices: dict[str, Device]) -> None:
+        """Update the interfaces from the current list of devices."""
 
     @property
     def is_empty(self) -> bool:
-        """Whether all packets that the kernel has taken were taken from here, too."""
+        """Whether every packet that the kernel captured has been read."""
         return not self._blocks and self._delivered >= self.ring.counts().taken
 
     def head(self) -> PacketBlock | None:
@@ -101,7 +101,7 @@ class InterfaceSource(ABC):
         return None if self.head() is None else self._blocks.pop(0)
 
     def pop_until(self, time_ns: int) -> PacketBlock:
-        """Take the next packets, which are there, up to a time, but one at least."""
+        """Return the pending packets up to a time, but at least one. `head` must have returned a block."""
         block = self._blocks[0]
         times = block.columns.times
         end = block.end if times[block.end - 1] <= time_ns else block.begin + 1
@@ -113,7 +113,7 @@ class InterfaceSource(ABC):
         return block.part(block.begin, end)
 
     def new_drops(self) -> int:
-        """Packets that the kernel had to drop since this was asked last."""
+        """Return the number of packets that the kernel dropped since the last call."""
         dropped = self.ring.counts().dropped
         new, self._dropped = dropped - self._dropped, dropped
         return new
@@ -125,10 +125,10 @@ class InterfaceSource(ABC):
         return count
 
     def changes(self) -> list[Change]:
-        """What happened to interfaces, once all that was captured on them before was taken from here."""
+        """Return the interface changes; a removal only after that interface's last packets have been read."""
         now = time.monotonic()
-        while self._leaving and (self._delivered >= self._leaving[0].mark or now >= self._leaving[0].deadline):
-            gone = self._leaving.pop(0)
+        while self._removals and (self._delivered >= self._removals[0].mark or now >= self._removals[0].deadline):
+            gone = self._removals.pop(0)
             self._forget(gone.device.ifindex)
             self._changes.append(Change(True, gone.device.name))
         changes, self._changes = self._changes, []
@@ -142,20 +142,20 @@ class InterfaceSource(ABC):
         self._scan.ring.release()
         self.ring.close()
 
-    def _leaves(self, device: Device) -> None:
+    def _removed(self, device: Device) -> None:
         self._down.discard(device.ifindex)
         now = time.monotonic()
         self._ends = now + _RETURN_SECONDS
-        self._leaving.append(_Leaving(device, self.ring.counts().taken, now + _GONE_SECONDS))
+        self._removals.append(_Removal(device, self.ring.counts().taken, now + _GONE_SECONDS))
 
     def _forget(self, ifindex: int) -> None:
         if self._numbers is None:
             return
         number = self._numbers.pop(ifindex, None)
-        if number is not None and number not in self._numbers.values():  # it may have been made anew meanwhile
+        if number is not None and number not in self._numbers.values():  # it may have been recreated
             self._names.leave(number)
 
-    def _look_whether_up(self, device: Device) -> None:
+    def _check_up(self, device: Device) -> None:
         if device.is_up:
             self._down.discard(device.ifindex)
         elif device.ifindex not in self._down:
@@ -164,7 +164,7 @@ class InterfaceSource(ABC):
 
 
 class OneInterface(InterfaceSource):
-    """A single interface; when it is made anew before the capture has ended, it is captured on again."""
+    """A single interface. If it is recreated before the capture ends, capturing resumes."""
 
     def __init__(self, name: str, file: int, options: Options, names: InterfaceNames) -> None:
         numbers: dict[int, int] = {}
@@ -182,29 +182,29 @@ class OneInterface(InterfaceSource):
     def link_types(self) -> set[int]:
         return set() if self._device is None else {self._device.link_type}
 
-    def look(self, devices: dict[str, Device]) -> None:
+    def update(self, devices: dict[str, Device]) -> None:
         device = devices.get(self.name)
         if self._device is not None and (device is None or device.ifindex != self._device.ifindex):
-            self._leaves(self._device)
+            self._removed(self._device)
             self._device = None
         if self._device is None and device is not None:
             self._begin(device)
         if device is not None and self._device is not None:
-            self._look_whether_up(device)
+            self._check_up(device)
 
     def _begin(self, device: Device) -> None:
         self._indexes[device.ifindex] = self._names.number(self.name, self._file)
         try:
             self.ring.bind(self.name)
         except CaptureError:
-            return  # it is gone again
+            return  # it has been removed again
         self._device = device
         if self._promiscuous:
-            self.ring.see_all(device.ifindex)
+            self.ring.set_promiscuous(device.ifindex)
 
 
 class MatchingInterfaces(InterfaceSource):
-    """All interfaces whose names match patterns and that are not captured on by their names."""
+    """The interfaces that match patterns, except those that are captured by name."""
 
     def __init__(
         self, patterns: Sequence[str], others: Collection[str], file: int, options: Options, names: InterfaceNames
@@ -212,7 +212,7 @@ class MatchingInterfaces(InterfaceSource):
         name = " ".join(patterns)
         numbers: dict[int, int] = {}
         super().__init__(name, file, Ring(name, options.ring_size, all_devices=True), numbers, names)
-        self._ends = math.inf  # the first one may be made at any time
+        self._ends = math.inf  # the first interface may appear at any time
         self._indexes = numbers
         self._patterns = patterns
         self._others = others
@@ -228,29 +228,29 @@ class MatchingInterfaces(InterfaceSource):
     def link_types(self) -> set[int]:
         return {device.link_type for device in self._present.values()}
 
-    def look(self, devices: dict[str, Device]) -> None:
+    def update(self, devices: dict[str, Device]) -> None:
         matching = [
             device for name, device in devices.items() if name not in self._others and matches(name, self._patterns)
         ]
         present = {device.ifindex: device for device in matching[:MOST_INTERFACES]}
         gone, new = self._present.keys() - present.keys(), present.keys() - self._present.keys()
         for ifindex in gone:
-            self._leaves(self._present[ifindex])
+            self._removed(self._present[ifindex])
         for ifindex, device in present.items():
             if ifindex in new or device.name != self._present[ifindex].name:
                 self._forget(ifindex)
                 self._indexes[ifindex] = self._names.number(device.name, self._file)
         for ifindex in new if self._promiscuous else ():
-            self.ring.see_all(ifindex)
+            self.ring.set_promiscuous(ifindex)
         if gone or new:
             self.ring.attach(device_filter(self._ports, present))
         self._present = present
         for device in present.values():
-            self._look_whether_up(device)
+            self._check_up(device)
 
 
 class AllInterfaces(InterfaceSource):
-    """The packets of all interfaces, as libpcap's device `any` gives them; there is no end to it."""
+    """All interfaces, like libpcap's device `any`. This source never ends."""
 
     def __init__(self, name: str, file: int, options: Options, names: InterfaceNames) -> None:
         super().__init__(name, file, Ring(name, options.ring_size, cooked=True, all_devices=True), None, names)
@@ -265,24 +265,24 @@ class AllInterfaces(InterfaceSource):
     def link_types(self) -> set[int]:
         return {LINK_COOKED}
 
-    def look(self, devices: dict[str, Device]) -> None:
-        """The kernel does."""
+    def update(self, devices: dict[str, Device]) -> None:
+        """Do nothing: the kernel tracks the devices."""
 
 
 def open_sources(
     given: Sequence[str], options: Options, present: dict[str, Device], names: InterfaceNames
 ) -> list[InterfaceSource]:
-    """Begin to capture on what was given by names or patterns; `options.ring_size` is divided among the sources.
+    """Start capturing on names and patterns. `options.ring_size` is divided among the sources.
 
-    Raises UnavailableError without the permission, CaptureError for what does not exist or when there is no memory.
+    Raises UnavailableError without the permission, and CaptureError for an unknown interface or a lack of memory.
     """
     if ANY in given and len(given) > 1:
-        raise CaptureError(ANY, "it is all interfaces; leave the others out")
+        raise CaptureError(ANY, "it already includes all interfaces; omit the others")
     plain = [name for name in given if not is_pattern(name)]
     patterns = [name for name in given if is_pattern(name)]
     for name in plain:
         if name not in present and name != ANY:
-            raise CaptureError(name, f"there is no such interface; there are {', '.join(present)}")
+            raise CaptureError(name, f"no such interface; available: {', '.join(present)}")
     options = options._replace(ring_size=options.ring_size // (len(plain) + bool(patterns)))
     sources: list[InterfaceSource] = []
     try:
@@ -292,7 +292,7 @@ def open_sources(
         if patterns:
             sources.append(MatchingInterfaces(patterns, plain, len(sources), options, names))
         for source in sources:
-            source.look(present)
+            source.update(present)
     except BaseException:
         for source in sources:
             source.close()

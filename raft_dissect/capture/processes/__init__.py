@@ -1,4 +1,4 @@
-"""Where packets come from when encrypted: what processes read from and write to the sockets inside their host."""
+"""Live capture of encrypted clusters: reads the plaintext that passes through the servers' UNIX sockets."""
 
 from raft_dissect.capture.processes.live import ProcessCapture, open_processes
 

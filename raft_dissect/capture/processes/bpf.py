@@ -1,4 +1,4 @@
-"""The system call bpf() by ctypes: maps, programs, and their tracepoints.
+"""The bpf() system call through ctypes: maps, programs and tracepoints.
 
 Source: `union bpf_attr` of linux/bpf.h.
 """
@@ -14,14 +14,14 @@ import struct
 from contextlib import suppress
 
 CALLS = {"x86_64": 321, "aarch64": 280}
-"""The number of bpf() by processor."""
+"""The system call number of bpf() on each architecture."""
 _ATTRIBUTES = 152
-"""Bytes that are given to each call; what a command does not use is 0."""
+"""The size of `union bpf_attr` in each call. Unused bytes are zero."""
 _MAP_CREATE, _MAP_UPDATE, _MAP_DELETE, _PROGRAM_LOAD, _ATTACH = 0, 2, 3, 5, 17
-HASH, ARRAY, LATEST_USED_HASH, RING = 1, 2, 9, 27
+HASH, ARRAY, LRU_HASH, RING = 1, 2, 9, 27
 _MAY_BE_MAPPED = 1 << 10
 _RAW_TRACEPOINT = 17
-"""The kind of the programs."""
+"""BPF_PROG_TYPE_RAW_TRACEPOINT."""
 _ANY, _NEW_ONLY = 0, 1
 _PROGRAM = struct.Struct("=IIQQ24x16s")
 _LICENSE = ctypes.create_string_buffer(b"GPL")
@@ -51,33 +51,33 @@ def _bpf(command: int, attributes: bytes, feature: str | None = None) -> int:
 
 
 def create_map(kind: int, key: int, value: int, entries: int, *, may_be_mapped: bool = False) -> int:
-    """Make a map for keys and values of so many bytes; give its descriptor."""
+    """Create a map with keys and values of the given sizes in bytes, and return its descriptor."""
     attributes = struct.pack("=IIIII", kind, key, value, entries, _MAY_BE_MAPPED * may_be_mapped)
     feature = "BPF ring buffers" if kind == RING else "memory-mapped BPF arrays" if may_be_mapped else "BPF hash maps"
     return _bpf(_MAP_CREATE, attributes, f"{feature}, which mainline Linux 5.8 has")
 
 
 def put(descriptor: int, key: bytes, value: bytes, *, new_only: bool = False) -> None:
-    """Put a value into a map; FileExistsError where there is one that must not be replaced."""
+    """Store a value in a map. With `new_only`, raises FileExistsError if the key exists."""
     keys, values = ctypes.create_string_buffer(key, len(key)), ctypes.create_string_buffer(value, len(value))
     places = ctypes.addressof(keys), ctypes.addressof(values)
     _bpf(_MAP_UPDATE, struct.pack("=I4xQQQ", descriptor, *places, _NEW_ONLY if new_only else _ANY))
 
 
 def remove(descriptor: int, key: bytes) -> None:
-    """Remove a value from a map, which need not be there."""
+    """Remove a key from a map, if it is present."""
     keys = ctypes.create_string_buffer(key, len(key))
     with suppress(FileNotFoundError):
         _bpf(_MAP_DELETE, struct.pack("=I4xQ", descriptor, ctypes.addressof(keys)))
 
 
 def mapped_numbers(descriptor: int, entries: int) -> memoryview:
-    """The 64-bit values of an array, to read and write without any privilege."""
+    """Map an array of 64-bit values into memory, where it can be accessed without privileges."""
     return memoryview(mmap.mmap(descriptor, -(-entries * 8 // mmap.PAGESIZE) * mmap.PAGESIZE)).cast("Q")
 
 
 def load(code: bytes) -> int:
-    """Let the kernel check a program for a tracepoint; give its descriptor."""
+    """Load a raw tracepoint program through the kernel's verifier, and return its descriptor."""
     instructions = ctypes.create_string_buffer(code, len(code))
     places = ctypes.addressof(instructions), ctypes.addressof(_LICENSE)
     attributes = _PROGRAM.pack(_RAW_TRACEPOINT, len(code) // 8, *places, b"raft_dissect")
@@ -85,6 +85,6 @@ def load(code: bytes) -> int:
 
 
 def attach(program: int, tracepoint: str) -> int:
-    """Run a program from now on until the descriptor that is given is closed."""
+    """Attach a program to a tracepoint, until the returned descriptor is closed."""
     name = ctypes.create_string_buffer(tracepoint.encode())
     return _bpf(_ATTACH, struct.pack("=QI", ctypes.addressof(name), program), f"the tracepoint {tracepoint}")

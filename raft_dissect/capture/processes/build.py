@@ -1,4 +1,4 @@
-"""Compiles program.c into program.json, which is all that is needed to run it: `python -m` this module, with clang."""
+"""Compiles program.c into program.json, so that users need no compiler. Run with `python -m`; requires clang."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ SOURCE = Path(__file__).with_name("program.c")
 BUILT = SOURCE.with_suffix(".json")
 _OPTIONS = ["-O2", "-g0", "-target", "bpf", "-mcpu=v3", "-fno-builtin", "-Wall", "-Werror", "-c"]
 _MACHINES: dict[str, tuple[str, ...]] = {"x86_64": (), "aarch64": ("-DARM64",)}
-"""As `uname -m` says it; they differ in where the kernel keeps a system call's arguments."""
+"""Compiler options by `uname -m`. Architectures differ in where the kernel keeps system call arguments."""
 _SECTIONS = struct.Struct("<40xQ10xHHH").unpack_from
 _SECTION = struct.Struct("<IIQQQQIIQQ")
 _SYMBOL = struct.Struct("<IBBHQQ")
@@ -34,12 +34,12 @@ class _Section(NamedTuple):
 
 
 def compiler() -> str:
-    """The version of clang, on which the bytes depend."""
+    """Return the version of clang, which determines the output."""
     return subprocess.run(["clang", "--version"], check=True, capture_output=True, text=True).stdout.splitlines()[0]
 
 
 def build() -> dict[str, object]:
-    """The program for each kind of processor, and the compiler."""
+    """Return the program for each architecture, and the compiler version."""
     return {"compiler": compiler(), **{machine: _programs(options) for machine, options in _MACHINES.items()}}
 
 
@@ -59,7 +59,7 @@ def _programs(options: tuple[str, ...]) -> dict[str, dict[str, object]]:
 
 
 def _sections(elf: bytes) -> list[_Section]:
-    """The sections of a 64-bit little-endian ELF file."""
+    """Parse the sections of a 64-bit little-endian ELF file."""
     at, _size, count, names = _SECTIONS(elf)
     headers = [_SECTION.unpack_from(elf, at + number * _SECTION.size) for number in range(count)]
     texts = headers[names][4]
@@ -70,7 +70,7 @@ def _sections(elf: bytes) -> list[_Section]:
 
 
 def _maps(relocations: _Section, sections: list[_Section]) -> list[tuple[int, str]]:
-    """The instructions that need a map, each with the name of that map."""
+    """Return the index of each instruction that refers to a map, with the map's name."""
     symbols = sections[relocations.link]
     names = sections[symbols.link].data
     return [

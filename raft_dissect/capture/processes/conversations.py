@@ -1,8 +1,8 @@
-"""Finds the conversations of Raft among what processes read and write, and makes packets of them.
+"""Finds the Raft connections among a process's reads and writes, and turns their plaintext into packets.
 
-LXD and the other programs around dqlite copy between a TLS connection and a UNIX socket, at whose other end dqlite is.
-The same thread reads from one and then writes to the other, and the TLS record is a few bytes longer than its content:
-that shows which belong together. What the UNIX socket carries is the conversation in clear.
+LXD and similar programs copy between a TLS connection and a UNIX socket that leads to dqlite. One thread reads from one
+socket and then writes to the other, and the TLS record is a fixed number of bytes longer than its plaintext. That pairs
+the two sockets. The UNIX socket carries the plaintext.
 """
 
 from __future__ import annotations
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
 
     from raft_dissect.capture.processes.finding import Address
     from raft_dissect.capture.processes.packets import Packets
-    from raft_dissect.capture.processes.program import Found, SocketEvent
+    from raft_dissect.capture.processes.program import ExistingSocket, SocketEvent
 
 _ALERT = 2
-"""Bytes of the last record, by which a side says that it closes."""
-_AT_ONCE_NS = 1_000_000_000
-"""A thread that writes later than this has begun with something else meanwhile."""
-_PATIENCE = 30
-"""Pieces after which it is clear that a socket is dqlite's own end, and is of no interest."""
-_MOST_REQUESTS = 4
-"""Pieces that are each a whole message between dqlite and a client, after which the stream is known as theirs."""
-_PATIENCE_NS = 30_000_000_000
-"""How long a stream that had begun before may be in the middle of a large message, and so not look like Raft."""
-_MOST_HELD = 4 << 20
-"""Bytes of a UNIX socket that wait until it is known to which connection they belong."""
+"""The plaintext size of a TLS close_notify alert."""
+_FORWARD_NS = 1_000_000_000
+"""A write that follows a read later than this does not forward it."""
+_MAX_INTERNAL_CALLS = 30
+"""A UNIX socket is dqlite's own end after this many calls by threads that never use TCP."""
+_CLIENT_REQUESTS = 4
+"""A stream belongs to a dqlite client after this many calls that each hold one whole client message."""
+_IDENTIFY_NS = 30_000_000_000
+"""How long a stream that predates the capture may be inside a large message, and so not look like Raft."""
+_MAX_HELD = 4 << 20
+"""Bytes held per UNIX socket until its TCP connection is known."""
 _MAX_HELD_TOTAL = 16 << 20
 _EVENT_BYTES = 400
 """Memory of a held event, without its data."""
@@ -44,129 +44,131 @@ _MAX_SEGMENT = 65_000
 _MAX_SOCKETS = 65536
 """Of one process, and as many as the kernel tracks. Only lost close events can lead to more."""
 _MAX_CANDIDATES = 256
-_MOST_PIECES = 1000
-"""Pieces of TCP after which it is clear that it does not carry Raft."""
-_MOST_CONVERSATIONS = _MOST_FORGOTTEN = 4096
+_MAX_UNPAIRED_CALLS = 1000
+"""A TCP socket that is still unpaired after this many calls carries no Raft."""
+_MAX_CONVERSATIONS = _MAX_FORGOTTEN = 4096
 _REQUEST = struct.Struct("<I2xH")
 _OPENING_SIZE = 512
-"""Bytes that tell what a stream is."""
-_HERE, _THERE = 0, 1
+"""The number of initial bytes that identify a stream's protocol."""
+_LOCAL, _REMOTE = 0, 1
 _MATCHES = 3
-"""How often it takes to know which TCP socket a client's UNIX socket belongs to, and how many times the next best."""
+"""Matches needed to pair a client's sockets, and the factor by which they must outnumber all other matches."""
 _Kind = Literal["raft", "client", "other"]
 _KINDS: dict[str, _Kind | None] = {"handshake": "raft", "dqlite_client": "client", "more": None}
-"""By what the first bytes of a stream are."""
+"""Maps the results of `wire.recognise` to stream kinds; None needs more bytes."""
 
 
-class LeaveOut(Protocol):
-    def __call__(self, socket: int, *, but_its_end: bool = False) -> None: ...
+class Mute(Protocol):
+    def __call__(self, socket: int, *, except_close: bool = False) -> None: ...
 
 
 class _Conversation:
-    """A TCP connection that carries Raft, which is told by one of the processes at its ends."""
+    """A TCP connection that carries Raft. If both ends are traced, only one of them emits its packets."""
 
-    def __init__(self, ends: Ends, teller: _Inner, outer: _Outer, interface: int) -> None:
+    def __init__(self, ends: Ends, origin: _UnixSocket, tcp: _TcpSocket, interface: int) -> None:
         self.ends = ends
-        self.teller = teller
-        self.outer = outer
+        self.origin = origin
+        self.tcp = tcp
         self.interface = interface
-        """The one that stands for the process which tells it."""
+        """The interface number of the emitting process."""
         self.next = [0, 0]
-        """Offset of the next byte from here, and from there."""
+        """The offset of the next byte from the local and from the remote end."""
         self.ended_ns = 0
 
 
-class _Outer:
+class _TcpSocket:
     """A TCP socket."""
 
-    def __init__(self, number: int, ends: Ends | None = None, *, asked_ns: int = 0, was_accepted: bool = False) -> None:
+    def __init__(
+        self, number: int, ends: Ends | None = None, *, connect_ns: int = 0, was_accepted: bool = False
+    ) -> None:
         self.number = number
-        self.here: Address | None = None if ends is None else ends.here
-        self.there: Address | None = None if ends is None else ends.there
-        self.asked_ns = self.answered_ns = asked_ns
-        """When its connection was asked for, and made; 0 when that was before its process was followed."""
+        self.local: Address | None = None if ends is None else ends.local
+        self.remote: Address | None = None if ends is None else ends.remote
+        self.connect_ns = self.established_ns = connect_ns
+        """When the connection was requested and established; 0 if that was before tracing began."""
         self.was_accepted = was_accepted
-        self.pieces = 0
-        self.moved = [0, 0]
-        """Bytes that were read, and written, since its process was followed."""
+        self.calls = 0
+        self.transferred = [0, 0]
+        """Bytes read and written since tracing began."""
         self.conversation: _Conversation | None = None
 
 
-class _Inner:
+class _UnixSocket:
     """A UNIX socket."""
 
     def __init__(self, number: int, *, is_new: bool) -> None:
         self.number = number
         self.is_new = is_new
         self.kind: _Kind | None = None
-        """What it carries, once that is known."""
-        self.matches: Counter[_Outer] = Counter()
-        """How often a thread has moved something between it and TCP sockets."""
+        """Its protocol, once that is known."""
+        self.matches: Counter[_TcpSocket] = Counter()
+        """How often a thread has forwarded data between it and each TCP socket."""
         self.requests = 0
-        """Pieces that were each a whole message of dqlite's clients, or to them."""
+        """Calls that each held one whole message of the client protocol."""
         self.begin = b""
         self.since_ns = 0
-        """When its first piece came."""
-        self.inward = 0
-        """Its last pieces, as far as they were moved by threads that have not used TCP."""
+        """The time of its first call, or of the last one while events were being dropped."""
+        self.internal_calls = 0
+        """The number of consecutive calls by threads that have never used TCP."""
         self.held: deque[SocketEvent] = deque()
         self.held_bytes = 0
-        self.outer: _Outer | None = None
+        self.tcp: _TcpSocket | None = None
 
 
 class _Backlog:
     """Holds the events of UNIX sockets whose TCP connection is not known yet; discards the oldest beyond a limit."""
 
     def __init__(self) -> None:
-        self._sockets: dict[_Inner, None] = {}
+        self._sockets: dict[_UnixSocket, None] = {}
         self._bytes = 0
 
-    def add(self, inner: _Inner, event: SocketEvent) -> None:
-        self._sockets[inner] = None
-        inner.held.append(event)
-        self._count(inner, event.size + _EVENT_BYTES)
-        while inner.held_bytes > _MOST_HELD:
-            self._count(inner, -inner.held.popleft().size - _EVENT_BYTES)
+    def add(self, unix: _UnixSocket, event: SocketEvent) -> None:
+        self._sockets[unix] = None
+        unix.held.append(event)
+        self._count(unix, event.size + _EVENT_BYTES)
+        while unix.held_bytes > _MAX_HELD:
+            self._count(unix, -unix.held.popleft().size - _EVENT_BYTES)
         while self._bytes > _MAX_HELD_TOTAL:
             self.take(next(iter(self._sockets)))
 
-    def take(self, inner: _Inner) -> list[SocketEvent]:
-        held = list(inner.held)
-        inner.held.clear()
-        self._count(inner, -inner.held_bytes)
-        self._sockets.pop(inner, None)
+    def take(self, unix: _UnixSocket) -> list[SocketEvent]:
+        held = list(unix.held)
+        unix.held.clear()
+        self._count(unix, -unix.held_bytes)
+        self._sockets.pop(unix, None)
         return held
 
-    def _count(self, inner: _Inner, size: int) -> None:
-        inner.held_bytes += size
+    def _count(self, unix: _UnixSocket, size: int) -> None:
+        unix.held_bytes += size
         self._bytes += size
 
 
-class _Step:
-    """What a thread has read last, and what of it may still be passed on."""
+class _Read:
+    """A thread's last read, and how much of it has not been forwarded yet."""
 
-    def __init__(self, event: SocketEvent, socket: _Outer | _Inner) -> None:
+    def __init__(self, event: SocketEvent, socket: _TcpSocket | _UnixSocket) -> None:
         self.socket = socket
-        self.to: _Outer | _Inner | None = None
+        self.to: _TcpSocket | _UnixSocket | None = None
         self.time_ns = event.time_ns
         self.left = [event.whole] * len(AROUND_RECORD)
-        """Bytes, for each kind of record: several may come at once, and a long piece leaves in several."""
+        """Remaining bytes for each possible TLS overhead. A read may hold several records, or be split into several."""
 
-    def passes_on(self, event: SocketEvent, to: _Outer | _Inner) -> bool:
-        """Whether all of it has now been written to one other socket."""
+    def is_forwarded(self, event: SocketEvent, to: _TcpSocket | _UnixSocket) -> bool:
+        """Account for a write, and return whether the whole read has now been forwarded to one socket."""
         self.to = self.to or to
-        sign = 1 if isinstance(to, _Inner) else -1
+        sign = 1 if isinstance(to, _UnixSocket) else -1
         self.left = [left - event.whole - sign * around for left, around in zip(self.left, AROUND_RECORD, strict=True)]
-        return self.to is to and 0 in self.left and event.time_ns - self.time_ns < _AT_ONCE_NS
+        return self.to is to and 0 in self.left and event.time_ns - self.time_ns < _FORWARD_NS
 
 
 class _Process:
     def __init__(self, interface: int) -> None:
         self.interface = interface
-        self.sockets: dict[int, _Outer | _Inner] = {}
-        self.threads: dict[int, _Step] = {}
-        self.outward: set[int] = set()
-        """Threads that have used TCP, which those of dqlite never do."""
+        self.sockets: dict[int, _TcpSocket | _UnixSocket] = {}
+        self.threads: dict[int, _Read] = {}
+        self.tcp_threads: set[int] = set()
+        """The threads that have used TCP; dqlite's own threads never do."""
 
 
 class Conversations:
@@ -174,21 +176,21 @@ class Conversations:
         self,
         packets: Packets,
         interface_of: Callable[[int], int],
-        leave_out: LeaveOut,
+        mute: Mute,
         clock_ns: Callable[[int], int],
         serves: Callable[[int, int], None],
         *,
         clients: bool = False,
     ) -> None:
-        """`interface_of` gives the number under which a process tells what it says.
+        """`interface_of` returns the interface number of a process.
 
-        `leave_out` says of which sockets no more need be told; `clock_ns` gives the time of day for an event's.
-        `serves` is called with the process and the time when a conversation begins. With `clients` the conversations of
-        dqlite's clients are told, too.
+        `mute` stops the kernel's events for a socket. `clock_ns` converts an event's time to the time since the epoch.
+        `serves` is called with the process and the time when a conversation begins. With `clients`, the connections of
+        dqlite's clients are emitted too.
         """
         self._packets = packets
         self._interface_of = interface_of
-        self._leave_out = leave_out
+        self._mute = mute
         self._clock_ns = clock_ns
         self._serves = serves
         self._clients = clients
@@ -198,24 +200,24 @@ class Conversations:
         self._processes: dict[int, _Process] = {}
         self._conversations: dict[frozenset[Address], _Conversation] = {}
         self._forgotten: dict[int, None] = {}
-        """Sockets of which something may still be in the ring."""
+        """Muted sockets, whose earlier events may still be in the ring."""
 
     @property
     def has_begun(self) -> bool:
         """Whether any conversation has been found."""
         return bool(self._conversations)
 
-    def know(self, found: Found) -> None:
-        """Know a socket that was there before its process was followed."""
+    def register(self, found: ExistingSocket) -> None:
+        """Register a socket that was open before tracing began."""
         self._of(found.process).sockets[found.socket] = (
-            _Inner(found.socket, is_new=False) if found.ends is None else _Outer(found.socket, found.ends)
+            _UnixSocket(found.socket, is_new=False) if found.ends is None else _TcpSocket(found.socket, found.ends)
         )
 
     def feed(self, event: SocketEvent) -> None:
         process = self._of(event.process)
         found = process.sockets.get(event.socket)
         if event.socket in self._forgotten:
-            self._leave_out(event.socket)  # another one may have taken its place in the kernel's list
+            self._mute(event.socket)  # another socket may have replaced it in the kernel's table
             return
         if found is None:
             found = process.sockets[event.socket] = _new_socket(event)
@@ -223,17 +225,17 @@ class Conversations:
                 del process.sockets[next(number for number, old in process.sockets.items() if not _is_in_use(old))]
         if event.kind == Kind.CLOSED:
             process.sockets.pop(event.socket, None)
-        if isinstance(found, _Outer):
-            self._outer(process, found, event)
+        if isinstance(found, _TcpSocket):
+            self._feed_tcp(process, found, event)
         else:
-            self._inner(process, found, event)
+            self._feed_unix(process, found, event)
 
     def exited(self, process: int, time_ns: int) -> None:
-        """A process has ended, and the kernel closes all that it had."""
+        """End the connections of a process that has exited."""
         if process in self._processes:
-            for each in self._processes.pop(process).sockets.values():
-                if isinstance(each, _Outer):
-                    self._end(each, time_ns, _HERE)
+            for peer in self._processes.pop(process).sockets.values():
+                if isinstance(peer, _TcpSocket):
+                    self._end(peer, time_ns, _LOCAL)
 
     def _of(self, process: int) -> _Process:
         known = self._processes.get(process)
@@ -241,134 +243,134 @@ class Conversations:
             known = self._processes[process] = _Process(self._interface_of(process))
         return known
 
-    def _outer(self, process: _Process, outer: _Outer, event: SocketEvent) -> None:
+    def _feed_tcp(self, process: _Process, tcp: _TcpSocket, event: SocketEvent) -> None:
         kind = event.kind
-        if kind == Kind.HERE:
-            outer.here = socket_address(event.data)
-            if outer.asked_ns and not outer.was_accepted:
-                outer.answered_ns = event.time_ns  # Go asks for it as soon as it is connected
-        elif kind == Kind.THERE:
-            outer.there = socket_address(event.data)
+        if kind == Kind.LOCAL:
+            tcp.local = socket_address(event.data)
+            if tcp.connect_ns and not tcp.was_accepted:
+                tcp.established_ns = event.time_ns  # Go calls getsockname() as soon as it is connected
+        elif kind == Kind.REMOTE:
+            tcp.remote = socket_address(event.data)
         elif kind == Kind.CLOSED:
-            self._end(outer, event.time_ns, _THERE if event.whole - _ALERT in AROUND_RECORD else _HERE)
-        elif kind == Kind.BROKEN:  # after a timeout it is the local kernel that gave up; the peer sent nothing
-            self._end(outer, event.time_ns, _HERE if event.offset == errno.ETIMEDOUT else _THERE, flags=RST)
+            self._end(tcp, event.time_ns, _REMOTE if event.whole - _ALERT in AROUND_RECORD else _LOCAL)
+        elif kind == Kind.BROKEN:  # after a timeout the local kernel gave up; the peer sent nothing
+            self._end(tcp, event.time_ns, _LOCAL if event.offset == errno.ETIMEDOUT else _REMOTE, flags=RST)
         elif kind == Kind.READ and not event.whole:
-            self._end(outer, event.time_ns, _THERE)
+            self._end(tcp, event.time_ns, _REMOTE)
         elif kind in (Kind.READ, Kind.WRITTEN):
-            process.outward.add(event.thread)
-            outer.pieces += not self.is_lossy
-            self._pair(process, outer, event)
-            outer.moved[event.kind] = event.offset + event.whole
-            if outer.pieces > _MOST_PIECES and outer.conversation is None:
-                self._forget(process, outer)
+            process.tcp_threads.add(event.thread)
+            tcp.calls += not self.is_lossy
+            self._pair(process, tcp, event)
+            tcp.transferred[event.kind] = event.offset + event.whole
+            if tcp.calls > _MAX_UNPAIRED_CALLS and tcp.conversation is None:
+                self._forget(process, tcp)
 
-    def _inner(self, process: _Process, inner: _Inner, event: SocketEvent) -> None:
+    def _feed_unix(self, process: _Process, unix: _UnixSocket, event: SocketEvent) -> None:
         if not event.whole:
-            if inner.outer is not None and event.kind in (Kind.READ, Kind.FINISHED):
-                self._end(inner.outer, event.time_ns, _HERE if event.kind == Kind.READ else _THERE)
+            if unix.tcp is not None and event.kind in (Kind.READ, Kind.FINISHED):
+                self._end(unix.tcp, event.time_ns, _LOCAL if event.kind == Kind.READ else _REMOTE)
             return
         if event.kind not in (Kind.READ, Kind.WRITTEN):
             return
-        conversation = None if inner.outer is None else inner.outer.conversation
-        if conversation is not None and conversation.teller is inner:
-            process.threads.pop(event.thread, None)  # what the thread had read before is passed on
-            self._tell(conversation, event)
+        conversation = None if unix.tcp is None else unix.tcp.conversation
+        if conversation is not None and conversation.origin is unix:
+            process.threads.pop(event.thread, None)  # this call consumes the thread's previous read
+            self._emit(conversation, event)
             return
-        inner.since_ns = event.time_ns if self.is_lossy else inner.since_ns or event.time_ns
-        if inner.kind is None:
-            inner.kind = _kind_of(inner, event)
-            if inner.kind == "other" or (inner.kind == "client" and not self._clients):
-                self._forget(process, inner)
+        unix.since_ns = event.time_ns if self.is_lossy else unix.since_ns or event.time_ns
+        if unix.kind is None:
+            unix.kind = _kind_of(unix, event)
+            if unix.kind == "other" or (unix.kind == "client" and not self._clients):
+                self._forget(process, unix)
                 return
-        self._backlog.add(inner, event)
-        self._pair(process, inner, event)
-        self._pass_on(process, inner)
-        inner.inward = 0 if event.thread in process.outward else inner.inward + 1
-        if inner.outer is None and inner.inward > _PATIENCE:
-            self._forget(process, inner)  # it is dqlite's own end
+        self._backlog.add(unix, event)
+        self._pair(process, unix, event)
+        self._release(process, unix)
+        unix.internal_calls = 0 if event.thread in process.tcp_threads else unix.internal_calls + 1
+        if unix.tcp is None and unix.internal_calls > _MAX_INTERNAL_CALLS:
+            self._forget(process, unix)  # it is dqlite's own end
 
-    def _pair(self, process: _Process, now: _Outer | _Inner, event: SocketEvent) -> None:
-        """See whether a thread has written to one socket what it has just read from the other."""
+    def _pair(self, process: _Process, now: _TcpSocket | _UnixSocket, event: SocketEvent) -> None:
+        """Pair two sockets if a thread writes to one what it has just read from the other."""
         if event.kind == Kind.READ:
-            process.threads[event.thread] = _Step(event, now)
+            process.threads[event.thread] = _Read(event, now)
             return
         before = process.threads.get(event.thread)
-        if before is None or not before.passes_on(event, now):
+        if before is None or not before.is_forwarded(event, now):
             return
-        if isinstance(now, _Inner) and isinstance(before.socket, _Outer):
-            inner, outer = now, before.socket
-        elif isinstance(now, _Outer) and isinstance(before.socket, _Inner):
-            inner, outer = before.socket, now
+        if isinstance(now, _UnixSocket) and isinstance(before.socket, _TcpSocket):
+            unix, tcp = now, before.socket
+        elif isinstance(now, _TcpSocket) and isinstance(before.socket, _UnixSocket):
+            unix, tcp = before.socket, now
         else:
             return
-        if inner.outer is None and outer.conversation is None and self._belong_together(process, inner, outer):
-            inner.outer = outer
-            self._pass_on(process, inner)
+        if unix.tcp is None and tcp.conversation is None and self._belong_together(process, unix, tcp):
+            unix.tcp = tcp
+            self._release(process, unix)
 
-    def _belong_together(self, process: _Process, inner: _Inner, outer: _Outer) -> bool:
-        """Whether two sockets are those of one conversation.
+    def _belong_together(self, process: _Process, unix: _UnixSocket, tcp: _TcpSocket) -> bool:
+        """Whether two sockets belong to one conversation.
 
-        Once is enough where messages have many lengths. Those of clients often have the same, and Go moves its work
-        from one thread to another, so there it takes several times, and many more than with any other socket.
+        One match is enough for Raft, whose message lengths vary. Client messages often have equal lengths, and Go moves
+        goroutines between threads, so clients need several matches, and far more than with any other socket.
         """
-        if not self._clients or inner.kind == "raft":
+        if not self._clients or unix.kind == "raft":
             return True
-        matches = inner.matches
+        matches = unix.matches
         if len(matches) > _MAX_CANDIDATES:
             matches.clear()
-        matches[_accepted(process, outer)] += 1
+        matches[_accepted(process, tcp)] += 1
         (most, times), *others = matches.most_common(2)
-        return times >= _MATCHES and times >= _MATCHES * sum(count for _, count in others) and most is outer
+        return times >= _MATCHES and times >= _MATCHES * sum(count for _, count in others) and most is tcp
 
-    def _pass_on(self, process: _Process, inner: _Inner) -> None:
-        """Tell what a socket has carried, as soon as it is known that it is Raft, and between whom."""
-        outer = inner.outer
-        if outer is None or inner.kind is None or not inner.held:
+    def _release(self, process: _Process, unix: _UnixSocket) -> None:
+        """Emit a socket's held data as soon as its protocol and its addresses are known."""
+        tcp = unix.tcp
+        if tcp is None or unix.kind is None or not unix.held:
             return
-        if outer.conversation is None:
-            if outer.here is None or outer.there is None:
-                self._forget(process, inner)  # the event that said it was lost
+        if tcp.conversation is None:
+            if tcp.local is None or tcp.remote is None:
+                self._forget(process, unix)  # the event with its address was dropped
                 return
-            self._serves(inner.held[0].process, inner.held[0].time_ns)
-            self._begin(process, inner, outer, Ends(outer.here, outer.there))
-        held = self._backlog.take(inner)
-        if outer.conversation is not None and outer.conversation.teller is inner:
-            for event in held:  # how much the connection had carried is known as it is now
-                self._tell(outer.conversation, event, is_now=event is held[-1])
+            self._serves(unix.held[0].process, unix.held[0].time_ns)
+            self._begin(process, unix, tcp, Ends(tcp.local, tcp.remote))
+        held = self._backlog.take(unix)
+        if tcp.conversation is not None and tcp.conversation.origin is unix:
+            for event in held:  # the wire offsets are known only for the latest event
+                self._emit(tcp.conversation, event, is_now=event is held[-1])
         else:
-            self._forget(process, inner)
+            self._forget(process, unix)
 
-    def _begin(self, process: _Process, inner: _Inner, outer: _Outer, ends: Ends) -> None:
-        """Begin a conversation, unless the process at its other end tells it already."""
+    def _begin(self, process: _Process, unix: _UnixSocket, tcp: _TcpSocket, ends: Ends) -> None:
+        """Start a conversation, unless the process at the other end already emits it."""
         known = self._conversations.get(frozenset(ends))
-        if known is None or 0 < known.ended_ns < outer.asked_ns:
-            known = _Conversation(ends, inner, outer, process.interface)
+        if known is None or 0 < known.ended_ns < tcp.connect_ns:
+            known = _Conversation(ends, unix, tcp, process.interface)
             self._conversations[frozenset(ends)] = known
-            if outer.asked_ns:
-                self._open(known, outer)
-            if len(self._conversations) > _MOST_CONVERSATIONS:
+            if tcp.connect_ns:
+                self._open(known, tcp)
+            if len(self._conversations) > _MAX_CONVERSATIONS:
                 del self._conversations[next(iter(self._conversations))]
-        outer.conversation = known
-        if not self._packets.asks_where:
-            self._leave_out(outer.number, but_its_end=True)
+        tcp.conversation = known
+        if not self._packets.needs_wire_offsets:
+            self._mute(tcp.number, except_close=True)
 
-    def _open(self, conversation: _Conversation, outer: _Outer) -> None:
-        client, server = reversed(conversation.ends) if outer.was_accepted else conversation.ends
+    def _open(self, conversation: _Conversation, tcp: _TcpSocket) -> None:
+        client, server = reversed(conversation.ends) if tcp.was_accepted else conversation.ends
         put, interface = self._packets.put, conversation.interface
-        put(interface, self._clock_ns(outer.asked_ns), client, server, SYN, 0)
-        put(interface, self._clock_ns(outer.answered_ns), server, client, SYN | ACK, 0, acknowledgement=1)
+        put(interface, self._clock_ns(tcp.connect_ns), client, server, SYN, 0)
+        put(interface, self._clock_ns(tcp.established_ns), server, client, SYN | ACK, 0, acknowledgement=1)
 
-    def _tell(self, conversation: _Conversation, event: SocketEvent, *, is_now: bool = True) -> None:
+    def _emit(self, conversation: _Conversation, event: SocketEvent, *, is_now: bool = True) -> None:
         if conversation.ended_ns:
             return
-        side = _HERE if event.kind == Kind.READ else _THERE
+        side = _LOCAL if event.kind == Kind.READ else _REMOTE
         source, destination = conversation.ends[side], conversation.ends[1 - side]
         time_ns, sequence = self._clock_ns(event.time_ns), 1 + event.offset
         put, interface = self._packets.put, conversation.interface
         missing = event.whole - event.size if event.data and event.whole <= _MAX_SEGMENT else 0
         if event.data:
-            on_wire = _on_wire(conversation.outer, event) if is_now and self._packets.asks_where else None
+            on_wire = _on_wire(conversation.tcp, event) if is_now and self._packets.needs_wire_offsets else None
             put(
                 interface,
                 time_ns,
@@ -380,18 +382,18 @@ class Conversations:
                 missing=missing,
                 on_wire=on_wire,
             )
-        if event.offset != conversation.next[side]:  # what is between was lost, and nobody must wait for it
+        if event.offset != conversation.next[side]:  # acknowledge the dropped bytes, so that reassembly does not wait
             answer = 1 + conversation.next[1 - side]
             put(interface, time_ns, destination, source, ACK, answer, acknowledgement=sequence)
         conversation.next[side] = event.offset + len(event.data) + missing
 
-    def _end(self, outer: _Outer, at_ns: int, side: int, flags: int = FIN) -> None:
-        """One side has closed the connection, or broken it off; what the other one does then says nothing."""
-        conversation = outer.conversation
+    def _end(self, tcp: _TcpSocket, at_ns: int, side: int, flags: int = FIN) -> None:
+        """Emit the first close or reset of a connection. The other side's response is ignored."""
+        conversation = tcp.conversation
         if conversation is None or conversation.ended_ns:
             return
         conversation.ended_ns = at_ns
-        if outer.here != conversation.ends.here:
+        if tcp.local != conversation.ends.local:
             side = 1 - side
         source, destination = conversation.ends[side], conversation.ends[1 - side]
         time_ns, sequence = self._clock_ns(at_ns), 1 + conversation.next[side]
@@ -400,68 +402,68 @@ class Conversations:
             put(interface, time_ns, source, destination, FIN, sequence)
         put(interface, time_ns, source, destination, RST, sequence + (flags & FIN))
 
-    def _forget(self, process: _Process, of: _Outer | _Inner) -> None:
-        self._leave_out(of.number)
-        process.sockets.pop(of.number, None)
-        if isinstance(of, _Inner):
-            self._backlog.take(of)
-        self._forgotten[of.number] = None
-        if len(self._forgotten) > _MOST_FORGOTTEN:
+    def _forget(self, process: _Process, socket: _TcpSocket | _UnixSocket) -> None:
+        self._mute(socket.number)
+        process.sockets.pop(socket.number, None)
+        if isinstance(socket, _UnixSocket):
+            self._backlog.take(socket)
+        self._forgotten[socket.number] = None
+        if len(self._forgotten) > _MAX_FORGOTTEN:
             del self._forgotten[next(iter(self._forgotten))]
 
 
-def _accepted(process: _Process, outer: _Outer) -> _Outer:
-    """Of a connection that a process has with itself, as a client of its own server, the end of the server.
+def _accepted(process: _Process, tcp: _TcpSocket) -> _TcpSocket:
+    """If a process is connected to itself, return the server's end of that connection.
 
-    The same threads serve both ends, and what they ask and are answered may be as long, so either could be taken.
+    The same threads serve both ends, and requests and responses may have equal lengths, so either end could match.
     """
-    others = [one for one in process.sockets.values() if isinstance(one, _Outer)]
-    ends = (outer.there, outer.here)
-    other = next((one for one in others if one is not outer and (one.here, one.there) == ends), None)
-    if other is None or other.here is None:
-        return outer
-    shared = sum(one.here is not None and one.here[1] == other.here[1] for one in others)
-    return other if shared > 1 else outer
+    others = [peer for peer in process.sockets.values() if isinstance(peer, _TcpSocket)]
+    ends = (tcp.remote, tcp.local)
+    other = next((peer for peer in others if peer is not tcp and (peer.local, peer.remote) == ends), None)
+    if other is None or other.local is None:
+        return tcp
+    shared = sum(peer.local is not None and peer.local[1] == other.local[1] for peer in others)
+    return other if shared > 1 else tcp
 
 
-def _on_wire(outer: _Outer, event: SocketEvent) -> OnWire:
-    """Where a piece went on the wire: what is written to the UNIX socket was read from the connection before."""
-    read, written = outer.moved
+def _on_wire(tcp: _TcpSocket, event: SocketEvent) -> OnWire:
+    """Return the wire position of a call. Data written to the UNIX socket was first read from the TCP connection."""
+    read, written = tcp.transferred
     return OnWire(read, True, written) if event.kind == Kind.WRITTEN else OnWire(written, False, read)
 
 
-def _new_socket(event: SocketEvent) -> _Outer | _Inner:
-    """A socket that is opened, or one of which the opening was lost."""
+def _new_socket(event: SocketEvent) -> _TcpSocket | _UnixSocket:
+    """Create the state of a socket that was just opened, or whose opening was dropped."""
     is_new = event.kind == Kind.OPENED
     if event.is_unix:
-        return _Inner(event.socket, is_new=is_new)
-    return _Outer(event.socket, asked_ns=event.time_ns * is_new, was_accepted=bool(event.whole))
+        return _UnixSocket(event.socket, is_new=is_new)
+    return _TcpSocket(event.socket, connect_ns=event.time_ns * is_new, was_accepted=bool(event.whole))
 
 
-def _kind_of(inner: _Inner, event: SocketEvent) -> _Kind | None:
-    """Whether a stream is one between servers, or of a client; None when that is not known yet."""
-    if event.offset > len(inner.begin):
-        inner.is_new = False  # its first bytes were dropped
-    if inner.is_new:
-        inner.begin = (inner.begin + event.data)[:_OPENING_SIZE]
-        return _KINDS.get(wire.recognise(inner.begin).kind, "other")
+def _kind_of(unix: _UnixSocket, event: SocketEvent) -> _Kind | None:
+    """Return whether a stream is Raft, a client's, or something else; None while that is unknown."""
+    if event.offset > len(unix.begin):
+        unix.is_new = False  # its first bytes were dropped
+    if unix.is_new:
+        unix.begin = (unix.begin + event.data)[:_OPENING_SIZE]
+        return _KINDS.get(wire.recognise(unix.begin).kind, "other")
     preamble = wire.decode_preamble(event.data)
     if preamble is not None and preamble.reserved_zero and wire.is_plausible(*preamble[:3]):
         return "raft"
-    inner.requests += _is_request(event)
-    if inner.requests == _MOST_REQUESTS:
+    unix.requests += _is_request(event)
+    if unix.requests == _CLIENT_REQUESTS:
         return "client"
-    return "other" if event.time_ns - inner.since_ns >= _PATIENCE_NS else None
+    return "other" if event.time_ns - unix.since_ns >= _IDENTIFY_NS else None
 
 
 def _is_request(event: SocketEvent) -> bool:
-    """Whether a piece may be a whole message between dqlite and a client: its words, its type, and its body."""
+    """Whether a call may hold exactly one message of dqlite's client protocol, judging by its header."""
     if event.size < _REQUEST.size:
         return False
     words, nothing = _REQUEST.unpack_from(event.data)
     return not nothing and event.whole == _REQUEST.size + 8 * words
 
 
-def _is_in_use(socket: _Outer | _Inner) -> bool:
+def _is_in_use(socket: _TcpSocket | _UnixSocket) -> bool:
     """Whether a socket belongs to a connection that is being read."""
-    return (socket.conversation if isinstance(socket, _Outer) else socket.outer) is not None
+    return (socket.conversation if isinstance(socket, _TcpSocket) else socket.tcp) is not None

@@ -1,4 +1,4 @@
-"""Finds processes by their names, and the sockets that they have already, which of others only root sees."""
+"""Finds processes by name, and their open sockets, in /proc. Only root sees the sockets of other users."""
 
 from __future__ import annotations
 
@@ -15,32 +15,32 @@ if TYPE_CHECKING:
 KNOWN = ("lxd", "incusd", "k8s-dqlite", "k8sd", "jujud", "jujuagentd", "microcephd", "microovnd", "microcloudd")
 """The programs of `--process auto`, which keep their data in dqlite and encrypt the traffic between their servers."""
 NAME_SIZE = 15
-"""Bytes of a name that the kernel keeps."""
+"""The kernel truncates process names to this many bytes."""
 WILDCARDS = frozenset(("0.0.0.0", "::"))
 _ADDRESS_SIZE = 28
 _SOCKET = "socket:["
 _MAPPED = "::ffff:"
-"""How an IPv4 address begins that a socket for IPv6 has."""
+"""The prefix of an IPv4-mapped IPv6 address."""
 
 Address = tuple[str, int]
 
 
 class Ends(NamedTuple):
-    """Where a TCP connection goes from and to, as its process sees it."""
+    """The local and the remote address of a TCP socket."""
 
-    here: Address
-    there: Address
+    local: Address
+    remote: Address
 
     @property
     def is_listening(self) -> bool:
-        return not self.there[1]
+        return not self.remote[1]
 
 
 class OpenSocket(NamedTuple):
     descriptor: int
     inode: int
     ends: Ends | None
-    """None where it is no TCP connection."""
+    """None unless it is a TCP socket."""
 
 
 def other_processes() -> list[int]:
@@ -49,20 +49,20 @@ def other_processes() -> list[int]:
 
 
 def processes_of(name: str) -> list[int]:
-    """The processes that have a name now, but this one."""
+    """Return the PIDs of the other processes with a name."""
     kept = os.fsdecode(os.fsencode(name)[:NAME_SIZE])
     return [process for process in other_processes() if name_of(process) == kept]
 
 
 def name_of(process: int) -> str:
-    """What the kernel calls a process; nothing when it has ended."""
+    """Return a process's name in the kernel; empty if it has exited."""
     with suppress(OSError):
         return os.fsdecode(Path(f"/proc/{process}/comm").read_bytes()[:-1])
     return ""
 
 
 def service_of(process: int) -> str:
-    """The control group of a process, whose path names its container and its service; empty where there is none."""
+    """Return a process's cgroup path, which names its container and service; empty if it has none."""
     with suppress(OSError):
         for line in Path(f"/proc/{process}/cgroup").read_text().splitlines():
             _number, controllers, path = line.split(":", 2)
@@ -71,10 +71,10 @@ def service_of(process: int) -> str:
     return ""
 
 
-def is_there(process: int) -> bool:
-    """Whether a process has not ended, which anybody may ask."""
+def is_running(process: int) -> bool:
+    """Whether a process exists. This needs no privileges."""
     try:
-        os.kill(process, 0)  # it sends nothing
+        os.kill(process, 0)  # signal 0 only checks
     except ProcessLookupError:
         return False
     except PermissionError:
@@ -83,7 +83,7 @@ def is_there(process: int) -> bool:
 
 
 def sockets_of(process: int) -> Iterator[OpenSocket]:
-    """The sockets that a process has now; raises PermissionError for that of another user."""
+    """Yield the open sockets of a process. Raises PermissionError for another user's process."""
     known = _connections(process)
     for entry in os.listdir(f"/proc/{process}/fd"):
         inode = socket_inode(process, int(entry))
@@ -92,7 +92,7 @@ def sockets_of(process: int) -> Iterator[OpenSocket]:
 
 
 def socket_inode(process: int, descriptor: int) -> int | None:
-    """The number of the socket behind a descriptor; None where there is none."""
+    """Return the inode of the socket behind a descriptor; None if it is not a socket."""
     with suppress(OSError):  # it was closed
         target = os.readlink(f"/proc/{process}/fd/{descriptor}")
         if target.startswith(_SOCKET):
@@ -116,18 +116,18 @@ def socket_address(data: bytes) -> Address | None:
 
 
 def _connections(process: int) -> dict[int, Ends]:
-    """The TCP connections of a process's network namespace by the numbers of their sockets."""
+    """Return the TCP sockets in a process's network namespace, by inode."""
     found = {}
     for name, family in (("tcp", socket.AF_INET), ("tcp6", socket.AF_INET6)):
-        with suppress(OSError):  # there is no IPv6
+        with suppress(OSError):  # IPv6 may be disabled
             for line in Path(f"/proc/{process}/net/{name}").read_text().splitlines()[1:]:
-                _number, here, there, *more = line.split()
-                found[int(more[6])] = Ends(_address(family, here), _address(family, there))
+                _number, local, remote, *more = line.split()
+                found[int(more[6])] = Ends(_address(family, local), _address(family, remote))
     return found
 
 
 def _address(family: int, text: str) -> Address:
-    """An address as these files have it: words of 32 bits as this machine has them in memory, and the port."""
+    """Parse an address of /proc/net/tcp: hexadecimal 32-bit words in native byte order, and the port."""
     host, port = text.split(":")
     words = (int(host[at : at + 8], 16) for at in range(0, len(host), 8))
     return address(family, b"".join(struct.pack("=I", word) for word in words), int(port, 16))

@@ -33,9 +33,9 @@ _DEADLINE_NS = 900_000_000
 """An attempt that is closed sooner was cancelled: go-dqlite dials all servers, and stops once it finds the leader."""
 _REPEAT_NS = 500_000_000
 """The same failure of the same peer is recorded once in this time..."""
-_MOST_FAILURES = 32
+_MAX_FAILURES = 32
 """... and at most this many different failures."""
-_MOST_HOSTS, _MOST_ATTEMPTS = 16, 4096
+_MAX_HOSTS, _MAX_ATTEMPTS = 16, 4096
 
 
 class _Attempt(NamedTuple):
@@ -61,7 +61,7 @@ class _Process:
         return tuple(sorted([host for host in self.addresses if not is_loopback(host)] or self.addresses))
 
     def add_address(self, host: str) -> None:
-        if host not in WILDCARDS and len(self.addresses) < _MOST_HOSTS:
+        if host not in WILDCARDS and len(self.addresses) < _MAX_HOSTS:
             self.addresses[host] = None
 
 
@@ -87,7 +87,7 @@ class Lifecycle:
         """Register a process that was already running, with its TCP sockets."""
         process = self._processes[pid] = _Process("attached", is_server=is_server)
         for ends in sockets:
-            process.add_address(ends.here[0])
+            process.add_address(ends.local[0])
             process.is_server |= ends.is_listening
         self._open(process, time_ns)
 
@@ -100,13 +100,13 @@ class Lifecycle:
     def feed(self, event: SocketEvent) -> None:
         """Take an event of a TCP socket."""
         process, kind = self._process(event.process), event.kind
-        attempt = process.attempts.pop(event.socket, None) if kind != Kind.HERE else None
-        if kind == Kind.HERE and (address := socket_address(event.data)) is not None:
+        attempt = process.attempts.pop(event.socket, None) if kind != Kind.LOCAL else None
+        if kind == Kind.LOCAL and (address := socket_address(event.data)) is not None:
             process.add_address(address[0])
             self._announce(process, event.time_ns)
         elif kind == Kind.LISTENING:
             self.serves(event.process, event.time_ns)
-        elif kind == Kind.THERE and (address := socket_address(event.data)) is not None:
+        elif kind == Kind.REMOTE and (address := socket_address(event.data)) is not None:
             self._connect_returned(process, event, Endpoint(*address))
         elif attempt is not None and kind in (Kind.CHECKED, Kind.BROKEN):
             self._failed(process, event.time_ns, attempt.peer, _ERRORS.get(event.offset))
@@ -133,14 +133,14 @@ class Lifecycle:
     def _connect_returned(self, process: _Process, event: SocketEvent, peer: Endpoint) -> None:
         if event.offset != errno.EINPROGRESS:
             self._failed(process, event.time_ns, peer, _ERRORS.get(event.offset))
-        elif len(process.attempts) < _MOST_ATTEMPTS:
+        elif len(process.attempts) < _MAX_ATTEMPTS:
             process.attempts[event.socket] = _Attempt(peer, event.time_ns)
 
     def _failed(self, process: _Process, time_ns: int, peer: Endpoint, error: ConnectError | None) -> None:
         if error is None:
             return
         recent = process.failures = {key: at for key, at in process.failures.items() if time_ns - at < _REPEAT_NS}
-        if (peer, error) not in recent and len(recent) < _MOST_FAILURES:
+        if (peer, error) not in recent and len(recent) < _MAX_FAILURES:
             recent[peer, error] = time_ns
             self._open(process, time_ns)
             self._event(process, "connect_failed", time_ns, peer, error)

@@ -1,4 +1,4 @@
-"""One capture of what named processes say to one another now: begun, given as packets, ended."""
+"""Live capture of processes alone, without the packets on any interface."""
 
 from __future__ import annotations
 
@@ -9,8 +9,8 @@ from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.interfaces.names import InterfaceNames
 from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET
-from raft_dissect.capture.processes.hearing import Hearing
 from raft_dissect.capture.processes.packets import Packets
+from raft_dissect.capture.processes.reader import ProcessReader
 from raft_dissect.capture.shutdown import Shutdown
 from raft_dissect.values import TimePassed
 from raft_dissect.values.batches import PacketBlock
@@ -21,25 +21,26 @@ if TYPE_CHECKING:
     from raft_dissect.capture.capturing import LiveItem
 
 _PAUSE_SECONDS = 0.25
-"""Between two looks into the ring: what waits there together takes less time to read and to analyse."""
+"""The polling interval of the ring. Larger batches are cheaper to read and to analyze."""
 _LATE_NS = 20_000_000
-"""How long a piece may be on its way into the ring."""
+"""The maximum delay between a system call and its event in the ring."""
 
 
 def open_processes(given: Sequence[str], *, ring_size: int = RING_SIZE, clients: bool = False) -> ProcessCapture:
-    """Begin to follow processes by their numbers, or by their names, which later ones may have, too.
+    """Start tracing processes, given by PID or by name. A name also matches processes that start later.
 
-    The name `auto` stands for LXD, Incus, k8s-dqlite, k8sd, Juju, MicroCeph, MicroOVN and MicroCloud.
-    `ring_size` is in bytes. With `clients` there is what dqlite's clients say to them, too: SQL with its values.
-    Raises UnavailableError where that is not allowed or not possible, CaptureError for a process that does not exist.
+    The name `auto` stands for LXD, Incus, k8s-dqlite, k8sd, Juju, MicroCeph, MicroOVN and MicroCloud. `ring_size` is in
+    bytes. `clients` also captures dqlite's clients, including their SQL and its values.
+
+    Raises UnavailableError if tracing is not permitted or not supported, and CaptureError for an unknown PID.
     """
     return ProcessCapture(given, ring_size, clients)
 
 
 class ProcessCapture(Capturing):
-    """What processes say, as packets.
+    """The plaintext traffic of processes, as synthesized packets.
 
-    It ends when all processes have ended and none was followed by its name.
+    It ends when all processes have exited, unless one was given by name.
     """
 
     def __init__(self, given: Sequence[str], ring_size: int, clients: bool) -> None:
@@ -47,13 +48,13 @@ class ProcessCapture(Capturing):
         # Not raw IP: libpcap 1.10 cannot read a file with two interfaces of that link type.
         self._packets = Packets(names.received, LINK_ETHERNET)
         shutdown = Shutdown()
-        self._hearing = Hearing(given, names, 0, self._packets, shutdown, ring_size, clients=clients)
-        super().__init__([self._hearing.name], names, shutdown)
+        self._reader = ProcessReader(given, names, 0, self._packets, shutdown, ring_size, clients=clients)
+        super().__init__([self._reader.name], names, shutdown)
 
     @property
     def followed(self) -> int:
-        """How many processes there are now."""
-        return self._hearing.followed
+        """The current number of traced processes."""
+        return self._reader.followed
 
     @property
     def link_types(self) -> set[int]:
@@ -64,41 +65,41 @@ class ProcessCapture(Capturing):
         return LINK_ETHERNET
 
     def explain_silence(self) -> str | None:
-        return self._hearing.explain_silence()
+        return self._reader.explain_silence()
 
     def _counted(self) -> list[SourceStatistics]:
-        return [SourceStatistics(self.files[0], self.frame, self._hearing.lost)]
+        return [SourceStatistics(self.files[0], self.frame, self._reader.lost)]
 
     def _release(self) -> None:
-        self._hearing.close()
+        self._reader.close()
 
     def _all_items(self) -> Generator[LiveItem, None, None]:
-        while not self.shutdown.is_requested and not self._hearing.is_over:
+        while not self.shutdown.is_requested and not self._reader.is_over:
             now_ns = time.time_ns() - _LATE_NS
             is_idle = True
-            while not self.shutdown.is_requested and self._hearing.hear():
+            while not self.shutdown.is_requested and self._reader.read():
                 is_idle &= self._packets.is_empty
                 yield from self._take()
-                if self._hearing.read_ns >= now_ns:
+                if self._reader.read_ns >= now_ns:
                     break  # caught up: larger batches are cheaper
             if is_idle and not self.shutdown.is_requested:
                 yield from self._take()
-                yield from self._hearing.problems(now_ns, self.frame)
+                yield from self._reader.problems(now_ns, self.frame)
                 yield TimePassed(now_ns)
-            if not self._hearing.is_pressing:
+            if not self._reader.is_filling:
                 time.sleep(_PAUSE_SECONDS)
-        self._hearing.stop()
+        self._reader.stop()
         end_ns = time.time_ns()
-        while not self.shutdown.is_overdue and self._hearing.hear():
+        while not self.shutdown.is_overdue and self._reader.read():
             yield from self._take()
         yield from self._take()
-        yield from self._hearing.last_problems(end_ns, self.frame)
+        yield from self._reader.last_problems(end_ns, self.frame)
         yield TimePassed(end_ns)
 
     def _take(self) -> Iterator[LiveItem]:
-        yield from self._hearing.problems(self._hearing.read_ns, self.frame)
+        yield from self._reader.problems(self._reader.read_ns, self.frame)
         for item in self._packets.take(self.frame, LINK_ETHERNET):
             if isinstance(item, PacketBlock):
-                item.losing = self._hearing.is_losing
+                item.losing = self._reader.is_losing
                 self.frame += len(item)
             yield item

@@ -1,6 +1,6 @@
-"""Puts what a process read and wrote into packets between the addresses of its TCP connection.
+"""Synthesizes TCP packets from a process's reads and writes, between the addresses of the real connection.
 
-They have no checksums, as packets that are captured at their sender, and acknowledge nothing: nobody saw that.
+They have no checksums, like packets captured at their sender. Data is not acknowledged, since no ACK was observed.
 """
 
 from __future__ import annotations
@@ -28,47 +28,48 @@ _WINDOW = 65535
 _ETHERTYPES = {4: b"\x08\x00", 6: b"\x86\xdd"}
 _AROUND_ETHERTYPE = {LINK_ETHERNET: (bytes(12), b""), LINK_COOKED: (b"", bytes(6) + b"\xff\xfe" + bytes(10))}
 """The rest of each link-layer header, without addresses; the hardware type of SLL2 is ARPHRD_NONE."""
-_MOST_HOSTS = 1024
+_MAX_HOSTS = 1024
 _OLDEST_NS = 5_000_000_000
-"""How much older than others a packet may be, which has waited until it was known whose it is.
+"""How much older than the newest packet another one may be stamped.
 
-Beyond that it would look as if the clock had been set back.
+A packet that waited for its connection to be identified keeps its own time, but is moved up to this age: a larger step
+back would look like a change of the clock.
 """
 
 
 AROUND_RECORD = (22, 29, 21)
-"""Bytes that a TLS record has beside its content: TLS 1.3; TLS 1.2 with AES-GCM, and with ChaCha20."""
+"""The overhead of a TLS record in bytes: TLS 1.3; TLS 1.2 with AES-GCM; TLS 1.2 with ChaCha20."""
 
 
 class OnWire(NamedTuple):
-    """Where in a connection something was sent that a process has told."""
+    """The position of some plaintext in its encrypted TCP stream."""
 
     offset: int
-    """Encrypted bytes that the process had moved in that direction before, since it was followed."""
+    """Encrypted bytes that the process had transferred in this direction since tracing began."""
     is_end: bool
-    """Whether the record has ended there, as what was read has; otherwise it begins there."""
+    """Whether the record ends at `offset`, as for received data; otherwise it starts there."""
     back: int
-    """Encrypted bytes that it had moved in the other direction."""
+    """Encrypted bytes that it had transferred in the other direction."""
 
 
 class Packets:
-    """The packets of the next block."""
+    """Collects the packets of the next block."""
 
-    asks_where = False
-    """Whether it is of use to know where on the wire something was sent."""
+    needs_wire_offsets = False
+    """Whether `put` uses `on_wire`."""
 
     def __init__(self, received: dict[int, int], link_type: int) -> None:
         """`received` counts the packets of each interface; `link_type` is raw IP, Ethernet or Linux SLL2."""
         self.link_type = link_type
         self._events: list[tuple[int, ProcessEvent]] = []
-        """Each with the number of packets before it."""
+        """Each event, with the number of packets that precede it."""
         self._received = received
         self._columns = RingColumns()
         self._pieces: list[bytes] = []
         self._size = 0
         self.count = 0
         self.newest_ns = 0
-        """The latest time of a packet, since the clock was set."""
+        """The latest packet time since the last change of the clock."""
 
     def put(
         self,
@@ -82,7 +83,7 @@ class Packets:
         acknowledgement: int = 0,
         data: bytes = b"",
         missing: int = 0,
-        on_wire: OnWire | None = None,  # noqa: ARG002 - of use to who knows the packets of the wire
+        on_wire: OnWire | None = None,  # noqa: ARG002 - for subclasses that see the real packets
     ) -> None:
         """Add a TCP segment whose `data` is followed by `missing` skipped bytes; sequence numbers wrap at 32 bits."""
         ports = source[1], destination[1]
@@ -108,7 +109,7 @@ class Packets:
         self.add(interface, time_ns, packet, len(packet) + missing)
 
     def add(self, interface: int, time_ns: int, packet: bytes, original_length: int = 0) -> None:
-        """Add a packet as it is, of which the capture may have lacked the end."""
+        """Add a packet unchanged. `original_length` is its length before any truncation."""
         columns, row = self._columns, self.count
         if row == columns.room:
             columns.grow()
@@ -144,6 +145,6 @@ def _ip_header(source: str, destination: str, length: int) -> bytes:
     return _IPV4.pack(4 << 4 | _IPV4.size // 4, 0, _IPV4.size + length, 0, 0, _TTL, _NUMBER, 0, *hosts)
 
 
-@lru_cache(maxsize=_MOST_HOSTS)
+@lru_cache(maxsize=_MAX_HOSTS)
 def _packed(host: str) -> bytes:
     return socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host)

@@ -1,4 +1,4 @@
-"""Says what is missing where processes cannot be followed, and what to do instead."""
+"""Builds the errors for hosts on which processes cannot be traced, with what to do instead."""
 
 from __future__ import annotations
 
@@ -13,13 +13,15 @@ from raft_dissect.capture.errors import UnavailableError
 from raft_dissect.capture.processes.bpf import CALLS, MissingFeatureError
 
 _HOST = "pid:[4026531836]"
-"""The kernel's name for the numbers of processes outside of all containers."""
+"""The identity of the initial PID namespace, outside all containers."""
 _LOCKDOWN = Path("/sys/kernel/security/lockdown")
-_INSTEAD = "without that, `raft-dissect report` estimates who leads from packets that `live -i` has written"
+_INSTEAD = (
+    "alternatively, record packets with `live -i IFACE --write FILE`, and `raft-dissect report` estimates the leader"
+)
 
 
 class ProcessesUnavailableError(UnavailableError):
-    """Processes cannot be followed here, although packets may be captured."""
+    """Processes cannot be traced here, although packets may still be captured."""
 
     def __init__(self, name: str, reason: str, *advice: str) -> None:
         super().__init__(name, f"{reason}; {_INSTEAD}", advice)
@@ -27,34 +29,30 @@ class ProcessesUnavailableError(UnavailableError):
 
 
 def check_system(name: str) -> None:
-    """Raise UnavailableError where it cannot work, whatever the permissions are.
+    """Raise UnavailableError if this system cannot trace processes with any permissions.
 
     The kernel's version is not checked, because distributions backport BPF features. Loading the program probes them.
     """
     if not sys.platform.startswith("linux"):
-        raise ProcessesUnavailableError(name, "processes can be followed under Linux alone")
+        raise ProcessesUnavailableError(name, "--process requires Linux")
     if platform.machine() not in CALLS:
-        problem = f"processes can be followed on x86-64 and arm64 alone, and this is {platform.machine()}"
+        problem = f"--process requires x86-64 or arm64, but this is {platform.machine()}"
         raise ProcessesUnavailableError(name, problem)
     if os.readlink("/proc/self/ns/pid") != _HOST:
-        raise ProcessesUnavailableError(
-            name, "processes can be followed from their host alone, not from inside a container"
-        )
+        raise ProcessesUnavailableError(name, "--process must run on the host, not in a container")
 
 
 def refused(name: str, error: OSError) -> UnavailableError:
-    """What to say when the kernel has refused something."""
+    """Return the user's error for an OSError from the kernel."""
     if _LOCKDOWN.exists() and "[confidentiality]" in _LOCKDOWN.read_text():
-        return ProcessesUnavailableError(
-            name, "this kernel is locked down (confidentiality) and lets nobody follow processes"
-        )
+        return ProcessesUnavailableError(name, "kernel lockdown (confidentiality) forbids tracing processes")
     if isinstance(error, MissingFeatureError):
         return ProcessesUnavailableError(name, f"this kernel ({platform.release()}) lacks {error.feature}")
     if error.errno not in (errno.EPERM, errno.EACCES):
-        return ProcessesUnavailableError(name, f"this kernel cannot follow processes: {error.strerror}")
+        return ProcessesUnavailableError(name, f"this kernel cannot trace processes: {error.strerror}")
     needed = "CAP_BPF, CAP_PERFMON and CAP_SYS_PTRACE"
     if os.geteuid() == 0:
-        return ProcessesUnavailableError(name, f"no permission to follow processes: root lacks one of {needed} here")
+        return ProcessesUnavailableError(name, f"no permission to trace processes: root lacks one of {needed} here")
     command = shlex.join(["sudo", sys.executable or "python3", *sys.orig_argv[1:]])
-    advice = f"with root, which is given up as soon as they are followed: {command}"
-    return ProcessesUnavailableError(name, f"no permission to follow processes: it needs {needed}", advice)
+    advice = f"run it as root, which is dropped once tracing has started: {command}"
+    return ProcessesUnavailableError(name, f"no permission to trace processes: it requires {needed}", advice)

@@ -1,7 +1,7 @@
-/* What named processes read from and write to their sockets, told to a ring buffer; it only reads.
+/* Records the socket reads and writes of selected processes in a ring buffer. It changes nothing in them.
 
-   Every system call is looked at when it returns: its registers still hold the arguments, and its result is known. So the
-   program needs no structure of the kernel but these registers, and the same bytes run on every kernel from 5.8 on.
+   Each system call is examined when it returns: the registers still hold its arguments, and its result is known. So the
+   program needs no kernel structure except the registers, and the same bytecode runs on every kernel from 5.8 on.
    build.py compiles it. */
 
 typedef unsigned char u8;
@@ -26,20 +26,20 @@ static void *(*const reserve)(void *ring, u64 size, u64 flags) = (void *)131;
 static void (*const submit)(void *event, u64 flags) = (void *)132;
 static u64 (*const query)(void *ring, u64 what) = (void *)134;
 
-/* Maps; attached.py makes them and knows their sizes. */
+/* program.py creates the maps and sets their sizes. */
 struct map {
   u32 unused;
 };
 struct map ring SECTION("maps");
-struct map names SECTION("maps");     /* name -> anything: later processes of that name are followed */
-struct map processes SECTION("maps"); /* process -> since when it is followed */
+struct map names SECTION("maps");     /* name -> anything: new processes of that name are traced */
+struct map processes SECTION("maps"); /* process -> when tracing began */
 struct map sockets SECTION("maps");   /* struct descriptor -> struct socket */
-struct map wishes SECTION("maps");    /* what the reader wants to know of a socket, by the end of its number */
+struct map wishes SECTION("maps");    /* muted sockets, indexed by socket number modulo WISHES */
 struct map lost SECTION("maps");      /* one struct losses */
 
 enum { WISHES = 65536, ENDS_ONLY = 1 };
 enum { UNIX = 1, INET = 2, INET6 = 10 };
-enum { READ, WRITTEN, OPENED, HERE, THERE, CLOSED, BROKEN, EXITED, FINISHED, LISTENING, CHECKED };
+enum { READ, WRITTEN, OPENED, LOCAL, REMOTE, CLOSED, BROKEN, EXITED, FINISHED, LISTENING, CHECKED };
 enum { STREAM = 1, TYPE_MASK = 15, SOL_SOCKET = 1, SO_ERROR = 4 };
 enum { ECONNRESET = 104, ETIMEDOUT = 110, EINPROGRESS = 115 };
 enum { NO_WAKEUP = 1 };
@@ -54,14 +54,14 @@ struct losses {
 
 struct event {
   u64 time;
-  u64 socket;  /* its number, which no other one gets */
-  u64 offset;  /* bytes that went the same way before; of THERE, BROKEN and CHECKED: errno, or 0 */
+  u64 socket;  /* a unique number */
+  u64 offset;  /* earlier bytes in this direction; for REMOTE, BROKEN and CHECKED: errno, or 0 */
   u32 kind;
   u32 process;
   u32 thread;
   u32 family;
   u32 size;    /* bytes that follow */
-  u32 whole;   /* bytes that were moved; of OPENED: whether the other side asked for it; of CLOSED: of the last READ */
+  u32 whole;   /* bytes transferred; for OPENED: whether it was accepted; for CLOSED: size of the last READ */
 };
 
 struct descriptor {
@@ -71,13 +71,13 @@ struct descriptor {
 
 struct socket {
   u64 number;
-  u64 process; /* since when it is followed: numbers of processes and of descriptors are used again */
+  u64 process; /* when tracing of the process began: PIDs and descriptors are reused */
   u64 moved[2];
   u32 family;
   u32 last_read;
 };
 
-/* The numbers of system calls, beyond all numbers where a processor lacks one. */
+/* System call numbers. Calls that an architecture lacks get unused numbers. */
 #ifdef ARM64
 enum {
   SYS_DUP = 23, SYS_DUP3 = 24, SYS_FCNTL = 25, SYS_OPENAT = 56, SYS_CLOSE = 57, SYS_READ = 63, SYS_WRITE = 64,
@@ -86,7 +86,7 @@ enum {
   212, SYS_ACCEPT4 = 242, SYS_LISTEN = 201, SYS_GETSOCKOPT = 209, SYS_OPEN = 100000, SYS_DUP2
 };
 
-/* struct pt_regs, in which the first argument has been replaced by the result, and is kept behind the others. */
+/* struct pt_regs, in which the first argument has been replaced by the result, and is saved after the others. */
 struct registers {
   u64 x[31], sp, pc, state, first;
   u32 call;
@@ -120,8 +120,8 @@ INLINE int read_arguments(struct arguments *to, const struct registers *from) {
 }
 #endif
 
-/* Whether a system call may open, use or close a socket. Most of a server's calls wait for something. */
-INLINE int is_of_sockets(u32 call) {
+/* Whether a system call may open, use or close a socket. Most of a server's calls only wait. */
+INLINE int is_socket_call(u32 call) {
   switch (call) {
   case SYS_READ:
   case SYS_WRITE:
@@ -181,7 +181,7 @@ INLINE void count_skipped(u64 bytes) {
     __sync_fetch_and_add(&losses->skipped, bytes);
 }
 
-INLINE int tell(u64 id, u32 kind, struct socket *socket, u64 offset, u32 whole) {
+INLINE int emit(u64 id, u32 kind, struct socket *socket, u64 offset, u32 whole) {
   struct event *event = reserve(&ring, sizeof *event, 0);
   if (!event) {
     count_lost();
@@ -192,15 +192,15 @@ INLINE int tell(u64 id, u32 kind, struct socket *socket, u64 offset, u32 whole) 
   return 0;
 }
 
-/* The room must be a constant where this is inlined. */
-INLINE int tell_data(u64 id, u32 kind, struct socket *socket, u64 offset, u32 whole, u64 from, const u32 room) {
+/* `room` must be a constant after inlining. */
+INLINE int emit_data(u64 id, u32 kind, struct socket *socket, u64 offset, u32 whole, u64 from, const u32 room) {
   struct event *event = reserve(&ring, sizeof *event + room, 0);
   if (!event) {
     count_lost();
     return 0;
   }
   u32 size = whole;
-  asm volatile("" : "+r"(size)); /* or clang compares another register than the one that the verifier then looks at */
+  asm volatile("" : "+r"(size)); /* otherwise clang bounds a different register than the verifier checks */
   if (size > room)
     size = room;
   asm volatile("" : "+r"(size));
@@ -217,10 +217,10 @@ INLINE int open(u64 id, u64 process, u32 number, u32 family, u32 accepted) {
     delete (&sockets, &descriptor);
     return 0;
   }
-  /* Both sockets of a pair may be opened at the same time, and have other descriptors then. */
+  /* The two sockets of a pair may open at the same time, but their descriptors differ. */
   struct socket socket = {now() + number, process, {0, 0}, family, 0};
   update(&sockets, &descriptor, &socket, 0);
-  return tell(id, OPENED, &socket, 0, accepted);
+  return emit(id, OPENED, &socket, 0, accepted);
 }
 
 SECTION("call") int call_returned(u64 *context) {
@@ -229,17 +229,17 @@ SECTION("call") int call_returned(u64 *context) {
   u64 *since = lookup(&processes, &process);
   if (!since)
     return 0;
-  const struct registers *there = (void *)context[0];
+  const struct registers *saved = (void *)context[0];
   struct arguments arguments;
   u32 call;
-  if (read_kernel(&call, sizeof call, &there->call) || !is_of_sockets(call) || read_arguments(&arguments, there))
+  if (read_kernel(&call, sizeof call, &saved->call) || !is_socket_call(call) || read_arguments(&arguments, saved))
     return 0;
   s64 result = context[1];
   struct descriptor descriptor = {process, arguments.first};
   struct socket *socket = lookup(&sockets, &descriptor);
   if (socket && socket->process != *since)
     socket = 0;
-  u32 way = READ;
+  u32 direction = READ;
 
   switch (call) {
   case SYS_SOCKET: { /* UDP sockets are not followed: Go connects them for DNS and to choose a source address */
@@ -254,9 +254,9 @@ SECTION("call") int call_returned(u64 *context) {
     return open(id, *since, pair[1], arguments.first, 0);
   }
   case SYS_OPEN:
-  case SYS_OPENAT: /* it may take the number of a socket whose end was not seen, and files are nobody's business */
+  case SYS_OPENAT: /* a file may reuse the descriptor of a socket whose close was missed, and must not be read */
     return result < 0 ? 0 : open(id, *since, result, 0, 0);
-  case SYS_FCNTL: /* of which F_DUPFD and F_DUPFD_CLOEXEC */
+  case SYS_FCNTL: /* only F_DUPFD and F_DUPFD_CLOEXEC */
     if (arguments.second != 0 && arguments.second != 1030)
       return 0;
   case SYS_DUP:
@@ -282,34 +282,34 @@ SECTION("call") int call_returned(u64 *context) {
     socket = lookup(&sockets, &descriptor);
     if (!socket || socket->family == UNIX || !arguments.second)
       return 0;
-    return tell_data(id, THERE, socket, 0, 28, arguments.second, 28);
+    return emit_data(id, REMOTE, socket, 0, 28, arguments.second, 28);
   case SYS_CONNECT:
-    return socket->family == UNIX ? 0 : tell_data(id, THERE, socket, -result, 28, arguments.second, 28);
-  case SYS_GETSOCKOPT: { /* by which the result of a non-blocking connect() is read */
+    return socket->family == UNIX ? 0 : emit_data(id, REMOTE, socket, -result, 28, arguments.second, 28);
+  case SYS_GETSOCKOPT: { /* reads the result of a non-blocking connect() */
     u32 error;
     if (socket->family == UNIX || result < 0 || (u32)arguments.second != SOL_SOCKET ||
         (u32)arguments.third != SO_ERROR || read_user(&error, sizeof error, (void *)arguments.fourth))
       return 0;
-    return tell(id, CHECKED, socket, error, 0);
+    return emit(id, CHECKED, socket, error, 0);
   }
   case SYS_LISTEN:
-    return socket->family == UNIX || result < 0 ? 0 : tell(id, LISTENING, socket, 0, 0);
-  case SYS_GETSOCKNAME: /* which Go calls for each connection */
+    return socket->family == UNIX || result < 0 ? 0 : emit(id, LISTENING, socket, 0, 0);
+  case SYS_GETSOCKNAME: /* Go calls this for each connection */
     if (socket->family == UNIX || result < 0)
       return 0;
-    return tell_data(id, HERE, socket, 0, 28, arguments.second, 28);
-  case SYS_SHUTDOWN: /* by which Go passes on that the other side of the connection has closed */
-    return result < 0 || socket->family != UNIX ? 0 : tell(id, FINISHED, socket, 0, 0);
+    return emit_data(id, LOCAL, socket, 0, 28, arguments.second, 28);
+  case SYS_SHUTDOWN: /* Go forwards the peer's close this way */
+    return result < 0 || socket->family != UNIX ? 0 : emit(id, FINISHED, socket, 0, 0);
   case SYS_CLOSE: {
     struct socket closed = *socket;
     delete (&sockets, &descriptor);
-    return has_wish && !(*wish & ENDS_ONLY) ? 0 : tell(id, CLOSED, &closed, 0, closed.last_read);
+    return has_wish && !(*wish & ENDS_ONLY) ? 0 : emit(id, CLOSED, &closed, 0, closed.last_read);
   }
   case SYS_WRITE:
   case SYS_WRITEV:
   case SYS_SENDTO:
   case SYS_SENDMSG:
-    way = WRITTEN;
+    direction = WRITTEN;
   case SYS_READ:
   case SYS_READV:
   case SYS_RECVFROM:
@@ -320,14 +320,14 @@ SECTION("call") int call_returned(u64 *context) {
   }
 
   if (result == -ECONNRESET || result == -ETIMEDOUT)
-    return tell(id, BROKEN, socket, -result, 0);
-  if (result < 0 || (result == 0 && way == WRITTEN))
+    return emit(id, BROKEN, socket, -result, 0);
+  if (result < 0 || (result == 0 && direction == WRITTEN))
     return 0;
-  asm volatile("" : "+r"(way));
-  way &= 1;
-  u64 offset = socket->moved[way];
-  socket->moved[way] = offset + result; /* one thread at a time reads a stream, and one writes it */
-  if (way == READ)
+  asm volatile("" : "+r"(direction));
+  direction &= 1;
+  u64 offset = socket->moved[direction];
+  socket->moved[direction] = offset + result; /* one thread at a time reads a stream, and one writes it */
+  if (direction == READ)
     socket->last_read = result;
   if (has_wish && result)
     return 0;
@@ -338,17 +338,17 @@ SECTION("call") int call_returned(u64 *context) {
     count_lost();
     return 0;
   }
-  /* Of TCP sizes are enough; and data in several parts is told as missing. */
+  /* For TCP only the size is needed. The data of vectored calls is reported as missing. */
   if (socket->family != UNIX || !result || (call != SYS_READ && call != SYS_WRITE))
-    return tell(id, way, socket, offset, result);
+    return emit(id, direction, socket, offset, result);
   if (result <= 200)
-    return tell_data(id, way, socket, offset, result, arguments.second, 200);
+    return emit_data(id, direction, socket, offset, result, arguments.second, 200);
   if (result <= 4500 || used > 4 * eighth) { /* a database page with its headers */
     if (result > 4500)
       count_skipped(result - 4500);
-    return tell_data(id, way, socket, offset, result, arguments.second, 4500);
+    return emit_data(id, direction, socket, offset, result, arguments.second, 4500);
   }
-  return tell_data(id, way, socket, offset, result, arguments.second, 32768); /* what io.Copy of Go moves at most */
+  return emit_data(id, direction, socket, offset, result, arguments.second, 32768); /* the buffer size of Go's io.Copy */
 }
 
 SECTION("exec") int process_began(u64 *context) {
@@ -368,5 +368,5 @@ SECTION("exit") int process_ended(u64 *context) {
     return 0;
   delete (&processes, &process);
   struct socket none = {0, 0, {0, 0}, 0, 0};
-  return tell(id, EXITED, &none, 0, 0);
+  return emit(id, EXITED, &none, 0, 0);
 }

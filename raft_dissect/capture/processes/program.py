@@ -1,4 +1,4 @@
-"""Puts the program into the kernel that tells what processes read and write, and says which processes and sockets."""
+"""Loads the BPF program that records socket calls, and controls which processes and sockets it traces."""
 
 from __future__ import annotations
 
@@ -21,26 +21,26 @@ from raft_dissect.util.installation import package_file
 
 _BUILT = "capture/processes/program.json"
 _TRACEPOINTS = {"exec": "sched_process_exec", "exit": "sched_process_exit", "call": "sys_exit"}
-"""Where each part runs: the last one needs what the others note."""
-_MOST_PROCESSES, _MOST_SOCKETS = 4096, 65536
+"""The tracepoint of each part, in the order of attachment: the last one depends on the others."""
+_MAX_PROCESSES, _MAX_SOCKETS = 4096, 65536
 _UNIX, _INET = 1, 2
 _SOCKET = struct.Struct("=QQ16xI4x")
 _DESCRIPTOR = struct.Struct("=II")
 _EVENT = struct.Struct("=QQQIIIIII")
-_MOST_AT_ONCE = 512 << 10
+_BATCH_BYTES = 512 << 10
 """Bytes of events that are read in one step. A stop takes effect between steps."""
 _LOST, _FIRST_LOST, _LAST_LOST, _SKIPPED = _LOSSES = range(4)
 """The fields of `struct losses` in program.c."""
 
 
 class Kind(IntEnum):
-    """What happened; the names are those of program.c."""
+    """The kinds of events, as in program.c."""
 
     READ = 0
     WRITTEN = 1
     OPENED = 2
-    HERE = 3
-    THERE = 4
+    LOCAL = 3
+    REMOTE = 4
     CLOSED = 5
     BROKEN = 6
     EXITED = 7
@@ -51,13 +51,13 @@ class Kind(IntEnum):
 
 class SocketEvent(NamedTuple):
     time_ns: int
-    """Of the monotonic clock."""
+    """On the monotonic clock."""
     socket: int
-    """Its number, which no other one gets."""
+    """A unique number."""
     offset: int
-    """Bytes that the process had read, or written, before, since the socket was opened or found.
+    """Bytes that the process had read or written before, since the socket was opened or found.
 
-    For THERE, BROKEN and CHECKED it is the error number, or 0.
+    For REMOTE, BROKEN and CHECKED it is the errno, or 0.
     """
     kind: int
     process: int
@@ -65,7 +65,7 @@ class SocketEvent(NamedTuple):
     family: int
     size: int
     whole: int
-    """Bytes that were read or written, of which `data` may lack some."""
+    """Bytes that the call transferred; `data` may hold fewer."""
     data: bytes
 
     @property
@@ -73,19 +73,19 @@ class SocketEvent(NamedTuple):
         return self.family == _UNIX
 
 
-class Found(NamedTuple):
-    """A socket that was there when its process began to be followed."""
+class ExistingSocket(NamedTuple):
+    """A socket that was already open when tracing began."""
 
     socket: int
     process: int
     ends: Ends | None
-    """Of a TCP connection."""
+    """None unless it is a TCP socket."""
 
 
 class Program:
     def __init__(self, names: list[str], ring_size: int) -> None:
-        """Follow all processes that begin from now on with one of some names; raises OSError."""
-        with suppress(OSError, ValueError):  # before Linux 5.11 the memory of maps has to be allowed as locked memory
+        """Load the program, which traces every process that starts with one of `names`. Raises OSError."""
+        with suppress(OSError, ValueError):  # before Linux 5.11, maps count as locked memory
             setrlimit(RLIMIT_MEMLOCK, (RLIM_INFINITY, RLIM_INFINITY))
         self.ring = Ring(ring_size)
         self._descriptors = [self.ring.descriptor]
@@ -93,7 +93,7 @@ class Program:
         try:
             maps = self._make_maps()
             self._processes, self._sockets = maps["processes"], maps["sockets"]
-            self._wishes = bpf.mapped_numbers(maps["wishes"], _MOST_SOCKETS)
+            self._muted = bpf.mapped_numbers(maps["wishes"], _MAX_SOCKETS)
             self._lost = bpf.mapped_numbers(maps["lost"], len(_LOSSES))
             for name in names:
                 bpf.put(maps["names"], os.fsencode(name)[:NAME_SIZE].ljust(16, b"\0"), bytes(4))
@@ -106,37 +106,37 @@ class Program:
             self.close()
             raise
 
-    def follow(self, process: int) -> list[Found]:
-        """Follow a process that runs; give the sockets that it has already. Raises OSError."""
+    def follow(self, process: int) -> list[ExistingSocket]:
+        """Trace a running process, and return its open sockets. Raises OSError."""
         since = time.monotonic_ns()
         try:
             bpf.put(self._processes, struct.pack("=I", process), struct.pack("=Q", since), new_only=True)
-        except FileExistsError:  # it has just begun, and the kernel knows all of it
+        except FileExistsError:  # it has just started, and is already traced
             return []
         found = []
         for known in sockets_of(process):
             self._found += 1
             key = _DESCRIPTOR.pack(process, known.descriptor)
             value = _SOCKET.pack(self._found, since, _UNIX if known.ends is None else _INET)
-            with suppress(FileExistsError):  # it was opened meanwhile, and the kernel knows more of it
+            with suppress(FileExistsError):  # it has just been opened, and is already traced
                 bpf.put(self._sockets, key, value, new_only=True)
                 if socket_inode(process, known.descriptor) == known.inode:
-                    found.append(Found(self._found, process, known.ends))
-                else:  # its number may be that of a file by now, which nobody must read
+                    found.append(ExistingSocket(self._found, process, known.ends))
+                else:  # the descriptor may now be a file, which must not be read
                     bpf.remove(self._sockets, key)
         return found
 
     def events(self) -> list[SocketEvent]:
-        """What has happened since this was asked last, or a part of it when it is much."""
-        return [_event(raw) for raw in self.ring.events(_MOST_AT_ONCE)]
+        """Take the next batch of events from the ring."""
+        return [_event(raw) for raw in self.ring.events(_BATCH_BYTES)]
 
-    def leave_out(self, socket: int, *, but_its_end: bool = False) -> None:
-        """Let the kernel tell no more of a socket."""
-        self._wishes[socket % _MOST_SOCKETS] = socket << 1 | but_its_end
+    def mute(self, socket: int, *, except_close: bool = False) -> None:
+        """Stop the events of a socket; with `except_close`, only its reads and writes."""
+        self._muted[socket % _MAX_SOCKETS] = socket << 1 | except_close
 
     @property
     def lost(self) -> int:
-        """Events for which the ring had no room."""
+        """The number of events that were dropped because the ring was full."""
         return self._lost[_LOST]
 
     @property
@@ -154,7 +154,7 @@ class Program:
         return sum(1 for _ in self.ring.events(sys.maxsize))
 
     def stop(self) -> None:
-        """Let nothing more come; what is in the ring can be read still."""
+        """Detach the program. The events in the ring can still be read."""
         while self._links:
             link = self._links.pop()
             self._descriptors.remove(link)
@@ -168,10 +168,10 @@ class Program:
         hashed, array = bpf.HASH, bpf.ARRAY
         return {
             "ring": self.ring.descriptor,
-            "names": self._keep(bpf.create_map(hashed, 16, 4, _MOST_PROCESSES)),
-            "processes": self._keep(bpf.create_map(hashed, 4, 8, _MOST_PROCESSES)),
-            "sockets": self._keep(bpf.create_map(bpf.LATEST_USED_HASH, _DESCRIPTOR.size, _SOCKET.size, _MOST_SOCKETS)),
-            "wishes": self._keep(bpf.create_map(array, 4, 8, _MOST_SOCKETS, may_be_mapped=True)),
+            "names": self._keep(bpf.create_map(hashed, 16, 4, _MAX_PROCESSES)),
+            "processes": self._keep(bpf.create_map(hashed, 4, 8, _MAX_PROCESSES)),
+            "sockets": self._keep(bpf.create_map(bpf.LRU_HASH, _DESCRIPTOR.size, _SOCKET.size, _MAX_SOCKETS)),
+            "wishes": self._keep(bpf.create_map(array, 4, 8, _MAX_SOCKETS, may_be_mapped=True)),
             "lost": self._keep(bpf.create_map(array, 4, 8 * len(_LOSSES), 1, may_be_mapped=True)),
         }
 
@@ -181,14 +181,14 @@ class Program:
 
 
 def _event(raw: memoryview) -> SocketEvent:
-    """Read a `struct event` of program.c; there may be more room behind it than it has data."""
+    """Parse a `struct event` of program.c. Its slot may be longer than its data."""
     fields = _EVENT.unpack_from(raw)
     size = fields[7]
     return SocketEvent._make((*fields, bytes(raw[_EVENT.size : _EVENT.size + size])))
 
 
 def _linked(part: dict[str, Any], maps: dict[str, int]) -> bytes:
-    """The instructions of a part, with the maps of this run."""
+    """Return a part's instructions, with this run's map descriptors filled in."""
     code = bytearray(base64.b64decode(part["code"]))
     for index, name in part["maps"]:
         at = index * 8

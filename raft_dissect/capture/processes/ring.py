@@ -29,12 +29,12 @@ _LENGTH = _IS_VOID - 1
 
 class Ring:
     def __init__(self, size: int) -> None:
-        """Make a ring; `size` is a power of two, and at least a page."""
+        """Create a ring; `size` is a power of two, and at least a page."""
         page = mmap.PAGESIZE
         self._mask = size - 1
         self.descriptor = bpf.create_map(bpf.RING, 0, 0, size)
         try:
-            # The data is there twice, one after the other, so that no event is in two parts.
+            # The kernel maps the data twice in a row, so that no event wraps around.
             shared = memoryview(mmap.mmap(self.descriptor, page + 2 * size, prot=mmap.PROT_READ, offset=page))
             self._consumer = memoryview(mmap.mmap(self.descriptor, page)).cast("Q")
         except BaseException:
@@ -46,7 +46,7 @@ class Ring:
 
     @property
     def filled(self) -> float:
-        """The part of it that has been written and not been taken."""
+        """The fraction of the ring that is waiting to be read."""
         return (self._producer[0] - self._consumer[0]) / (self._mask + 1)
 
     def events(self, most: int) -> Iterator[memoryview]:

@@ -1,4 +1,4 @@
-"""What a loop over packets knows as metrics for Prometheus, served over HTTP while it goes on."""
+"""Serves the state of the live loop over HTTP as Prometheus metrics."""
 
 from raft_dissect.live.metrics.address import Address, parse_address
 from raft_dissect.live.metrics.view import MetricsError, MetricsView

@@ -1,4 +1,4 @@
-"""How many statements clients had executed, and how long they took."""
+"""Counts and times the statements of dqlite's clients for the metrics."""
 
 from __future__ import annotations
 
@@ -15,25 +15,25 @@ if TYPE_CHECKING:
     from raft_dissect.util.percentiles import Cumulated
 
 OUTCOMES = ("done", "failed", "locked", "interrupted", "unanswered")
-"""`locked` are those that failed because somebody else was writing."""
+"""`locked` counts the statements that failed because another client held the write lock."""
 KINDS = ("change", "query", "other")
 PARTS = ("execution", "followers", "leader")
 
 
 class ClientsKnown(NamedTuple):
-    """What there is at a beat; nobody changes it afterwards."""
+    """An immutable copy of the statement counters at a tick."""
 
     outcomes: Mapping[str, int]
     bytes: int
     took: Mapping[str, Cumulated]
-    """Nanoseconds by kind of statement."""
+    """Latency in nanoseconds, by kind of statement."""
     waited: Mapping[str, Cumulated]
-    """Nanoseconds by part of the time of changes."""
+    """Write latency in nanoseconds, by phase."""
 
 
 class ClientCounts:
     def __init__(self, bounds: Iterable[float]) -> None:
-        """`bounds` are those of the buckets, in seconds."""
+        """`bounds` are the upper bounds of the histogram buckets, in seconds."""
         self._outcomes: Counter[str] = Counter()
         self._bytes = 0
         self._took = {kind: Histogram() for kind in KINDS}

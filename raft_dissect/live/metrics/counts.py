@@ -1,4 +1,4 @@
-"""How often what happened in each cluster."""
+"""Counts the events of each cluster for the metrics."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.events import ClusterEvent
 
 Key = tuple[str, int, tuple[str, ...]]
-"""A kind of event, the number of a cluster, and the labels behind that."""
+"""An event kind, a cluster number, and the remaining label values."""
 
 
 def _vote(election: Election) -> str:
@@ -27,17 +27,17 @@ _LABELS: dict[str, Callable[[Any], tuple[str, ...]]] = {
     "snapshot_ended": lambda snapshot: (snapshot.outcome,),
     "transfer_ended": lambda transfer: (transfer.outcome,),
 }
-"""By kind of event, from its fact; all others are counted without labels."""
+"""Derives label values from an event's fact, by kind. Other kinds have no labels."""
 _AMOUNTS: dict[str, Callable[[Any], int]] = {"snapshot_sent": lambda snapshot: snapshot.bytes or 0}
-"""By kind of event: how much one of them counts, if not 1."""
+"""The amount that an event adds to its counter, by kind; the default is 1."""
 
 
 class EventCounts:
     def __init__(self) -> None:
         self._counts: Counter[Key] = Counter()
-        """Under numbers that clusters keep."""
+        """By each cluster's permanent number, which survives merges."""
         self._new: Counter[Key] = Counter()
-        """Since it was last asked for: under the numbers that clusters have now."""
+        """The counts since the last call of `present`, by current cluster number."""
 
     def note(self, events: Iterable[ClusterEvent]) -> None:
         for event in events:
@@ -46,12 +46,12 @@ class EventCounts:
             self._new[event.kind, event.cluster, labels] += amount
 
     def present(self, clusters: Sequence[ClusterState]) -> Counter[Key]:
-        """What was counted so far, of the clusters that there are now; who asks gets a copy."""
-        kept = {one.number: min(one.parts) for one in clusters}
+        """Return a copy of the counts, by the numbers of the current clusters."""
+        kept = {cluster.number: min(cluster.parts) for cluster in clusters}
         for (kind, number, labels), times in self._new.items():
             self._counts[kind, kept.get(number, number), labels] += times
         self._new.clear()
-        numbers = {part: one.number for one in clusters for part in one.parts}
+        numbers = {part: cluster.number for cluster in clusters for part in cluster.parts}
         found: Counter[Key] = Counter()
         for (kind, part, labels), times in self._counts.items():
             if part in numbers:

@@ -1,4 +1,4 @@
-"""The HTTP server of the metrics, by prometheus-client: an optional package, so nothing else may import this module."""
+"""The HTTP server for the metrics. It needs the optional prometheus-client, so only `view.py` imports it, lazily."""
 
 from __future__ import annotations
 
@@ -26,22 +26,22 @@ if TYPE_CHECKING:
     from raft_dissect.live.metrics.table import Metric
 
 _SLOW_SECONDS = 5
-"""Seconds that a client may take to send or to receive something."""
+"""The timeout for a client's requests and reads."""
 _MOST_CONNECTIONS = 32
-"""Connections at the same time; further ones are closed at once."""
+"""The maximum number of open connections; further ones are closed at once."""
 _POLL_SECONDS = 0.1
-"""Seconds until the server sees that it is to stop."""
+"""How often the server checks whether it must stop."""
 
 
 class _Snapshots(Collector):
-    """Gives what is known when it is asked for, as the table of metrics says."""
+    """Evaluates the table of metrics at each scrape."""
 
     def __init__(self, known: Callable[[], Known]) -> None:
         self._known = known
         self.error: Exception | None = None
 
     def describe(self) -> Iterator[Family]:
-        """All families without their series."""
+        """Return all metric families, without their series."""
         return map(_family, METRICS)
 
     def collect(self) -> Iterator[Family]:
@@ -77,17 +77,17 @@ class _Handler(MetricsHandler):
     timeout = _SLOW_SECONDS
 
     def do_HEAD(self) -> None:  # noqa: N802 - http.server's name
-        """Say that metrics are here, to whoever only wants to know that, as `curl -I` and load balancers do."""
+        """Answer HEAD requests, which `curl -I` and load balancers send."""
         self.send_response(200)
         self.end_headers()
 
 
 class _Server(ThreadingHTTPServer):
-    """Serves each connection in a thread of its own, and ends all of them when it is closed."""
+    """Serves each connection in its own thread, and joins all of them when it is closed."""
 
     daemon_threads = False  # so that closing waits for them
     request_queue_size = _MOST_CONNECTIONS
-    allow_reuse_port = False  # or two runs could share a port, and Prometheus would ask now the one, now the other
+    allow_reuse_port = False  # otherwise two runs could share a port, and split the scrapes between them
 
     def __init__(self, family: int, address: Any, handler: Any) -> None:
         self.address_family = family
@@ -95,7 +95,7 @@ class _Server(ThreadingHTTPServer):
         super().__init__(address, handler)
 
     def server_bind(self) -> None:
-        """Bind, without asking DNS for the name of the address as HTTPServer does, which can take long."""
+        """Bind without the reverse DNS lookup of HTTPServer, which can be slow."""
         TCPServer.server_bind(self)
         self.server_name, self.server_port = str(self.server_address[0]), int(self.server_address[1])
 
@@ -112,17 +112,17 @@ class _Server(ThreadingHTTPServer):
         super().shutdown_request(request)
 
     def handle_error(self, request: Any, client_address: Any) -> None:
-        """Say nothing of clients that go away or are slow: the screen belongs to others, and they see it themselves."""
+        """Ignore slow and disconnected clients; a traceback would garble the output."""
 
     def end_connections(self) -> None:
-        """End those that are open, so that no thread waits for its client."""
+        """Shut down the open connections, so that no thread waits for its client."""
         for connection in list(self._connections):
             with suppress(OSError):
                 connection.shutdown(socket.SHUT_RDWR)
 
 
 class MetricsEndpoint:
-    """Answers HTTP requests from threads of its own until it is closed; raises OSError without the address."""
+    """Serves HTTP requests in background threads until it is closed. Raises OSError if it cannot bind the address."""
 
     def __init__(self, address: Address, known: Callable[[], Known]) -> None:
         registry = CollectorRegistry()
@@ -137,7 +137,7 @@ class MetricsEndpoint:
         self._thread = Thread(target=self._server.serve_forever, args=(_POLL_SECONDS,), name="metrics", daemon=True)
 
     def start(self) -> None:
-        """Begin to answer; until then connections wait in the listen queue."""
+        """Start serving; until then connections wait in the listen queue."""
         self._thread.start()
 
     def check(self) -> None:
@@ -146,7 +146,7 @@ class MetricsEndpoint:
             raise self._snapshots.error
 
     def close(self) -> None:
-        """Stop, and leave no thread."""
+        """Stop serving, and join all threads."""
         if self._thread.is_alive():
             self._server.shutdown()
             self._thread.join()

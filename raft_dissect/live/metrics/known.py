@@ -1,4 +1,4 @@
-"""What the metrics are read from: the state at the last beat, without anything that the analysis goes on to change."""
+"""The source of the metrics: an immutable copy of the state at the last tick, which other threads can read."""
 
 from __future__ import annotations
 
@@ -18,10 +18,9 @@ if TYPE_CHECKING:
     Committed = Mapping[tuple[int, str], Cumulated]
 
 GONE_NS = 600_000_000_000
-"""Nanoseconds after which a server that neither sends nor is sent anything has no series any more, if the
-configuration in force does not name it."""
+"""A server outside the current configuration loses its series after this long without any traffic."""
 MOST_SERVERS = 100
-"""Servers of one cluster that have series, and peers of each in the series of pairs."""
+"""The maximum number of servers per cluster that have series."""
 MOST_CLUSTERS = 32
 
 K = TypeVar("K", bound="Hashable")
@@ -40,43 +39,43 @@ class RecorderState(NamedTuple):
 
 
 class Beat(NamedTuple):
-    """What there is at a beat; nobody changes it afterwards."""
+    """An immutable copy of the state at a tick."""
 
     snapshot: LiveState | None
-    """None before the first beat."""
+    """None before the first tick."""
     counts: Mapping[Key, int]
     acknowledged: Acknowledged
-    """Nanoseconds by cluster, leader and follower."""
+    """Response times in nanoseconds, by cluster, leader and follower."""
     committed: Committed
-    """Nanoseconds by cluster and leader."""
+    """Commit latencies in nanoseconds, by cluster and leader."""
     is_over: bool
-    """Whether no more packets will come."""
+    """Whether the capture has ended."""
     clients: ClientsKnown | None = None
-    """None where nobody listens to clients."""
+    """None unless clients are captured."""
     recorder: RecorderState | None = None
 
 
 class Known:
-    """A beat as it is shown when somebody asks."""
+    """The state for one scrape: a `Beat`, limited to the clusters and servers that have series."""
 
     def __init__(self, beat: Beat, now_ns: int | None, rules_off: Collection[str]) -> None:
-        """`now_ns` is the present time in nanoseconds since the epoch; None where that of the capture counts."""
+        """`now_ns` is the current time in nanoseconds since the epoch; None uses the capture time."""
         self.snapshot, self.counts, self.acknowledged, self.committed, self.is_over, self.clients, self.recorder = beat
         self.rules_off = rules_off
         clusters = () if beat.snapshot is None else beat.snapshot.clusters[:MOST_CLUSTERS]
         beat_ns, begun_ns = (0, 0) if beat.snapshot is None else (beat.snapshot.now_ns, beat.snapshot.begun_ns)
         self.now_ns = beat_ns if now_ns is None else now_ns
         self.conditions = {} if beat.snapshot is None else beat.snapshot.conditions
-        """By the number of the cluster."""
+        """By cluster number."""
         self.estimated = beat.snapshot is not None and beat.snapshot.estimated
         self.servers = {cluster.number: len(cluster.servers) for cluster in clusters}
-        """How many servers each cluster has, by its number."""
+        """The total number of servers, by cluster number."""
         self.clusters = tuple(_shown(cluster, beat_ns, begun_ns) for cluster in clusters)
-        """With the servers that have series, and the pairs and the traffic of those alone."""
+        """The clusters, reduced to the servers that have series."""
 
 
 def _shown(cluster: ClusterState, now_ns: int, begun_ns: int) -> ClusterState:
-    """A cluster without the servers that have left, and without the least known of too many."""
+    """Return a cluster without its departed servers, and without the least important ones beyond the limit."""
 
     def alive_ns(server: ServerState) -> int:
         return max(server.seen_ns or 0, server.heard_ns or 0, begun_ns)
@@ -84,26 +83,26 @@ def _shown(cluster: ClusterState, now_ns: int, begun_ns: int) -> ClusterState:
     def weight(server: ServerState) -> tuple[bool, bool, int]:
         return server.role is not None, isinstance(server.name, int), alive_ns(server)
 
-    here = [one for one in cluster.servers if one.role is not None or now_ns - alive_ns(one) < GONE_NS]
+    here = [server for server in cluster.servers if server.role is not None or now_ns - alive_ns(server) < GONE_NS]
     most = set(sorted(here, key=weight, reverse=True)[:MOST_SERVERS])
     names = {server.name for server in most}
     return cluster._replace(
         servers=tuple(server for server in here if server in most),
         pairs=tuple(pair for pair in cluster.pairs if {pair.leader, pair.follower} <= names),
-        traffic=tuple(one for one in cluster.traffic if {one.sender, one.receiver} <= names),
+        traffic=tuple(traffic for traffic in cluster.traffic if {traffic.sender, traffic.receiver} <= names),
     )
 
 
 class Waits:
-    """Histograms of the analysis in fixed buckets: what has not changed since the last beat is not counted again."""
+    """Converts the analysis's histograms to fixed buckets, and caches those that have not changed since the last tick."""
 
     def __init__(self, bounds: Iterable[float]) -> None:
-        """`bounds` are those of the buckets, in seconds."""
+        """`bounds` are the upper bounds of the buckets, in seconds."""
         self._bounds = [bound * 1e9 for bound in bounds]
         self._known: dict[Hashable, tuple[list[Histogram], Cumulated]] = {}
 
     def cumulated(self, histograms: Iterable[tuple[K, Histogram]]) -> dict[K, Cumulated]:
-        """What is counted under each key; a server that was known by other names before may have several histograms."""
+        """Return the sum of each key's histograms. A server has several if it was known under other names before."""
         found: defaultdict[K, list[Histogram]] = defaultdict(list)
         for key, histogram in histograms:
             found[key].append(histogram)

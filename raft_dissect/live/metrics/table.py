@@ -1,4 +1,4 @@
-"""The metrics: one declarative table, from which they are collected and documented."""
+"""The table that defines all metrics. Both the endpoint and the reference are generated from it."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ if TYPE_CHECKING:
     Series = tuple[Labels, Cumulated]
 
 BUCKETS = (0.0001, 0.00025, 0.0005, 0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 2.5, 5.0, 10.0)
-"""Upper bounds of the buckets of histograms, in seconds; the last bucket has none."""
+"""The upper bounds of the histogram buckets in seconds, without +Inf."""
 STATES = ("leader", "follower", "candidate", "unknown")
 _VOTE_REFUSALS = ("log_behind", "has_leader", "already_voted", "stale_term", "not_a_voter", "unknown")
 _REFUSALS = {
@@ -47,22 +47,22 @@ class Metric(NamedTuple):
     help: str
     labels: Labels
     read: Callable[[Known], Iterable[Sample]]
-    """Gives the values of the labels with the value of each series."""
+    """Returns the label values and the value of each series."""
 
 
 class HistogramMetric(NamedTuple):
-    """One histogram in the buckets of `BUCKETS`."""
+    """A histogram with the buckets `BUCKETS`."""
 
     name: str
     help: str
     labels: Labels
     read: Callable[[Known], Iterable[Series]]
-    """Gives the values of the labels with what was counted; nanoseconds."""
+    """Returns the label values and the counts of each series, in nanoseconds."""
     type: Literal["histogram"] = "histogram"
 
 
-def _one(value: Callable[[Known], float | None]) -> Callable[[Known], Iterator[Sample]]:
-    """A metric without labels; no series while there is no value."""
+def _single(value: Callable[[Known], float | None]) -> Callable[[Known], Iterator[Sample]]:
+    """Return a reader for a metric without labels, which has no series while its value is None."""
 
     def read(known: Known) -> Iterator[Sample]:
         found = value(known)
@@ -99,7 +99,7 @@ def _conditions(known: Known) -> Iterator[tuple[ClusterState, Condition]]:
 
 
 def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[Known], Iterator[Sample]]:
-    """A metric with a series for each cluster whose state is known."""
+    """Return a reader with a series for each cluster whose state is known."""
 
     def read(known: Known) -> Iterator[Sample]:
         for cluster, condition in _conditions(known):
@@ -165,9 +165,9 @@ def _of_servers(value: Callable[[ServerState, Known], float | None]) -> Callable
 
 
 def _counted(kind: str, *begin: Labels) -> Callable[[Known], Iterator[Sample]]:
-    """A metric that counts events; the series that can be foreseen begin with 0, so that the first one shows.
+    """Return a reader that counts events. The series `begin` start at 0, so that `increase()` sees the first event.
 
-    An estimated cluster has no series, because these events cannot be seen in it.
+    An estimated cluster has no series, because these events are not visible in it.
     """
 
     def read(known: Known) -> Iterator[Sample]:
@@ -218,15 +218,15 @@ def _servers(known: Known) -> Iterator[Sample]:
 
 def _messages(known: Known) -> Iterator[Sample]:
     for cluster in known.clusters:
-        for one in cluster.traffic:
-            for name, times in one.messages.items():
-                yield (label_of(cluster), str(one.sender), str(one.receiver), name), times
+        for traffic in cluster.traffic:
+            for name, times in traffic.messages.items():
+                yield (label_of(cluster), str(traffic.sender), str(traffic.receiver), name), times
 
 
 def _message_bytes(known: Known) -> Iterator[Sample]:
     for cluster in known.clusters:
-        for one in cluster.traffic:
-            yield (label_of(cluster), str(one.sender), str(one.receiver)), one.bytes
+        for traffic in cluster.traffic:
+            yield (label_of(cluster), str(traffic.sender), str(traffic.receiver)), traffic.bytes
 
 
 def _events(known: Known) -> Iterator[Sample]:
@@ -235,7 +235,7 @@ def _events(known: Known) -> Iterator[Sample]:
 
 
 def _findings(known: Known) -> Iterator[Sample]:
-    """Rules that are not asked have no series, for 0 would say that they hold."""
+    """Disabled rules have no series, because 0 would claim that they hold."""
     found: dict[Labels, int] = {}
     for rule in RULES:
         if rule.id not in known.rules_off:
@@ -248,7 +248,7 @@ def _findings(known: Known) -> Iterator[Sample]:
 
 
 def _of_sources(value: Callable[[SourceStatistics], int]) -> Callable[[Known], Iterable[Sample]]:
-    """A metric with a series for each interface or file; one that is given twice counts twice."""
+    """Return a reader with a series for each source. Sources with the same name are added up."""
 
     def read(known: Known) -> Iterable[Sample]:
         found: Counter[Labels] = Counter()
@@ -280,7 +280,7 @@ def _shown_pairs(cluster: ClusterState) -> set[tuple[str, str]]:
 
 
 def label_of(cluster: ClusterState) -> str:
-    """The label of a cluster: they are counted from 1, as in the lines of events."""
+    """Return a cluster's label: its number from 1, as in the text output."""
     return str(cluster.number + 1)
 
 
@@ -288,250 +288,243 @@ _CLUSTER = ("cluster",)
 _SERVER = ("cluster", "server")
 
 METRICS: tuple[Metric | HistogramMetric, ...] = (
-    # The servers
+    # Servers
     Metric(
         "raft_dissect_server_info",
         "gauge",
-        "1 for each server, with the address that it advertises or speaks from, and its role in the configuration in "
-        "force: voter, standby, spare, or unknown where none was seen or it does not stand in it.",
+        "Always 1. Role: voter, standby, spare or unknown.",
         (*_SERVER, "address", "role"),
         _infos,
     ),
     Metric(
         "raft_dissect_server_state",
         "gauge",
-        "1 for what the server is, 0 for the others: leader, follower, candidate, or unknown, as when it was not heard "
-        "for 1.5 seconds.",
+        "1 for the current state: leader, follower, candidate or unknown.",
         (*_SERVER, "state"),
         _states,
     ),
     Metric(
         "raft_dissect_server_missing",
         "gauge",
-        "1 while there is evidence that the server is missing in this way, else 0: down, gone, hung, cut_off, "
-        "unresponsive. A server that the capture merely does not see is not missing.",
+        "1 while the server is down, gone, hung, cut_off or unresponsive.",
         (*_SERVER, "kind"),
         _missing,
     ),
     Metric(
         "raft_dissect_server_term",
         "gauge",
-        "The highest term that the server has proven.",
+        "The server's highest observed term.",
         _SERVER,
         _of_servers(lambda server, _: server.term),
     ),
     Metric(
         "raft_dissect_server_last_index",
         "gauge",
-        "Index of the last entry that the server is known to have.",
+        "The server's last known log index.",
         _SERVER,
         _of_servers(lambda server, _: server.last_index),
     ),
     Metric(
         "raft_dissect_server_commit_index",
         "gauge",
-        "Index of the last entry that the server knows to be committed.",
+        "The server's known commit index.",
         _SERVER,
         _of_servers(lambda server, _: server.commit),
     ),
     Metric(
         "raft_dissect_server_lag_entries",
         "gauge",
-        "Entries that the leader has sent to anybody and that the server does not have yet; no series for the leader.",
+        "Entries that the follower lacks.",
         _SERVER,
         _of_servers(lambda server, _: server.behind),
     ),
     Metric(
         "raft_dissect_server_heartbeat_age_seconds",
         "gauge",
-        "Time since a leader last sent anything to the server; for the leader, since it last sent anything to anybody.",
+        "Time since the last heartbeat to the follower, or from the leader.",
         _SERVER,
         _of_servers(lambda server, known: _age(server.heard_ns, known)),
     ),
     Metric(
         "raft_dissect_server_seen_age_seconds",
         "gauge",
-        "Time since the server was last seen to send anything, or to try to connect to another one.",
+        "Time since the server's last message or connection attempt.",
         _SERVER,
         _of_servers(lambda server, known: _age(server.seen_ns, known)),
     ),
-    # The clusters
+    # Clusters
     Metric(
         "raft_dissect_clusters",
         "gauge",
-        "Clusters that are known, including those beyond the limit that have no series.",
+        "Known clusters.",
         (),
-        _one(lambda known: None if known.snapshot is None else len(known.snapshot.clusters)),
+        _single(lambda known: None if known.snapshot is None else len(known.snapshot.clusters)),
     ),
     Metric(
         "raft_dissect_cluster_servers",
         "gauge",
-        "Servers of the cluster that are known, including those that have no series.",
+        "Known servers.",
         _CLUSTER,
         _servers,
     ),
     Metric(
         "raft_dissect_cluster_has_leader",
         "gauge",
-        "1 if the cluster has a leader, 0 if it has none; no series while the capture shows neither.",
+        "1 with a leader, 0 without; absent while unknown.",
         _CLUSTER,
         _has_leader,
     ),
     Metric(
         "raft_dissect_cluster_health",
         "gauge",
-        "1 for the state that the command health reports, 0 for the others: healthy, degraded, no_leader, unknown.",
+        "1 for the current state: healthy, degraded, no_leader or unknown.",
         (*_CLUSTER, "state"),
         _health,
     ),
     Metric(
         "raft_dissect_cluster_writes_succeed",
         "gauge",
-        "1 if a write succeeded in the last 15 s, 0 if writes fail or there is no leader. No series while unknown.",
+        "1 if a write succeeded within 15 s, 0 if writes fail; absent while unknown.",
         _CLUSTER,
         _writes_succeed,
     ),
     Metric(
         "raft_dissect_cluster_findings",
         "gauge",
-        "Warnings and problems of the report that still last, by the kind of their root cause.",
+        "Open warnings and problems, by root cause.",
         (*_CLUSTER, "kind"),
         _lasting,
     ),
     Metric(
         "raft_dissect_cluster_estimated",
         "gauge",
-        "1 if no Raft message of the cluster can be read, so that its state is estimated from TLS records and failed "
-        "connections; else 0.",
+        "1 if the state is estimated from encrypted traffic.",
         _CLUSTER,
         _estimated,
     ),
     Metric(
         "raft_dissect_cluster_voters",
         "gauge",
-        "Voters of the cluster, or where no configuration was seen, the servers that take part; no series while the "
-        "capture does not show whether they are there.",
+        "Voters; without a known configuration, participating servers.",
         _CLUSTER,
         _of_voters(lambda members: len(members.voters)),
     ),
     Metric(
         "raft_dissect_cluster_voters_up",
         "gauge",
-        "Voters of the cluster that lead or follow the leader, or that are there while nobody leads.",
+        "Voters that are up.",
         _CLUSTER,
         _of_voters(lambda members: members.up),
     ),
     Metric(
         "raft_dissect_cluster_may_fail",
         "gauge",
-        "How many more voters may fail before the cluster stops; no series while it is not known who votes.",
+        "Fault tolerance: further voter failures that leave a quorum.",
         _CLUSTER,
         _of_voters(lambda members: members.may_fail),
     ),
     Metric(
         "raft_dissect_cluster_term",
         "gauge",
-        "The highest term that any server of the cluster has proven.",
+        "The cluster's highest observed term.",
         _CLUSTER,
         _of_clusters(lambda cluster: cluster.term),
     ),
-    # What happened
+    # Events
     Metric(
         "raft_dissect_elections_total",
         "counter",
-        "Rounds in which a server asked for votes, or for pre-votes.",
+        "Vote and pre-vote rounds started.",
         (*_CLUSTER, "kind"),
         _counted("election_begun", ("vote",), ("pre_vote",)),
     ),
     Metric(
         "raft_dissect_elections_ended_total",
         "counter",
-        "Rounds of votes or of pre-votes that have ended, by outcome: won, lost, split, abandoned.",
+        "Rounds ended: won, lost, split or abandoned.",
         (*_CLUSTER, "kind", "outcome"),
         _counted("election_ended", *product(("vote", "pre_vote"), ("won", "lost", "split", "abandoned"))),
     ),
     Metric(
         "raft_dissect_leaderships_total",
         "counter",
-        "Terms in which a leader was seen; in an estimated cluster, times that a server seemed to begin leading.",
+        "Terms with an observed or estimated leader.",
         _CLUSTER,
         _leaderships,
     ),
     Metric(
         "raft_dissect_rejections_total",
         "counter",
-        "Requests that were rejected, by kind (append_entries, request_vote, pre_vote, install_snapshot) and reason.",
+        "Rejected requests.",
         (*_CLUSTER, "kind", "reason"),
         _counted("rejection", *((kind, reason) for kind, reasons in _REFUSALS.items() for reason in reasons)),
     ),
     Metric(
         "raft_dissect_snapshots_total",
         "counter",
-        "Snapshots that a leader began to send.",
+        "Snapshot transfers started.",
         _CLUSTER,
         _counted("snapshot_begun", ()),
     ),
     Metric(
         "raft_dissect_snapshot_bytes_total",
         "counter",
-        "Size of the snapshots that were sent completely.",
+        "Bytes of completely sent snapshots.",
         _CLUSTER,
         _counted("snapshot_sent", ()),
     ),
     Metric(
         "raft_dissect_snapshots_ended_total",
         "counter",
-        "Snapshots by their outcome: installed, already_had, refused, cut, unanswered.",
+        "Snapshots ended: installed, already_had, refused, cut or unanswered.",
         (*_CLUSTER, "outcome"),
         _counted("snapshot_ended", ("installed",), ("already_had",), ("refused",), ("cut",), ("unanswered",)),
     ),
     Metric(
         "raft_dissect_transfers_ended_total",
         "counter",
-        "Transfers of leadership by their outcome: done, ignored, failed.",
+        "Leadership transfers ended: done, ignored or failed.",
         (*_CLUSTER, "outcome"),
         _counted("transfer_ended", ("done",), ("ignored",), ("failed",)),
     ),
     Metric(
         "raft_dissect_events_total",
         "counter",
-        "Events in all clusters, by the kinds that the command events prints.",
+        "Events in all clusters.",
         ("kind",),
         _events,
     ),
     Metric(
         "raft_dissect_audit_findings_total",
         "counter",
-        "Findings of the audit, by rule and verdict: violation, suspect, observation. Rules that are switched off have "
-        "no series.",
+        "Audit findings: violation, suspect or observation.",
         ("rule", "verdict"),
         _findings,
     ),
-    # What was sent
+    # Traffic
     Metric(
         "raft_dissect_messages_total",
         "counter",
-        "Messages from one server to another.",
+        "Raft messages.",
         (*_CLUSTER, "sender", "receiver", "message"),
         _messages,
     ),
     Metric(
         "raft_dissect_message_bytes_total",
         "counter",
-        "Size of all messages from one server to another.",
+        "Bytes of Raft messages.",
         (*_CLUSTER, "sender", "receiver"),
         _message_bytes,
     ),
     HistogramMetric(
         "raft_dissect_acknowledge_seconds",
-        "Time from a request of the leader to the follower's answer, as seen where the packets were captured.",
+        "Follower response time, at the capture point.",
         (*_CLUSTER, "leader", "follower"),
         _acknowledged,
     ),
     HistogramMetric(
         "raft_dissect_commit_seconds",
-        "Lower bound of the commit latency, from when the leader first sent an entry; like commit_at_least_seconds in "
-        "the report. The commit may have happened later, up to the leader's next message.",
+        "Lower bound of the commit latency.",
         (*_CLUSTER, "leader"),
         _committed,
     ),
@@ -539,127 +532,125 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
     Metric(
         "raft_dissect_statements_total",
         "counter",
-        "SQL statements of dqlite's clients by outcome: done, failed, locked, interrupted, unanswered. They are "
-        "counted some seconds later.",
+        "SQL statements: done, failed, locked, interrupted or unanswered.",
         ("outcome",),
         _statements,
     ),
     HistogramMetric(
         "raft_dissect_statement_seconds",
-        "From the request of a client to the response, by kind: change, query, other.",
+        "Statement latency: change, query or other.",
         ("kind",),
         _spread(lambda clients: clients.took),
     ),
     HistogramMetric(
         "raft_dissect_change_wait_seconds",
-        "What changes have waited for: their execution, the followers that stored them, the leader after that.",
+        "Write latency by phase: execution, followers, leader.",
         ("part",),
         _spread(lambda clients: clients.waited),
     ),
     Metric(
         "raft_dissect_change_bytes_total",
         "counter",
-        "Bytes of entries that changes of clients made leaders replicate.",
+        "Bytes replicated for clients' writes.",
         (),
-        _one(lambda known: None if known.clients is None else known.clients.bytes),
+        _single(lambda known: None if known.clients is None else known.clients.bytes),
     ),
-    # The capture
+    # Capture
     Metric(
         "raft_dissect_packets_total",
         "counter",
-        "Packets that were analyzed.",
+        "Packets analyzed.",
         (),
-        _one(lambda known: 0 if known.snapshot is None else known.snapshot.packets),
+        _single(lambda known: 0 if known.snapshot is None else known.snapshot.packets),
     ),
     Metric(
         "raft_dissect_packet_bytes_total",
         "counter",
-        "Bytes that were captured of the analyzed packets.",
+        "Captured bytes analyzed.",
         (),
-        _one(lambda known: 0 if known.snapshot is None else known.snapshot.bytes),
+        _single(lambda known: 0 if known.snapshot is None else known.snapshot.bytes),
     ),
     Metric(
         "raft_dissect_received_packets_total",
         "counter",
-        "Packets that came from an interface or file.",
+        "Packets captured.",
         ("interface",),
         _of_sources(lambda source: source.received),
     ),
     Metric(
         "raft_dissect_dropped_packets_total",
         "counter",
-        "Packets that the kernel dropped because its ring was full.",
+        "Packets or system calls that the capture dropped.",
         ("interface",),
         _of_sources(lambda source: source.dropped),
     ),
     Metric(
         "raft_dissect_gaps_total",
         "counter",
-        "Gaps in the streams of Raft, where bytes are missing from the capture.",
+        "Capture gaps in Raft streams.",
         (),
-        _one(lambda known: 0 if known.snapshot is None else known.snapshot.gaps),
+        _single(lambda known: 0 if known.snapshot is None else known.snapshot.gaps),
     ),
     Metric(
         "raft_dissect_capturing",
         "gauge",
-        "1 while packets may come, 0 at the end of the capture.",
+        "1 until the capture ends.",
         (),
-        _one(lambda known: not known.is_over),
+        _single(lambda known: not known.is_over),
     ),
     Metric(
         "raft_dissect_last_update_timestamp_seconds",
         "gauge",
-        "Capture time up to which these metrics are complete, in seconds since the epoch.",
+        "Capture time that the analysis has reached.",
         (),
-        _one(lambda known: None if known.snapshot is None else known.snapshot.now_ns / 1e9),
+        _single(lambda known: None if known.snapshot is None else known.snapshot.now_ns / 1e9),
     ),
     Metric(
         "raft_dissect_late_seconds",
         "gauge",
-        "How far the analysis is behind the present: about 0.1 if it keeps up, more if packets come too fast; 0 if "
-        "they come from a file.",
+        "Delay of the analysis behind the capture.",
         (),
-        _one(lambda known: _age(None if known.snapshot is None else known.snapshot.now_ns, known)),
+        _single(lambda known: _age(None if known.snapshot is None else known.snapshot.now_ns, known)),
     ),
     Metric(
         "raft_dissect_incidents_total",
         "counter",
-        "Incidents that `record` has opened, by the kind of the finding that triggered them.",
+        "Incidents that `record` opened, by trigger.",
         ("kind",),
         _of_recorder(lambda recorder: _by_finding(recorder.incidents)),
     ),
     Metric(
         "raft_dissect_incident_repeats_total",
         "counter",
-        "Findings that `record` has folded into an incident of the last hour, by kind.",
+        "Findings that `record` folded into a recent incident.",
         ("kind",),
         _of_recorder(lambda recorder: _by_finding(recorder.folded)),
     ),
     Metric(
         "raft_dissect_ring_bytes",
         "gauge",
-        "Disk space that the ring of `record` occupies.",
+        "Disk space of `record`'s ring.",
         (),
         _of_recorder(lambda recorder: [((), recorder.ring_bytes)]),
     ),
     Metric(
         "raft_dissect_ring_seconds",
         "gauge",
-        "Recorded time that the ring of `record` holds.",
+        "Time covered by `record`'s ring.",
         (),
         _of_recorder(lambda recorder: [((), recorder.ring_seconds)]),
     ),
     Metric(
         "raft_dissect_ring_writing",
         "gauge",
-        "1 while `record` writes its ring, 0 while it is paused by a full or failing disk.",
+        "1 while `record` writes, 0 while its disk is full or failing.",
         (),
         _of_recorder(lambda recorder: [((), recorder.is_writing)]),
     ),
     Metric(
         "raft_dissect_build_info",
         "gauge",
-        "1, with the version of raft-dissect.",
+        "Always 1.",
         ("version",),
         lambda _: [((__version__,), 1)],
     ),

@@ -1,4 +1,4 @@
-"""The view that keeps what the loop tells, and serves it."""
+"""The `View` that stores the live loop's state and serves it as metrics."""
 
 from __future__ import annotations
 
@@ -26,10 +26,9 @@ class MetricsError(Exception):
 
 
 class MetricsView(View):
-    """Serves what the loop has told up to its last beat, from its making until it is closed.
+    """Serves the state at the loop's last tick, until it is closed. It is a context manager.
 
-    Whoever asks is answered by other threads, which never look at what the analysis changes. As a context manager it
-    closes itself.
+    Scrapes run in other threads, and read only immutable copies of the analysis's state.
     """
 
     wants_statements = True
@@ -42,13 +41,13 @@ class MetricsView(View):
         rules_off: Collection[str] = (),
         start: bool = True,
     ) -> None:
-        """`clock` gives the present in nanoseconds since the epoch; without it the time of the capture counts.
+        """`clock` returns the current time in nanoseconds since the epoch; by default the capture time is used.
 
-        `rules_off` are the rules of the audit that are not asked. Raises MetricsError when nothing can be served there,
-        or prometheus-client is not installed. Without `start` it only binds the address, and serves after `start()`.
+        `rules_off` are the disabled audit rules. With `start` false it only binds the address, and serves after
+        `start()`. Raises MetricsError if the address cannot be bound, or prometheus-client is not installed.
         """
         try:
-            from raft_dissect.live.metrics.endpoint import MetricsEndpoint  # an optional package is needed there
+            from raft_dissect.live.metrics.endpoint import MetricsEndpoint  # requires an optional package
         except ImportError as error:
             if error.name is None or error.name.partition(".")[0] != "prometheus_client":
                 raise
@@ -65,7 +64,7 @@ class MetricsView(View):
         try:
             self._endpoint = MetricsEndpoint(address, self._known)
         except OSError as error:
-            raise MetricsError(f"metrics cannot be served at {address}: {error.strerror or error}") from error
+            raise MetricsError(f"cannot serve metrics at {address}: {error.strerror or error}") from error
         if start:
             self.start()
 
@@ -74,7 +73,7 @@ class MetricsView(View):
 
     @property
     def address(self) -> Address:
-        """Where it serves, with the port that the system chose if that was left to it."""
+        """The bound address, with the actual port if port 0 was given."""
         return self._endpoint.address
 
     @property
@@ -94,7 +93,7 @@ class MetricsView(View):
         self._take(snapshot, is_over=True)
 
     def close(self) -> None:
-        """Serve no more; connections that are still open are ended. May be called again."""
+        """Stop serving, and close open connections. Calling it again does nothing."""
         self._endpoint.close()
 
     def __enter__(self) -> MetricsView:
@@ -118,5 +117,5 @@ class MetricsView(View):
         self._beat = Beat(snapshot, counts, acknowledged, committed, is_over, clients, self.recorder())
 
     def _known(self) -> Known:
-        """What is known now; another thread asks."""
+        """Return the state for a scrape. This runs in the server's threads."""
         return Known(self._beat, None if self._clock is None else self._clock(), self._rules_off)

@@ -1,4 +1,4 @@
-"""The full-screen view in a terminal: it draws the latest picture some times a second, and understands keys."""
+"""The Textual application: draws the latest picture five times a second, and handles the keys."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ from textual.widgets import Input, Static
 
 from raft_dissect.live.screen import lines
 from raft_dissect.live.screen.clients_page import ClientsPage
-from raft_dissect.live.screen.ladder import LadderLines, chosen
-from raft_dissect.live.screen.needs import LEAST_HEIGHT, LEAST_WIDTH
+from raft_dissect.live.screen.filters import DisplayFilter, parse_filter
+from raft_dissect.live.screen.ladder import LadderLines, selected
+from raft_dissect.live.screen.needs import MIN_HEIGHT, MIN_WIDTH
 from raft_dissect.live.screen.pages import event_page, help_page, message_page
 from raft_dissect.live.screen.panels import List, Panel
 from raft_dissect.live.screen.picture import Picture
 from raft_dissect.live.screen.timeline import SPANS, scale, span, timeline
-from raft_dissect.live.screen.wanted import Wanted, understand
 from raft_dissect.report.text.terminal import Style, cut
 
 if TYPE_CHECKING:
@@ -34,20 +34,20 @@ if TYPE_CHECKING:
     from raft_dissect.live.screen.view import ScreenView
 
 _SECONDS = 0.2
-"""Between one picture and the next: what a person can follow, and a slow connection can carry."""
+"""Redraw interval: slow enough to read, and to send over a slow connection."""
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 _FOOT = "{}  f filter  {}  s SQL  ? keys"
-_GOING_ON, _ENDED = "q quit  p pause  Tab Up Down Enter look", "the capture has ended: q leaves"
+_RUNNING, _ENDED = "q quit  p pause  Tab Up Down Enter select", "the capture has ended: q quits"
 _HIGH = 32
-"""Lines from which on there is room for findings beside the messages."""
+"""Minimum terminal height at which findings are shown as well as messages."""
 _OTHERS = 17
-"""Lines that everything but the servers needs at least."""
+"""Minimum number of lines for everything except the server table."""
 _SNAPSHOTS = 2
-"""Messages that are still coming of which each has a line."""
+"""Maximum number of progress bars for incoming messages."""
 
 
 class ScreenApp(App[None]):
-    """Shows what a view knows; everything else, such as the end of the capture, is the business of who runs it."""
+    """Displays a `ScreenView`. The caller starts and stops the capture."""
 
     CSS = """
     Screen { layout: vertical; overflow: hidden; }
@@ -70,15 +70,15 @@ class ScreenApp(App[None]):
     """
     ENABLE_COMMAND_PALETTE = False
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("q", "quit", "Leave"),
-        Binding("ctrl+c", "quit", "Leave", priority=True),
+        Binding("q", "quit", "Quit"),
+        Binding("ctrl+c", "quit", "Quit", priority=True),
         Binding("p,space", "pause", "Pause"),
         Binding("f,slash", "filter", "Filter"),
         Binding("h", "heartbeats", "Heartbeats"),
         Binding("c", "cluster", "Next cluster"),
         Binding("s", "clients", "SQL of clients"),
-        Binding("plus,equals_sign", "span(-1)", "Shorter time"),
-        Binding("minus", "span(1)", "Longer time"),
+        Binding("plus,equals_sign", "span(-1)", "Shorter timeline"),
+        Binding("minus", "span(1)", "Longer timeline"),
         Binding("1", "only('events')", "Events only"),
         Binding("2", "only('ladder')", "Messages only"),
         Binding("0", "only('')", "Both"),
@@ -94,7 +94,7 @@ class ScreenApp(App[None]):
         failed: Callable[[], bool] = bool,
         takes_signals: bool = False,
     ) -> None:
-        """`style` says whether there are block characters; the app ends when `failed` says so."""
+        """`style` says whether block characters are available. The app exits once `failed` returns true."""
         super().__init__(ansi_color=True)
         self._view = view
         self._style = style or Style()
@@ -105,12 +105,12 @@ class ScreenApp(App[None]):
         self._key: int | None = None
         self._span: int | None = None
         self._steady = False
-        self._wanted = Wanted()
-        self._asked = ""
-        self._wrong = ""
-        """What is wrong with the filter that was written last."""
+        self._filter = DisplayFilter()
+        self._filter_text = ""
+        self._filter_error = ""
+        """The error in the filter that was last entered."""
         self.ended_by: int | None = None
-        """The signal that ended it, if one did."""
+        """The signal that ended the app, if any."""
 
     @property
     def error(self) -> Exception | None:
@@ -127,7 +127,7 @@ class ScreenApp(App[None]):
             yield Panel("cluster")
             yield Panel("servers")
             yield Panel("leaders")
-            yield Panel("coming")
+            yield Panel("incoming")
             yield Panel("notices")
             yield List("events")
             yield List("ladder")
@@ -141,7 +141,7 @@ class ScreenApp(App[None]):
             for number in _SIGNALS:
                 loop.add_signal_handler(number, self._signalled, number)
         self.query_one("#ladder", List).focus()
-        self.set_interval(_SECONDS, self._look)
+        self.set_interval(_SECONDS, self._poll)
         self._draw()
 
     def _signalled(self, number: int) -> None:
@@ -149,15 +149,15 @@ class ScreenApp(App[None]):
         self.exit()
 
     def on_resize(self, event: Resize) -> None:
-        """Draw for the new size, or say that it is too small."""
+        """Redraw for the new size, or report that the terminal is too small."""
         width, height = event.size
-        small = width < LEAST_WIDTH or height < LEAST_HEIGHT
+        small = width < MIN_WIDTH or height < MIN_HEIGHT
         self.screen.set_class(small, "small")
-        need = f"this view needs {LEAST_WIDTH}x{LEAST_HEIGHT}, and this terminal has {width}x{height}; q leaves"
+        need = f"this view needs {MIN_WIDTH}x{MIN_HEIGHT}, and this terminal has {width}x{height}; q quits"
         self.query_one("#small", Static).update(Text(need))
         self.call_after_refresh(self._draw)
 
-    def _look(self) -> None:
+    def _poll(self) -> None:
         if self._failed():
             self.exit()
         elif self._paused is not None:
@@ -165,7 +165,7 @@ class ScreenApp(App[None]):
         elif self._view.picture is not self._drawn:
             self._draw()
 
-    # What is drawn
+    # Drawing
 
     def _draw(self) -> None:
         if self._paused is None:
@@ -174,17 +174,19 @@ class ScreenApp(App[None]):
         _, cluster = self._cluster()
         self._show_header()
         self._panel("cluster").show([lines.title(cluster, len(picture.clusters), picture.now_ns, width)])
-        most = max(self.size.height - _OTHERS, 3)
+        limit = max(self.size.height - _OTHERS, 3)
         self._panel("servers").show(
-            lines.sealed(picture, width) if cluster is None else lines.servers(cluster, picture.now_ns, width, most)
+            lines.tls_hint(picture, width) if cluster is None else lines.servers(cluster, picture.now_ns, width, limit)
         )
         self._show_leaders(cluster)
-        coming = [one for one in picture.coming if self._is_of(one.stream, cluster)][:_SNAPSHOTS]
+        incoming = [message for message in picture.incoming if self._is_of(message.stream, cluster)][:_SNAPSHOTS]
         ends = picture.ends
-        self._panel("coming").show([lines.coming(one, ends.get(one.stream), cluster, width) for one in coming])
-        told = lines.state(cluster, has_room=self.size.height >= _HIGH)
-        told += [(lines.troubles(picture, cluster), "bold red"), (lines.unknown(cluster), "yellow")]
-        self._panel("notices").show(lines.notices(told, width))
+        self._panel("incoming").show(
+            [lines.progress(message, ends.get(message.stream), cluster, width) for message in incoming]
+        )
+        notices = lines.state(cluster, has_room=self.size.height >= _HIGH)
+        notices += [(lines.problems(picture, cluster), "bold red"), (lines.unknowns(cluster), "yellow")]
+        self._panel("notices").show(lines.notices(notices, width))
         self._show_events(cluster)
         self._show_ladder(cluster)
         self._show_foot()
@@ -193,7 +195,7 @@ class ScreenApp(App[None]):
         return self.query_one(f"#{id_}", Panel)
 
     def _cluster(self) -> tuple[int, ClusterPicture | None]:
-        """The cluster that is shown, and where it stands among the others."""
+        """Return the index and the picture of the displayed cluster."""
         clusters = self._drawn.clusters
         for number, cluster in enumerate(clusters):
             if cluster.key == self._key:
@@ -229,55 +231,55 @@ class ScreenApp(App[None]):
         events = [
             event
             for event in self._drawn.events
-            if (event.cluster is None or event.cluster in here) and (not self._wanted or self._wanted.event(event))
+            if (event.cluster is None or event.cluster in here) and (not self._filter or self._filter.event(event))
         ]
         width = self.size.width
-        head = self._heading("events", f"{len(events)} kept" if events else "none yet")
+        head = self._heading("events", f"{len(events)} most recent" if events else "none yet")
 
         def make(position: int) -> Text:
             event = events[position]
             line = Text(f"{event.time} ")
-            line.append(cut(event.told, width - len(line)), style=event.colour or "")
+            line.append(cut(event.full_text, width - len(line)), style=event.colour or "")
             return line
 
         self.query_one("#events", List).fill([head], [event.serial for event in events], make)
 
     def _show_ladder(self, cluster: ClusterPicture | None) -> None:
         picture, width = self._drawn, self.size.width
-        rungs = chosen(picture, cluster, self._wanted, self._steady)
+        rungs = selected(picture, cluster, self._filter, self._steady)
         ladder = LadderLines(cluster, width)
-        told = "all" if self._steady else "without heartbeats"
-        looked, messages = picture.sampled
+        detail = "all" if self._steady else "without heartbeats"
+        sampled, messages = picture.sampled
         if messages:
-            told += f"; sampled: {looked:,} of {messages:,} in a second"
-        head = [self._heading("messages", told), Text(ladder.head(), style="dim")]
+            detail += f"; sampled: {sampled:,} of {messages:,} per second"
+        head = [self._heading("messages", detail), Text(ladder.head(), style="dim")]
 
         def make(position: int) -> Text:
             rung = rungs[position]
-            return ladder.line(rung, picture.ends.get(rung.seen.stream), self._view.clock)
+            return ladder.line(rung, picture.ends.get(rung.sample.stream), self._view.clock)
 
-        self.query_one("#ladder", List).fill(head, [rung.seen.serial for rung in rungs], make)
+        self.query_one("#ladder", List).fill(head, [rung.sample.serial for rung in rungs], make)
 
-    def _heading(self, name: str, told: str) -> Text:
-        """The line above a list; a `>` marks the one that keys go to."""
+    def _heading(self, name: str, detail: str) -> Text:
+        """Return the title line of a list; `>` marks the list that has the focus."""
         id_ = "ladder" if name == "messages" else name
         mark = ">" if self.query_one(f"#{id_}", List).has_focus else "-"
-        asked = f"  filter: {self._asked}" if self._asked else ""
-        line = f"{mark * 2} {name}: {told}{asked} "
+        suffix = f"  filter: {self._filter_text}" if self._filter_text else ""
+        line = f"{mark * 2} {name}: {detail}{suffix} "
         return Text(cut(line, self.size.width).ljust(self.size.width, "-"), style="bold" if mark == ">" else "dim")
 
     def _show_foot(self) -> None:
-        if self._wrong:
-            self._panel("foot").show([Text(cut(f" {self._wrong}", self.size.width), style="bold red")])
+        if self._filter_error:
+            self._panel("foot").show([Text(cut(f" {self._filter_error}", self.size.width), style="bold red")])
             return
         other = "c cluster" if len(self._drawn.clusters) > 1 else "h heartbeats"
-        foot = _FOOT.format(_ENDED if self._drawn.ended else _GOING_ON, other)
+        foot = _FOOT.format(_ENDED if self._drawn.ended else _RUNNING, other)
         self._panel("foot").show([Text(cut(f" {foot}", self.size.width).ljust(self.size.width), style="reverse")])
 
     # Keys
 
     def on_descendant_focus(self) -> None:
-        """The marks of the lists change."""
+        """Redraw the focus marks."""
         self._draw()
 
     def action_pause(self) -> None:
@@ -293,8 +295,8 @@ class ScreenApp(App[None]):
         if clusters:
             number, _ = self._cluster()
             self._key = clusters[(number + 1) % len(clusters)].key
-            for each in self.query(List):
-                each.chosen = None
+            for widget in self.query(List):
+                widget.selected = None
             self._draw()
 
     def action_span(self, by: int) -> None:
@@ -305,9 +307,9 @@ class ScreenApp(App[None]):
             self._draw()
 
     def action_only(self, name: str) -> None:
-        """Show one of the lists alone, or both."""
-        for each in ("events", "ladder"):
-            self.screen.set_class(each == name, f"only-{each}")
+        """Show only the named list, or both if `name` is empty."""
+        for list_name in ("events", "ladder"):
+            self.screen.set_class(list_name == name, f"only-{list_name}")
         if name:
             self.query_one(f"#{name}", List).focus()
         self.call_after_refresh(self._draw)
@@ -317,8 +319,8 @@ class ScreenApp(App[None]):
         if field.has_class("open"):
             self._close_filter()
             return
-        for each in self.query(List):
-            each.action_latest()
+        for widget in self.query(List):
+            widget.action_latest()
 
     def action_help(self) -> None:
         self.push_screen(help_page())
@@ -326,43 +328,43 @@ class ScreenApp(App[None]):
     def action_clients(self) -> None:
         self.push_screen(
             ClientsPage(
-                lambda: (self._drawn, self._cluster()[1]), self._header, self._view.clock, self._view.count_anew
+                lambda: (self._drawn, self._cluster()[1]), self._header, self._view.clock, self._view.reset_counts
             )
         )
 
     def action_filter(self) -> None:
         field = self.query_one("#filter", Input)
-        field.value = self._asked
+        field.value = self._filter_text
         field.add_class("open")
-        self.screen.set_focus(field)  # at once: the next key may be there already
+        self.screen.set_focus(field)  # immediately: the next key may already be queued
 
     def on_input_submitted(self, event: Input.Submitted) -> None:
         try:
-            self._wanted = understand(event.value)
+            self._filter = parse_filter(event.value)
         except ValueError as error:
-            self._wrong = str(error)
+            self._filter_error = str(error)
             self._show_foot()
             return
-        self._asked = event.value.strip()
+        self._filter_text = event.value.strip()
         self._close_filter()
 
     def _close_filter(self) -> None:
-        self._wrong = ""
+        self._filter_error = ""
         self.query_one("#filter", Input).remove_class("open")
         self.query_one("#ladder", List).focus()
         self._draw()
 
-    def on_list_chosen(self, event: List.Chosen) -> None:
+    def on_list_opened(self, event: List.Opened) -> None:
         several, clock = self._view.several, self._view.clock
         if event.where.id == "events":
-            found = next((one for one in self._drawn.events if one.serial == event.serial), None)
+            found = next((line for line in self._drawn.events if line.serial == event.serial), None)
             if found is not None:
                 self.push_screen(event_page(found, clock, several))
             return
         _, cluster = self._cluster()
-        steps = () if cluster is None else cluster.steps
-        seen = next((one for one in steps if one.serial == event.serial), None)
-        if seen is not None:
-            ends = self._drawn.ends[seen.stream]
+        samples = () if cluster is None else cluster.samples
+        sample = next((sample for sample in samples if sample.serial == event.serial), None)
+        if sample is not None:
+            ends = self._drawn.ends[sample.stream]
             who = f"{lines.name_of(cluster, ends.sender)} > {lines.name_of(cluster, ends.receiver)}"
-            self.push_screen(message_page(seen, who, clock, several))
+            self.push_screen(message_page(sample, who, clock, several))

@@ -1,4 +1,4 @@
-"""What the full-screen view keeps of dqlite's clients: their statements added up, and who kept others from writing."""
+"""Aggregates the statements and lock conflicts of dqlite's clients for the full-screen view."""
 
 from __future__ import annotations
 
@@ -17,39 +17,41 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Stream
     from raft_dissect.values.clients import ClientGap
 
-_MOST = 1000
-"""Groups of statements that are told apart."""
-_MOST_SERVERS = 100
-"""Servers whose clients are told apart."""
+_MAX_ITEMS = 1000
+"""Maximum number of statement groups per server."""
+_MAX_SERVERS = 100
+"""Maximum number of servers whose clients are tracked."""
 _SHOWN = 100
-"""Groups that a picture has."""
-_AGAIN_NS = 1_000_000_000
-"""Nanoseconds after which they are put into their order again."""
+"""Maximum number of statement groups in a picture."""
+_REFRESH_NS = 1_000_000_000
+"""Interval at which the groups are sorted again."""
 
 
-class Listening:
-    """Knows which cluster a server belongs to that clients ask: they connect to where other servers do."""
+class ClusterLookup:
+    """Finds the cluster of a server that clients connect to: clients and peers use the same address."""
 
     def __init__(self) -> None:
         self._clusters: dict[Endpoint, int] = {}
 
     def note(self, stream: Stream, cluster: int) -> None:
-        """Take a stream from one server to another, and the key of their cluster."""
+        """Record a Raft stream and the key of its cluster."""
         put(self._clusters, stream.destination, cluster)
 
     def cluster(self, server: Endpoint, clusters: Sequence[ClusterPicture]) -> int | None:
-        """The key of its cluster; None where it is not known. Where there is one cluster, all clients are its own."""
-        found = [one.key for one in clusters if len(clusters) == 1 or self._clusters.get(server) in one.parts]
+        """Return the key of a server's cluster, or None if unknown. With a single cluster, all clients belong to it."""
+        found = [
+            cluster.key for cluster in clusters if len(clusters) == 1 or self._clusters.get(server) in cluster.parts
+        ]
         places = (str(server), server.host)
-        found = found or [one.key for one in clusters if any(row.address in places for row in one.servers)]
+        found = found or [cluster.key for cluster in clusters if any(row.address in places for row in cluster.servers)]
         return found[0] if len(found) == 1 else None
 
 
 class ClientHistory:
-    """Counts from its making on, by server: which cluster that belongs to may become known later."""
+    """Aggregates statements by server, because a server's cluster may become known only later."""
 
     def __init__(self, since_ns: int = 0) -> None:
-        """`since_ns` is the time of the capture."""
+        """`since_ns` is the capture time at which counting starts."""
         self._since_ns = since_ns
         self._servers: dict[Endpoint, Groups] = {}
         self._gaps: Counter[Endpoint | None] = Counter()
@@ -58,7 +60,7 @@ class ClientHistory:
 
     def note(self, statements: Sequence[Statement]) -> None:
         for statement in statements:
-            kept(self._servers, statement.stream.destination, lambda: Groups(_MOST), _MOST_SERVERS).add(statement)
+            kept(self._servers, statement.stream.destination, lambda: Groups(_MAX_ITEMS), _MAX_SERVERS).add(statement)
 
     def missed(self, gaps: Sequence[ClientGap]) -> None:
         for gap in gaps:
@@ -66,19 +68,19 @@ class ClientHistory:
             self._gaps[next((end for end in ends if end in self._servers), None)] += 1
 
     def pictures(
-        self, now_ns: int, clusters: Sequence[ClusterPicture], listening: Listening, *, is_over: bool
+        self, now_ns: int, clusters: Sequence[ClusterPicture], lookup: ClusterLookup, *, is_over: bool
     ) -> Mapping[int | None, ClientsPicture]:
-        """What there is now, or was a second ago at most, by key of the cluster; None for servers of no known one."""
-        if is_over or not 0 <= now_ns - self._made_ns < _AGAIN_NS:
+        """Return the totals by cluster key, at most a second old. The key None has the servers of unknown clusters."""
+        if is_over or not 0 <= now_ns - self._made_ns < _REFRESH_NS:
             self._made_ns = now_ns
-            servers: dict[int | None, list[Endpoint]] = {None: [], **{one.key: [] for one in clusters}}
+            servers: dict[int | None, list[Endpoint]] = {None: [], **{cluster.key: [] for cluster in clusters}}
             for server in self._servers:
-                servers[listening.cluster(server, clusters)].append(server)
+                servers[lookup.cluster(server, clusters)].append(server)
             self._pictures = {cluster: self._picture(found) for cluster, found in servers.items()}
         return self._pictures
 
     def _picture(self, servers: Sequence[Endpoint]) -> ClientsPicture:
-        all_ = Groups(_MOST)
+        all_ = Groups(_MAX_ITEMS)
         for server in servers:
             all_.merge(self._servers[server])
         groups = all_.by_time()

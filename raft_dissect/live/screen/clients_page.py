@@ -1,4 +1,4 @@
-"""The page of the full-screen view that shows what dqlite's clients ask, and who keeps others from writing."""
+"""The SQL page of the full-screen view: the statements of dqlite's clients, and the holders of write locks."""
 
 from __future__ import annotations
 
@@ -9,7 +9,7 @@ from textual.binding import Binding, BindingType
 from textual.containers import VerticalScroll
 from textual.screen import Screen
 
-from raft_dissect.live.screen.lines import which
+from raft_dissect.live.screen.lines import cluster_label
 from raft_dissect.live.screen.panels import Panel
 from raft_dissect.live.screen.picture import ClientsPicture
 from raft_dissect.report.clients.text import group_table, in_all, text_of, where_time_went
@@ -27,26 +27,26 @@ if TYPE_CHECKING:
 
 _SECONDS = 0.2
 _LOCKS = 5
-"""Holders of locks that are shown beside the statements."""
-_LEAST = 3
-"""Statements that are shown in any case."""
+"""Maximum number of lock holders shown below the statements."""
+_MIN_GROUPS = 3
+"""Minimum number of statement groups shown."""
 _SCROLLBAR = 2
 _NOTHING = (
-    "No SQL of dqlite's clients was heard yet. They speak to the leader alone, so capture at its server. "
-    "With --process it takes --clients as well. Statements are shown some seconds after their requests."
+    "No SQL statements captured yet. Clients send them to the leader, so capture on its host. "
+    "With --process, add --clients. Statements appear a few seconds after their requests."
 )
-_OTHERS = "{} of clients of other servers, whose cluster is not known, left out"
-_FOOT = " Esc back  Enter whole texts  r count anew  {}p pause  Up Down scroll"
+_OTHERS = "not shown: {} sent to servers of an unknown cluster"
+_FOOT = " Esc back  Enter full text  r reset counts  {}p pause  Up Down scroll"
 
 
 class ClientsPage(Screen[None]):
-    """Goes on with what the view shows; Esc closes it."""
+    """Follows the cluster and the pause state of the main screen. Esc closes it."""
 
     CSS = "ClientsPage Panel { height: auto; } ClientsPage VerticalScroll { height: 1fr; }"
     BINDINGS: ClassVar[list[BindingType]] = [
         Binding("escape,q,s", "app.pop_screen", "Back"),
-        Binding("enter", "whole", "Texts in full"),
-        Binding("r", "anew", "Count anew"),
+        Binding("enter", "whole", "Full text"),
+        Binding("r", "reset", "Reset the counts"),
     ]
 
     def __init__(
@@ -54,14 +54,14 @@ class ClientsPage(Screen[None]):
         shown: Callable[[], tuple[Picture, ClusterPicture | None]],
         header: Callable[[], Text],
         clock: Clock,
-        count_anew: Callable[[], None],
+        reset_counts: Callable[[], None],
     ) -> None:
-        """`shown` and `header` give what the view shows at the moment."""
+        """`shown` and `header` return the main screen's current picture and header."""
         super().__init__()
         self._shown = shown
         self._header = header
         self._clock = clock
-        self._count_anew = count_anew
+        self._reset_counts = reset_counts
         self._whole = False
 
     def compose(self) -> ComposeResult:
@@ -81,8 +81,8 @@ class ClientsPage(Screen[None]):
         self._whole = not self._whole
         self._draw()
 
-    def action_anew(self) -> None:
-        self._count_anew()
+    def action_reset(self) -> None:
+        self._reset_counts()
 
     def _draw(self) -> None:
         width, height = self.app.size
@@ -93,7 +93,7 @@ class ClientsPage(Screen[None]):
         others = picture.clients[None].statements if count > 1 and picture.clients else 0
         room = None if self._whole else height - 2
         width_ = width - _SCROLLBAR if self._whole else width
-        found = client_lines(clients, picture.now_ns, self._clock, width_, room, which(cluster, count), others)
+        found = client_lines(clients, picture.now_ns, self._clock, width_, room, cluster_label(cluster, count), others)
         self.query_one("#clients", Panel).show(list(found))
         self.query_one("#keys", Panel).show(
             [Text(cut(_FOOT.format("c cluster  " if count > 1 else ""), width).ljust(width), style="reverse")]
@@ -103,61 +103,61 @@ class ClientsPage(Screen[None]):
 def client_lines(
     clients: ClientsPicture, now_ns: int, clock: Clock, width: int, height: int | None, of: str = "", others: int = 0
 ) -> Iterator[Text]:
-    """Statements and locks in so many lines; without a height all of them, with their whole texts.
+    """Yield statements and locks in `height` lines; without a height, all of them with their full text.
 
-    `of` says which cluster's clients they are, `others` how many statements went to servers of no known cluster.
+    `of` is the label of the cluster. `others` counts the statements sent to servers of unknown clusters.
     """
-    missing = f"bytes of clients are missing {counted(clients.gaps, 'time')}: statements may be, too"
-    told = [Text(line, "yellow") for line in wrapped(missing, width, "")] if clients.gaps else []
+    missing = f"{counted(clients.gaps, 'gap')} in client traffic: statements may be missing"
+    notes = [Text(line, "yellow") for line in wrapped(missing, width, "")] if clients.gaps else []
     if others:
-        told += [Text(line) for line in wrapped(_OTHERS.format(counted(others, "statement")), width, "")]
+        notes += [Text(line) for line in wrapped(_OTHERS.format(counted(others, "statement")), width, "")]
     since = f" since {clock.time(clients.since_ns, 0)}" if clients.since_ns else ""
     if not clients.statements:
-        yield from (*told, *map(Text, wrapped(of + (f"No statement{since}" if since else _NOTHING), width, "", "")))
+        yield from (*notes, *map(Text, wrapped(of + (f"No statements{since}" if since else _NOTHING), width, "", "")))
         return
-    whys = where_time_went(clients.changes, clients.waits, clients.lock_wait_seconds)
-    told += [Text(line) for why in whys for line in wrapped(why, width, "")]
+    reasons = where_time_went(clients.changes, clients.waits, clients.lock_wait_seconds)
+    notes += [Text(line) for reason in reasons for line in wrapped(reason, width, "")]
     locks = list(_locks(clients.conflicts, now_ns, clock, width, None if height is None else _LOCKS))
     yield _heading(f"{of}{in_all(clients.statements, clients.seconds, clients.failures)}{since}", width)
-    most = None if height is None else max(height - len(told) - len(locks) - 3, _LEAST)
-    yield from _statements(clients, width, most)
-    yield from (*told, *locks)
+    limit = None if height is None else max(height - len(notes) - len(locks) - 3, _MIN_GROUPS)
+    yield from _statements(clients, width, limit)
+    yield from (*notes, *locks)
 
 
 def _heading(text: str, width: int) -> Text:
     return Text(cut(f"-- {text} ", width).ljust(width, "-"), "bold")
 
 
-def _statements(clients: ClientsPicture, width: int, most: int | None) -> Iterator[Text]:
-    groups = clients.groups[:most]
-    head, *lines = group_table(clients.groups, most, Style(), width)
+def _statements(clients: ClientsPicture, width: int, limit: int | None) -> Iterator[Text]:
+    groups = clients.groups[:limit]
+    head, *lines = group_table(clients.groups, limit, Style(), width)
     yield Text(head, "dim")
     for group, line in zip(groups, lines, strict=True):
         yield Text(line)
-        if most is None and not line.endswith(text_of(group)):
+        if limit is None and not line.endswith(text_of(group)):
             yield from _dim(wrapped(text_of(group), width, "    ", "    "))
     if clients.kinds > len(groups):
-        yield Text(f"  and {counted(clients.kinds - len(groups), 'other')} that took less", "dim")
+        yield Text(f"  and {counted(clients.kinds - len(groups), 'other')} with less total time", "dim")
 
 
 def _dim(lines: Iterable[str]) -> Iterator[Text]:
     return (Text(line, "dim") for line in lines)
 
 
-def _locks(conflicts: tuple[Conflict, ...], now_ns: int, clock: Clock, width: int, most: int | None) -> Iterator[Text]:
-    """Who kept others from writing, the latest first."""
+def _locks(conflicts: tuple[Conflict, ...], now_ns: int, clock: Clock, width: int, limit: int | None) -> Iterator[Text]:
+    """Yield the table of lock holders, latest first."""
     if not conflicts:
         return
     times = sum(conflict.times for conflict in conflicts)
     yield _heading(f"{counted(times, 'statement')} found the database locked", width)
-    shown = conflicts[:most]
+    shown = conflicts[:limit]
     rows = [_lock(conflict, now_ns, clock) for conflict in shown]
-    titles = ("last", "times", "database", "locked by", "for", "it began with")
+    titles = ("last", "count", "database", "locked by", "for", "first statement")
     head, *lines = table(titles, rows, Style(), frozenset((1, 4)), width=width, flexible=5, has_pairs=False)
     yield Text(head, "dim")
     yield from map(Text, lines)
     if len(conflicts) > len(shown):
-        yield Text(f"  and {counted(len(conflicts) - len(shown), 'other')} before", "dim")
+        yield Text(f"  and {counted(len(conflicts) - len(shown), 'earlier holder')}", "dim")
 
 
 def _lock(conflict: Conflict, now_ns: int, clock: Clock) -> list[str]:
@@ -167,5 +167,5 @@ def _lock(conflict: Conflict, now_ns: int, clock: Clock) -> list[str]:
         return [*start, "not seen", "?", "?"]
     who = f"{holder.stream.source}{'' if holder.is_certain else ' ?'}"
     if holder.until is None:
-        return [*start, who, f"{duration(max(now_ns - holder.since.time_ns, 0) / 1e9)} still", holder.sql or "?"]
+        return [*start, who, f"{duration(max(now_ns - holder.since.time_ns, 0) / 1e9)} so far", holder.sql or "?"]
     return [*start, who, duration(holder.seconds(holder.until)), holder.sql or "?"]

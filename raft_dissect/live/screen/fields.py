@@ -1,4 +1,4 @@
-"""A message field by field: where each one stands, its bytes, its value and its meaning, from the wire table."""
+"""Lists the fields of a message with their offset, size, value and meaning, from the wire table."""
 
 from __future__ import annotations
 
@@ -11,27 +11,27 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.live.screen.picture import Seen
+    from raft_dissect.live.screen.picture import SampledMessage
 
-_MOST = 64
-"""Entries or servers that are shown one by one."""
+_MAX_ITEMS = 64
+"""Maximum number of entries or servers listed."""
 
 
 class FieldLine(NamedTuple):
     """One field; a line without a name is a remark."""
 
     offset: int | None
-    """From the first byte of the message."""
+    """Offset from the start of the message."""
     size: int
-    """Bytes."""
+    """In bytes."""
     name: str
     value: str
     meaning: str
 
 
-def fields(seen: Seen) -> list[FieldLine]:
-    """Preamble and header of a message, as far as they are known."""
-    preamble = seen.preamble
+def fields(sample: SampledMessage) -> list[FieldLine]:
+    """Return the fields of a message's preamble and header, as far as they were captured."""
+    preamble = sample.preamble
     words = (preamble.type, None, preamble.version, None, preamble.header_length)
     lines = []
     offset = 0
@@ -40,26 +40,26 @@ def fields(seen: Seen) -> list[FieldLine]:
         lines.append(FieldLine(offset, field.size, field.name, value if word is None else str(word), field.meaning))
         offset += field.size
     try:
-        form = wire.form_of(preamble.type, preamble.version, seen.header, preamble.header_length, seen.layout)
+        form = wire.form_of(preamble.type, preamble.version, sample.header, preamble.header_length, sample.layout)
     except wire.MalformedError as error:
         return [*lines, _remark(str(error))]
     if form is None:
-        return [*lines, _remark(f"the layout of {seen.name} is not known")]
-    lines += _header(form, seen)
-    if len(seen.header) < preamble.header_length:
-        lines.append(_remark(f"only {len(seen.header):,} of {preamble.header_length:,} bytes of the header are here"))
-    if seen.payload_length:
+        return [*lines, _remark(f"the layout of {sample.name} is unknown")]
+    lines += _header(form, sample)
+    if len(sample.header) < preamble.header_length:
+        lines.append(_remark(f"only {len(sample.header):,} of {preamble.header_length:,} header bytes are available"))
+    if sample.payload_length:
         at = table.PREAMBLE_LENGTH + preamble.header_length
-        lines.append(FieldLine(at, seen.payload_length, "payload", f"{seen.payload_length:,} bytes", ""))
-    if seen.missing != 0:
-        missing = "bytes" if seen.missing is None else f"{seen.missing:,} bytes"
+        lines.append(FieldLine(at, sample.payload_length, "payload", f"{sample.payload_length:,} bytes", ""))
+    if sample.missing != 0:
+        missing = "bytes" if sample.missing is None else f"{sample.missing:,} bytes"
         lines.append(_remark(f"{missing} of this message are not in the capture"))
     return lines
 
 
-def _header(form: table.Form, seen: Seen) -> Iterator[FieldLine]:
-    header, at = seen.header, 0
-    size = 0  # of the part of variable size, which a field before it says
+def _header(form: table.Form, sample: SampledMessage) -> Iterator[FieldLine]:
+    header, at = sample.header, 0
+    size = 0  # of the variable-length part; an earlier field holds it
     for field in form.fields:
         if field.kind == "entries":
             yield from _entries(header[at : at + size * table.ENTRY_LENGTH], at, size)
@@ -92,13 +92,13 @@ def _value(field: table.Field, data: bytes) -> str:
 
 def _entries(data: bytes, at: int, count: int) -> Iterator[FieldLine]:
     size = table.ENTRY_LENGTH
-    whole = min(len(data) // size, _MOST)
+    whole = min(len(data) // size, _MAX_ITEMS)
     for number in range(whole):
         here = data[number * size : (number + 1) * size]
         term, type_, length = (int.from_bytes(here[a:b], "little") for a, b in ((0, 8), (8, 9), (12, 16)))
         kind = table.ENTRY_TYPES.get(type_, str(type_))
-        told = f"term {term}, {kind}, {length:,} bytes"
-        yield FieldLine(table.PREAMBLE_LENGTH + at + number * size, size, f"entry {number + 1}", told, "")
+        value = f"term {term}, {kind}, {length:,} bytes"
+        yield FieldLine(table.PREAMBLE_LENGTH + at + number * size, size, f"entry {number + 1}", value, "")
     if count > whole:
         yield _remark(f"and {count - whole:,} more entries")
 
@@ -108,13 +108,13 @@ def _servers(data: bytes, at: int, size: int) -> Iterator[FieldLine]:
         servers: Sequence[wire.ConfigurationServer] = wire.decode_configuration(data)
     except wire.MalformedError as error:
         servers = ()
-        yield _remark(f"configuration: {error}" if len(data) == size else "the configuration is not whole")
+        yield _remark(f"configuration: {error}" if len(data) == size else "the configuration is truncated")
     yield FieldLine(table.PREAMBLE_LENGTH + at, size, "configuration", f"{len(servers)} servers", "")
-    for server in servers[:_MOST]:
-        told = f"{server.id} {visible(server.address)} {server.role_name}"
-        yield FieldLine(None, 0, "server", told, "id, address and role")
-    if len(servers) > _MOST:
-        yield _remark(f"and {len(servers) - _MOST:,} more servers")
+    for server in servers[:_MAX_ITEMS]:
+        value = f"{server.id} {visible(server.address)} {server.role_name}"
+        yield FieldLine(None, 0, "server", value, "id, address and role")
+    if len(servers) > _MAX_ITEMS:
+        yield _remark(f"and {len(servers) - _MAX_ITEMS:,} more servers")
 
 
 def _remark(text: str) -> FieldLine:

@@ -1,4 +1,4 @@
-"""What a full-screen view remembers of one cluster from beat to beat: who led when, and how much was sent."""
+"""The history of one cluster in the full-screen view: its leaders and its traffic rates."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING
 
 from raft_dissect.live.screen.picture import ClusterPicture, LeaderSpan, Rates, ServerRow
-from raft_dissect.live.screen.sampling import Kept
+from raft_dissect.live.screen.sampling import RecentMessages
 from raft_dissect.report.health import verdict
 from raft_dissect.util.addresses import split
 from raft_dissect.util.escape import visible
@@ -22,17 +22,17 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Histogram
 
-_REIGNS = 500
+_MAX_SPANS = 500
 _SECONDS = 60
-"""For so long it is remembered how much was sent."""
+"""Length of the rate history."""
 _SILENT_NS = 300_000_000
-"""Nanoseconds without a message of the last leader from which on it counts as a time without one."""
+"""A gap in the leader's messages of at least this length counts as a period without a leader."""
 _MEAN = 5
-"""Seconds over which a rate is taken."""
+"""Seconds over which a rate is averaged."""
 
 
 class Rate:
-    """How fast a counter grows, from what it was at each second."""
+    """The growth rate of a counter, from one sample per second."""
 
     def __init__(self) -> None:
         self._samples: deque[tuple[int, int]] = deque(maxlen=_SECONDS + 1)
@@ -42,42 +42,42 @@ class Rate:
 
     def note(self, now_ns: int, count: int) -> None:
         if self._samples and count < self._samples[-1][1]:
-            self._samples.clear()  # it began again
+            self._samples.clear()  # the counter was reset
         self._samples.append((now_ns, count))
 
     def per_second(self) -> float | None:
-        """The mean of the last seconds; None as long as there was none."""
+        """Return the mean rate of the last seconds; None before the second sample."""
         recent = list(self._samples)[-_MEAN - 1 :]
         return _growth(recent[0], recent[-1]) if len(recent) > 1 else None
 
     def trend(self) -> tuple[float, ...]:
-        """One number for each of the last seconds."""
-        return tuple(_growth(one, other) for one, other in pairwise(self._samples))
+        """Return the rate in each of the last seconds."""
+        return tuple(_growth(before, after) for before, after in pairwise(self._samples))
 
 
-def _growth(one: tuple[int, int], other: tuple[int, int]) -> float:
-    seconds = (other[0] - one[0]) / SECOND_NS
-    return (other[1] - one[1]) / seconds if seconds > 0 else 0.0
+def _growth(before: tuple[int, int], after: tuple[int, int]) -> float:
+    seconds = (after[0] - before[0]) / SECOND_NS
+    return (after[1] - before[1]) / seconds if seconds > 0 else 0.0
 
 
 class History:
     def __init__(self, key: int, names: ServerNames) -> None:
         self.key = key
-        self.kept = Kept()
+        self.recent = RecentMessages()
         self._names = names
-        self._reigns: deque[LeaderSpan] = deque(maxlen=_REIGNS)
+        self._leader_spans: deque[LeaderSpan] = deque(maxlen=_MAX_SPANS)
         self._messages = Rate()
         self._entries = Rate()
         self._acks: dict[ServerName, tuple[float, float]] = {}
         self._commits: tuple[float, float] | None = None
-        self._heard_ns = 0
-        """When the last leader was heard last."""
+        self._leader_seen_ns = 0
+        """The time of the latest leader's last message."""
 
     def picture(
         self, state: ClusterState, condition: Condition | None, now_ns: int, *, estimated: bool
     ) -> ClusterPicture:
         self._rename(state.servers)
-        self._reign(state, now_ns, is_unknown=condition is None or condition.state != "no_leader")
+        self._note_leader(state, now_ns, is_unknown=condition is None or condition.state != "no_leader")
         if self._messages.is_due(now_ns):
             self._sample(state, now_ns)
         absences = {} if condition is None else {absence.server: absence.kind for absence in condition.absences}
@@ -89,14 +89,14 @@ class History:
             state.leader,
             state.term,
             tuple(self._row(server, absences.get(server.name)) for server in state.servers),
-            tuple(self._reigns),
+            tuple(self._leader_spans),
             Rates(
                 self._messages.per_second(),
                 self._entries.per_second(),
                 self._messages.trend(),
                 self._commits,
             ),
-            self.kept.all(),
+            self.recent.all(),
             condition=condition,
             verdict="" if condition is None else verdict(condition, self._names),
             findings=tuple(
@@ -107,33 +107,33 @@ class History:
         )
 
     def _rename(self, servers: Sequence[ServerState]) -> None:
-        """Call leaders whose ids were learnt meanwhile by their ids."""
+        """Replace the hosts of past leaders by their ids, where those have become known."""
         names = {server.name for server in servers}
-        for number, reign in enumerate(self._reigns):
-            if isinstance(reign.leader, str) and reign.leader not in names:
-                ids = [server.name for server in servers if _is_at(server, reign.leader)]
+        for number, leader_span in enumerate(self._leader_spans):
+            if isinstance(leader_span.leader, str) and leader_span.leader not in names:
+                ids = [server.name for server in servers if _is_at(server, leader_span.leader)]
                 if len(ids) == 1:
-                    self._reigns[number] = reign._replace(leader=ids[0])
+                    self._leader_spans[number] = leader_span._replace(leader=ids[0])
 
-    def _reign(self, state: ClusterState, now_ns: int, *, is_unknown: bool) -> None:
-        """Take note of who leads; one who does not any more led until the last message."""
+    def _note_leader(self, state: ClusterState, now_ns: int, *, is_unknown: bool) -> None:
+        """Record the current leader. The previous leader's span ends at its last message."""
         row = next((server for server in state.servers if server.name == state.leader), None)
         leader, term = (None, None) if row is None else (row.name, row.term)
-        last = self._reigns[-1] if self._reigns else None
+        last = self._leader_spans[-1] if self._leader_spans else None
         if last is None or (last.leader, last.term) != (leader, term):
-            silent = last is not None and last.leader is not None and now_ns - self._heard_ns >= _SILENT_NS
+            silent = last is not None and last.leader is not None and now_ns - self._leader_seen_ns >= _SILENT_NS
             if silent:
-                self._reigns.append(LeaderSpan(self._heard_ns, None, None, is_unknown and leader is None))
+                self._leader_spans.append(LeaderSpan(self._leader_seen_ns, None, None, is_unknown and leader is None))
             if not silent or leader is not None:
-                self._reigns.append(LeaderSpan(now_ns, leader, term, is_unknown and leader is None))
+                self._leader_spans.append(LeaderSpan(now_ns, leader, term, is_unknown and leader is None))
         elif leader is None:  # later evidence decides about the whole gap
-            self._reigns[-1] = last._replace(is_unknown=is_unknown)
+            self._leader_spans[-1] = last._replace(is_unknown=is_unknown)
         if row is not None:
-            self._heard_ns = max(row.heard_ns or row.seen_ns or 0, self._reigns[-1].begin_ns)
+            self._leader_seen_ns = max(row.heard_ns or row.seen_ns or 0, self._leader_spans[-1].begin_ns)
 
     def _sample(self, state: ClusterState, now_ns: int) -> None:
-        """Look at what is costly to look at, once in a second."""
-        self._messages.note(now_ns, sum(sum(one.messages.values()) for one in state.traffic))
+        """Update the rates and latencies. This is expensive, so it runs once a second."""
+        self._messages.note(now_ns, sum(sum(traffic.messages.values()) for traffic in state.traffic))
         commits = [server.commit for server in state.servers if server.commit is not None]
         if commits:
             self._entries.note(now_ns, max(commits))
@@ -170,12 +170,12 @@ def _quantiles(times: Histogram) -> tuple[float, float] | None:
 
 class Histories:
     def __init__(self, make: Callable[[int], History]) -> None:
-        """`make` gives the history of a new cluster, which has a key of its own."""
+        """`make` creates the history of a new cluster from its key."""
         self._make = make
         self._latest: dict[int, History] = {}
 
     def of(self, states: Sequence[ClusterState]) -> list[History]:
-        """The history of each cluster at a beat; of several that turned out to be one, that of the first goes on."""
+        """Return the history of each cluster. When clusters are merged, the history of the first one continues."""
         keys = [min(state.parts) for state in states]
         self._latest = {key: self._latest.get(key) or self._make(key) for key in keys}
         return [self._latest[key] for key in keys]

@@ -11,14 +11,14 @@ from raft_dissect.report.text.ladder import Drawing
 from raft_dissect.report.text.terminal import cut, shortened
 
 if TYPE_CHECKING:
-    from raft_dissect.live.screen.picture import ClusterPicture, Ends, Picture, Seen
-    from raft_dissect.live.screen.wanted import Wanted
+    from raft_dissect.live.screen.filters import DisplayFilter
+    from raft_dissect.live.screen.picture import ClusterPicture, Ends, Picture, SampledMessage
     from raft_dissect.report.times import Clock
 
 _LABEL = 50
-"""Characters that are kept for what a message says."""
+"""Characters reserved for the message text."""
 _LONGEST = 6
-"""Characters of a name above its column."""
+"""Maximum length of a server name above its column."""
 _BETWEEN = " > "
 _PAIR = 2 * _LONGEST + len(_BETWEEN)
 _TIME = len("HH:MM:SS.mmm ")
@@ -26,23 +26,27 @@ _LEFT = len("+9999 ")
 
 
 class Rung(NamedTuple):
-    seen: Seen
+    sample: SampledMessage
     left_out: int
-    """Messages before it, after the one that is shown before it, that are not shown."""
+    """Number of hidden messages between the previous rung and this one."""
 
 
-def chosen(picture: Picture, cluster: ClusterPicture | None, wanted: Wanted, steady: bool) -> list[Rung]:
-    """The messages of a cluster that are wanted, oldest first; without `steady` no heartbeats that say nothing new."""
+def selected(
+    picture: Picture, cluster: ClusterPicture | None, display_filter: DisplayFilter, steady: bool
+) -> list[Rung]:
+    """Return a cluster's messages that match the filter, oldest first; idle heartbeats only with `steady`."""
     found: list[Rung] = []
     last = None
-    for seen in () if cluster is None else cluster.steps:
-        ends = picture.ends.get(seen.stream)
-        if (seen.steady and not steady) or ends is None:
+    for sample in () if cluster is None else cluster.samples:
+        ends = picture.ends.get(sample.stream)
+        if (sample.steady and not steady) or ends is None:
             continue
-        if wanted and not wanted.message(seen, name_of(cluster, ends.sender), name_of(cluster, ends.receiver)):
+        if display_filter and not display_filter.message(
+            sample, name_of(cluster, ends.sender), name_of(cluster, ends.receiver)
+        ):
             continue
-        found.append(Rung(seen, 0 if last is None else seen.serial - last - 1))
-        last = seen.serial
+        found.append(Rung(sample, 0 if last is None else sample.serial - last - 1))
+        last = sample.serial
     return found
 
 
@@ -56,26 +60,26 @@ class LadderLines:
         drawing = Drawing([shortened(row.name, _LONGEST) for row in rows], self._room) if rows else None
         fits = drawing is not None and drawing.size <= max(self._room, 24)
         self._drawing = drawing if fits else None
-        """None where the columns of all servers take too much room: then their names are written."""
+        """None if the columns do not fit; each line then names its sender and receiver."""
         self._longest = 0
-        """Characters that a written name may have."""
+        """Maximum length of those names."""
         if rows and not fits:
             longest = max(len(row.name) for row in rows)
             self._longest = longest if 2 * longest + len(_BETWEEN) <= max(self._room, _PAIR) else _LONGEST
             self._room = 2 * self._longest + len(_BETWEEN)
 
     def head(self) -> str:
-        middle = self._drawing.head() if self._drawing else "who".ljust(self._room)
-        return cut(f"{'time':{_TIME}}{'left':>{_LEFT - 1}} {middle} message", self._width)
+        middle = self._drawing.head() if self._drawing else "from > to".ljust(self._room)
+        return cut(f"{'time':{_TIME}}{'skip':>{_LEFT - 1}} {middle} message", self._width)
 
     def line(self, rung: Rung, ends: Ends | None, clock: Clock) -> Text:
-        seen = rung.seen
+        sample = rung.sample
         left = f"+{min(rung.left_out, 9999)}" if rung.left_out else ""
-        start = f"{clock.time(seen.place.time_ns, 3):{_TIME}}{left:>{_LEFT - 1}} {self._who(ends)} "
-        label = cut(f"{seen.name} {seen.details}".rstrip(), max(self._width - len(start), 0))
+        start = f"{clock.time(sample.place.time_ns, 3):{_TIME}}{left:>{_LEFT - 1}} {self._who(ends)} "
+        label = cut(f"{sample.name} {sample.details}".rstrip(), max(self._width - len(start), 0))
         text = Text(start)
-        text.append(label[: len(seen.name)], style=seen.colour)
-        text.append(label[len(seen.name) :])
+        text.append(label[: len(sample.name)], style=sample.colour)
+        text.append(label[len(sample.name) :])
         return text
 
     def _who(self, ends: Ends | None) -> str:

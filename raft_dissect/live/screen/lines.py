@@ -1,4 +1,4 @@
-"""The parts of the full-screen view that are text: what is captured, a cluster's servers, what is not known yet."""
+"""The text of the full-screen view: header, cluster title, server table and notices."""
 
 from __future__ import annotations
 
@@ -16,35 +16,35 @@ if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
     from raft_dissect.cluster.facts import ServerName
-    from raft_dissect.live.screen.picture import ClusterPicture, Coming, Ends, Picture, ServerRow
+    from raft_dissect.live.screen.picture import ClusterPicture, Ends, IncomingMessage, Picture, ServerRow
     from raft_dissect.report.times import Clock
 
 _LATE = 1.0
-"""Seconds from which on the analysis is said to be late."""
-_MOST_LINES = 2
-"""Lines of one sentence."""
+"""A delay of the analysis is shown from this many seconds on."""
+_MAX_LINES = 2
+"""Maximum number of lines of one notice."""
 _WIDE = 104
-"""Columns from which on there is room for latencies and addresses."""
+"""Minimum terminal width at which latencies and addresses are shown."""
 _LONGEST = len("255.255.255.255")
-"""Characters of a host's name in the table."""
-_HEAD = ("server", "state", "role", "term", "last index", "commit", "lag", "heard")
+"""Maximum length of a host name in the table."""
+_HEAD = ("server", "state", "role", "term", "last index", "commit", "lag", "seen")
 _RIGHT = frozenset((3, 4, 5, 6, 7))
 _STYLES = {"leader": "bold green", "candidate": "bold yellow", "unknown": "dim"}
 _ABSENCES = {"down": "down", "gone": "gone", "hung": "hung", "cut_off": "cut off", "unresponsive": "silent"}
 """Short enough for the column of states."""
-_ESTIMATED_HEAD = ("server", "state", "role", "heard", "address")
-_MOST_FINDINGS = 2
+_ESTIMATED_HEAD = ("server", "state", "role", "seen", "address")
+_MAX_FINDINGS = 2
 
 
 def age(seconds: float) -> str:
-    """How long ago something was, such as 43 ms or 1.2 s."""
+    """Format an age, such as 43 ms or 1.2 s."""
     if seconds < 1:
         return f"{max(seconds, 0) * 1e3:.0f} ms"
     return f"{seconds:.1f} s" if seconds < 100 else duration(seconds)
 
 
-def called(row: ServerRow) -> str:
-    """How a server is called in the table."""
+def label_of(row: ServerRow) -> str:
+    """Return a server's name for the table, marked if its id is unknown."""
     return row.name if row.id_known else f"{shortened(row.name, _LONGEST)} id ?"
 
 
@@ -54,10 +54,10 @@ def name_of(cluster: ClusterPicture | None, server: ServerName) -> str:
 
 
 def header(picture: Picture, clock: Clock, paused: str, width: int) -> Text:
-    """What is captured, and what time it is there."""
+    """Return the header line: traffic, sources and capture time."""
     state = paused or ("ENDED" if picture.ended else "live")
     names = " ".join(source.name for source in picture.sources)
-    time = "no packet yet"
+    time = "no packets yet"
     if picture.now_ns:
         zone = clock.day(picture.now_ns).split(" ", 2)[2]
         time = f"{clock.time(picture.now_ns, 1)} {zone}"
@@ -66,22 +66,24 @@ def header(picture: Picture, clock: Clock, paused: str, width: int) -> Text:
         amounts += f", {rate(picture.packet_rate)}/s, {size(round(picture.byte_rate))}/s"
     right = f"{time}  {state} "
     left = cut(f" {amounts}  {names}", width - len(right) - 1)
-    colour = " red" if picture.ended else " yellow" if paused else ""  # or the past looks like the present
+    colour = (
+        " red" if picture.ended else " yellow" if paused else ""
+    )  # so that an old picture is not taken for the present
     text = Text(left.ljust(width - len(right)) + right, style=f"reverse{colour}")
     text.stylize("bold", width - len(right))
     return text
 
 
-def which(cluster: ClusterPicture | None, count: int) -> str:
-    """Which of several clusters it is; nothing where there is one."""
+def cluster_label(cluster: ClusterPicture | None, count: int) -> str:
+    """Return a label such as "cluster 1 of 2: "; empty if there is only one cluster."""
     return f"cluster {cluster.number + 1} of {count}: " if cluster is not None and count > 1 else ""
 
 
 def title(cluster: ClusterPicture | None, count: int, now_ns: int, width: int) -> Text:
-    """Which cluster it is, and who leads it; then what there is room for."""
+    """Return the cluster's title: its leader, then quorum and commit rate if they fit."""
     if cluster is None:
-        return Text("no Raft message yet", style="bold")
-    text = _leader(cluster, which(cluster, count), now_ns)
+        return Text("no Raft messages yet", style="bold")
+    text = _leader(cluster, cluster_label(cluster, count), now_ns)
     entries = "" if cluster.rates.entries is None else f", {rate(cluster.rates.entries)} entries/s"
     for part in (*_members(cluster), entries):
         if len(text) + len(part) <= width:
@@ -90,43 +92,43 @@ def title(cluster: ClusterPicture | None, count: int, now_ns: int, width: int) -
 
 
 def _leader(cluster: ClusterPicture, label: str, now_ns: int) -> Text:
-    reign = cluster.reigns[-1]
-    since = age((now_ns - reign.begin_ns) / 1e9)
-    midway = "at least " if len(cluster.reigns) == 1 else ""
-    if cluster.leader is None and not reign.is_unknown:
+    leader_span = cluster.leader_spans[-1]
+    since = age((now_ns - leader_span.begin_ns) / 1e9)
+    midway = "at least " if len(cluster.leader_spans) == 1 else ""
+    if cluster.leader is None and not leader_span.is_unknown:
         return Text(f"{label}no leader for {midway}{since}", style="bold red")
     if cluster.leader is None:
         known = "not known yet" if midway else f"unknown for {since}"
         return Text(f"{label}leader {known}", style="bold yellow")
-    term = " (estimated)" if cluster.estimated else f", term {reign.term}"
+    term = " (estimated)" if cluster.estimated else f", term {leader_span.term}"
     text = Text(f"{label}leader {name_of(cluster, cluster.leader)}{term}", style="bold green")
     return text.append(f" for {midway}{since}", style="not bold default")
 
 
 def _members(cluster: ClusterPicture) -> Iterator[str]:
-    """How many voters are up, and how many more may fail; nothing unless the capture shows all of them."""
+    """Yield the number of voters up and the fault tolerance; nothing unless the capture shows all voters."""
     condition = cluster.condition
     if condition is None or condition.members is None or condition.state == "unknown" or condition.members.unseen:
         return
     members = condition.members
     yield f"  {members.up} of {counted(len(members.voters), 'voter' if members.is_known else 'server')} up"
     if members.may_fail is not None and members.spare < 0:
-        yield ", too few to lead"
+        yield ", quorum lost"
     elif members.may_fail is not None and condition.leader is not None:
-        yield f", {members.may_fail or 'none'} to spare"
+        yield f", fault tolerance {members.may_fail}"
 
 
 def state(cluster: ClusterPicture | None, *, has_room: bool) -> list[tuple[str, str]]:
-    """What is wrong with a cluster, and with room for them the findings that still last; each with its style."""
+    """Return the cluster's verdict and, if there is room, its open findings, each with its style."""
     if cluster is None or cluster.condition is None:
         return []
     style = "bold red" if cluster.condition.state == "no_leader" else "bold yellow"
-    findings = cluster.findings[:_MOST_FINDINGS] if has_room or cluster.estimated else ()
+    findings = cluster.findings[:_MAX_FINDINGS] if has_room or cluster.estimated else ()
     return [(cluster.verdict, style), *((f"{level}: {text}", SEVERITY_COLOURS[level]) for level, text in findings)]
 
 
 def trend(cluster: ClusterPicture | None, style: Style, width: int) -> str:
-    """Messages per second of the last seconds, as many as fit, with latencies where there is room."""
+    """Return a sparkline of the messages per second, followed by the commit latency."""
     if cluster is None or cluster.estimated:
         return ""
     rates = cluster.rates
@@ -141,21 +143,23 @@ def trend(cluster: ClusterPicture | None, style: Style, width: int) -> str:
     return f"{label}{style.sparkline(bars).rjust(room)} {rate(bars[-1]):>5}{end}"
 
 
-def sealed(picture: Picture, width: int) -> list[Text]:
-    """What hides Raft where none was found, as far as it is known."""
-    told = wrapped(about_tls(picture.tls_ports), width, "", "") if picture.tls_ports else []
-    return [Text(line, style="yellow") for line in told]
+def tls_hint(picture: Picture, width: int) -> list[Text]:
+    """Return a hint about the TLS that may hide Raft traffic, if there is any."""
+    detail = wrapped(about_tls(picture.tls_ports), width, "", "") if picture.tls_ports else []
+    return [Text(line, style="yellow") for line in detail]
 
 
-def servers(cluster: ClusterPicture, now_ns: int, width: int, most: int) -> list[Text]:
-    """The table of the servers, with no more than so many lines below its head."""
+def servers(cluster: ClusterPicture, now_ns: int, width: int, limit: int) -> list[Text]:
+    """Return the server table, with at most `limit` rows."""
     shown = sorted(cluster.servers, key=lambda row: row.heard_ns is None)
     first, *lines = _estimated_table(shown, now_ns, width) if cluster.estimated else _table(shown, now_ns, width)
     text = [Text(first[1:], style="dim")]
     for row, line in zip(shown, lines, strict=True):
         text.append(Text(line[1:], style="red" if row.absence else _STYLES.get(row.state, "")))
-    if len(shown) > most:
-        text[most:] = [Text(f" and {counted(len(shown) - most + 1, 'more server')}: a higher terminal shows them")]
+    if len(shown) > limit:
+        text[limit:] = [
+            Text(f" and {counted(len(shown) - limit + 1, 'more server')}: enlarge the terminal to see them")
+        ]
     return text
 
 
@@ -169,7 +173,7 @@ def _table(servers: Sequence[ServerRow], now_ns: int, width: int) -> list[str]:
 
 
 def _estimated_table(servers: Sequence[ServerRow], now_ns: int, width: int) -> list[str]:
-    rows = [[row.name, _state(row), row.role or "?", _heard(row, now_ns), row.address] for row in servers]
+    rows = [[row.name, _state(row), row.role or "?", _last_seen(row, now_ns), row.address] for row in servers]
     return table(_ESTIMATED_HEAD, rows, Style(), frozenset([3]), width=width, flexible=len(_ESTIMATED_HEAD) - 1)
 
 
@@ -178,22 +182,22 @@ def _state(row: ServerRow) -> str:
     return (word.upper() if word in ("leader", "candidate") else word).ljust(len("candidate"))
 
 
-def _heard(row: ServerRow, now_ns: int) -> str:
+def _last_seen(row: ServerRow, now_ns: int) -> str:
     return ("?" if row.heard_ns is None else age((now_ns - row.heard_ns) / 1e9)).rjust(7)
 
 
 def _row(row: ServerRow, now_ns: int, is_configured: bool, wide: bool) -> list[str]:
-    """The cells of a server; `is_configured` says whether a configuration is known, in which it may not stand."""
+    """Return a server's cells. `is_configured` says whether a configuration is known, even one without it."""
     no_role = "none" if is_configured and row.id_known else "?"
     cells = [
-        called(row),
+        label_of(row),
         _state(row),
         no_role if row.role is None else row.role,
         _number(row.term).rjust(5),
         _number(row.last_index).rjust(9),
         _number(row.commit).rjust(9),
         ("-" if row.state == "leader" else _number(row.behind)).rjust(6),
-        _heard(row, now_ns),
+        _last_seen(row, now_ns),
     ]
     if wide:
         cells += ["-", "-"] if row.ack_seconds is None else list(map(duration, row.ack_seconds))
@@ -205,12 +209,12 @@ def _number(value: int | None) -> str:
     return "?" if value is None else str(value)
 
 
-def unknown(cluster: ClusterPicture | None) -> str:
-    """What is not known yet of a cluster, and what would say it; empty when everything is known."""
+def unknowns(cluster: ClusterPicture | None) -> str:
+    """Return a notice of what is still unknown about a cluster, and why; empty if everything is known."""
     if cluster is None:
         return ""
     if cluster.estimated:
-        return "estimated: no Raft message can be read; use --process or --tls-keys for details"
+        return "estimated: Raft messages are encrypted; use --process or --tls-keys for details"
     parts = []
     hosts = [row.name for row in cluster.servers if not row.id_known]
     if hosts:
@@ -218,53 +222,55 @@ def unknown(cluster: ClusterPicture | None) -> str:
         parts.append(f"{whose} (no handshake seen)")
     if all(row.role is None for row in cluster.servers):
         parts.append("roles (no configuration seen)")
-    silent = [row.name for row in cluster.servers if row.term is None and row.role != "spare"]  # nobody speaks to them
+    silent = [
+        row.name for row in cluster.servers if row.term is None and row.role != "spare"
+    ]  # spares get no Raft traffic
     if silent:
-        parts.append(f"state of {', '.join(silent)} (nothing heard)")
+        parts.append(f"state of {', '.join(silent)} (no messages seen)")
     return f"not known yet: {'; '.join(parts)}" if parts else ""
 
 
-def troubles(picture: Picture, cluster: ClusterPicture | None) -> str:
-    """What makes the picture worse than it could be, and clusters without a leader that are not the one shown."""
+def problems(picture: Picture, cluster: ClusterPicture | None) -> str:
+    """Return a notice of capture problems, audit findings, and other clusters that have no leader."""
     parts = [
-        f"cluster {one.number + 1} has no leader"
-        for one in picture.clusters
-        if one != cluster and one.condition is not None and one.condition.state == "no_leader"
+        f"cluster {other.number + 1} has no leader"
+        for other in picture.clusters
+        if other != cluster and other.condition is not None and other.condition.state == "no_leader"
     ]
     if picture.late_seconds >= _LATE:
-        parts.append(f"the analysis is {duration(picture.late_seconds)} late")
+        parts.append(f"the analysis is {duration(picture.late_seconds)} behind")
     dropped = [source for source in picture.sources if source.dropped]
     if dropped:
-        told = ", ".join(f"{source.dropped:,} on {source.name}" for source in dropped)
-        parts.append(f"packets dropped by the kernel: {told}")
+        detail = ", ".join(f"{source.dropped:,} on {source.name}" for source in dropped)
+        parts.append(f"dropped packets: {detail}")
     if picture.gaps:
         parts.append(counted(picture.gaps, "gap"))
     if picture.findings:
-        parts.append(f"{counted(picture.findings, 'finding')} of the audit")
+        parts.append(f"{counted(picture.findings, 'audit finding')}")
     if dropped or picture.gaps or picture.findings:
-        parts.append(f"last {duration(max(round((picture.now_ns - picture.troubled_ns) / 1e9), 1))} ago")
+        parts.append(f"last {duration(max(round((picture.now_ns - picture.problem_ns) / 1e9), 1))} ago")
     return f"! {'; '.join(parts)}" if parts else ""
 
 
-def coming(one: Coming, ends: Ends | None, cluster: ClusterPicture | None, width: int) -> Text:
-    """How much of a large message has come, with a bar."""
+def progress(message: IncomingMessage, ends: Ends | None, cluster: ClusterPicture | None, width: int) -> Text:
+    """Return the progress bar of a large message."""
     who = "" if ends is None else f" {name_of(cluster, ends.sender)} > {name_of(cluster, ends.receiver)}"
-    share = min(one.received / one.size, 1.0) if one.size else 1.0
-    told = f" {share:4.0%} of {size(one.size)}"
-    if one.rate:
-        told += f", {size(round(one.rate))}/s"
-    start = f"{one.name}{who} "
-    room = max(width - len(start) - len(told) - 2, 4)
+    share = min(message.received / message.size, 1.0) if message.size else 1.0
+    detail = f" {share:4.0%} of {size(message.size)}"
+    if message.rate:
+        detail += f", {size(round(message.rate))}/s"
+    start = f"{message.name}{who} "
+    room = max(width - len(start) - len(detail) - 2, 4)
     done = round(share * room)
-    return Text(f"{start}[{'#' * done}{'.' * (room - done)}]{told}", style="cyan")
+    return Text(f"{start}[{'#' * done}{'.' * (room - done)}]{detail}", style="cyan")
 
 
 def notices(lines: Sequence[tuple[str, str]], width: int) -> list[Text]:
-    """Sentences, each in its style, none longer than two lines."""
+    """Wrap styled sentences to at most two lines each."""
     found = []
     for sentence, style in lines:
         parts = wrapped(sentence, width, "", "  ") if sentence else []
-        found += [Text(part, style=style) for part in parts[: _MOST_LINES - 1]]
-        rest = " ".join(map(str.strip, parts[_MOST_LINES - 1 :]))
+        found += [Text(part, style=style) for part in parts[: _MAX_LINES - 1]]
+        rest = " ".join(map(str.strip, parts[_MAX_LINES - 1 :]))
         found += [Text(cut(f"  {rest}", width), style=style)] if rest else []
     return found

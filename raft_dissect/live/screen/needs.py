@@ -1,4 +1,4 @@
-"""What a full-screen view needs of the terminal, and a keyboard where standard input is the capture."""
+"""Checks the terminal for the full-screen view, and opens the keyboard if standard input is a capture."""
 
 from __future__ import annotations
 
@@ -14,27 +14,27 @@ from raft_dissect.util.installation import install_command
 if TYPE_CHECKING:
     from collections.abc import Iterator, Mapping
 
-LEAST_WIDTH, LEAST_HEIGHT = 80, 24
-"""Columns and lines of the smallest terminal in which everything has its place."""
+MIN_WIDTH, MIN_HEIGHT = 80, 24
+"""The smallest terminal that fits the layout."""
 _DUMB = ("", "dumb", "unknown")
 
 
 def what_is_missing(environment: Mapping[str, str] = os.environ) -> str | None:
-    """One sentence that says what a full-screen view needs and does not have here; None when nothing is missing."""
+    """Return one sentence about a missing requirement of the full-screen view; None if all are met."""
     if not _has_textual():
         return f"--screen requires the textual package: {install_command('textual>=8')}"
     if not (sys.stdout.isatty() and sys.stderr.isatty()):
-        return "the full-screen view needs a terminal as standard output and error; leave --screen out for lines"
+        return "--screen requires a terminal on standard output and standard error; omit it for line output"
     if not sys.stdin.isatty() and not _has_keyboard():
-        return "the full-screen view needs a terminal to read keys from; leave --screen out for lines"
+        return "--screen requires a terminal for keyboard input; omit it for line output"
     if environment.get("TERM", "") in _DUMB:
-        told = environment.get("TERM") or "not set"
-        return f"the full-screen view needs a terminal that can move its cursor, and TERM is {told}; leave --screen out"
+        term = environment.get("TERM") or "not set"
+        return f"--screen requires a terminal with cursor control, but TERM is {term}; omit it for line output"
     width, height = shutil.get_terminal_size()
-    if width < LEAST_WIDTH or height < LEAST_HEIGHT:
+    if width < MIN_WIDTH or height < MIN_HEIGHT:
         return (
-            f"the full-screen view needs a terminal of {LEAST_WIDTH}x{LEAST_HEIGHT}, and this is {width}x{height}: "
-            "make it larger, or leave --screen out"
+            f"--screen requires a terminal of {MIN_WIDTH}x{MIN_HEIGHT}, but this one is {width}x{height}; "
+            "enlarge it, or omit --screen for line output"
         )
     return None
 
@@ -57,7 +57,7 @@ def _has_keyboard() -> bool:
 
 @contextmanager
 def keyboard() -> Iterator[None]:
-    """Have keys read from the terminal itself where standard input is something else, such as a capture in a pipe."""
+    """Read keys from /dev/tty if standard input is not a terminal, as when a capture is piped in."""
     if sys.__stdin__ is not None and sys.__stdin__.isatty():
         yield
         return

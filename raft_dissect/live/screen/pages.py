@@ -1,4 +1,4 @@
-"""Pages above the full-screen view: a message field by field, an event in full, the keys."""
+"""The detail pages of the full-screen view: a message's fields, an event's full text, and the help."""
 
 from __future__ import annotations
 
@@ -19,38 +19,38 @@ if TYPE_CHECKING:
     from textual.app import ComposeResult
 
     from raft_dissect.live.screen.fields import FieldLine
-    from raft_dissect.live.screen.picture import EventLine, Seen
+    from raft_dissect.live.screen.picture import EventLine, SampledMessage
     from raft_dissect.report.times import Clock
     from raft_dissect.values import Place
 
 _VALUE = 12
-"""Characters of a value, behind which its meaning stands; below a longer one."""
+"""Width of the value column. A longer value pushes the meaning to the next line."""
 _NAME = 14
 _KEYS = (
-    ("q, Ctrl-C", "leave; what the capture showed is printed then"),
-    ("p, Space", "stop the picture, and go on: packets are still taken, nothing is lost"),
-    ("Tab", "go from the events to the messages, and back"),
-    ("Up, Down, j, k", "choose a line; PageUp and PageDown by pages, Home the oldest"),
-    ("End, Esc", "choose none, and follow the latest"),
-    ("Enter", "look at the chosen line: a message field by field, or an event in full"),
-    ("f, /", "filter: words, server=2, term=5, type=RequestVote; empty shows everything"),
-    ("h", "show heartbeats and their answers that say nothing new, or hide them"),
-    ("1, 2, 0", "events only, messages only, both"),
-    ("c", "the next cluster, where there are several"),
-    ("s", "what dqlite's clients ask: the SQL that takes most time, and who locked databases"),
-    ("+, -", "a shorter or a longer time in the line that shows who led"),
-    ("?", "this page"),
+    ("q, Ctrl-C", "quit, and print a summary of the capture"),
+    ("p, Space", "pause or resume the display; capturing continues"),
+    ("Tab", "switch between the events and the messages"),
+    ("Up, Down, j, k", "select a line; PageUp and PageDown move by pages, Home to the oldest"),
+    ("End, Esc", "clear the selection, and follow the latest lines"),
+    ("Enter", "show details: the fields of a message, or the full text of an event"),
+    ("f, /", "filter by words, server=2, term=5 or type=RequestVote; empty shows all"),
+    ("h", "show or hide idle heartbeats and their responses"),
+    ("1, 2, 0", "show only events, only messages, or both"),
+    ("c", "switch to the next cluster"),
+    ("s", "show the most expensive SQL statements, and the holders of write locks"),
+    ("+, -", "shorten or lengthen the leader timeline"),
+    ("?", "show this page"),
 )
-_READING = (
-    ("server", "its id, or its host with `id ?` as long as no handshake or configuration says its id"),
-    ("role", "none: it does not stand in the configuration; `?` as long as none was seen"),
-    ("last index", "the last log entry that it is known to have; `?` is not known yet"),
-    ("lag", "entries that it lacks of what its leader has sent to anybody"),
-    ("silent", "it was heard before, and is not any more, for 1.5 s at least"),
-    ("heard", "how long ago it sent anything"),
-    ("leaders", "[2 term 4] led; `.` nobody led; `?` not known: the capture began in the middle"),
-    ("left, +12", "12 messages before this one are not shown: heartbeats, others that the filter or another cluster "
-     "leaves out, or those beyond what is looked at where there are very many"),
+_LEGEND = (
+    ("server", "its name; `id ?` until a handshake or a configuration shows its id"),
+    ("role", "`none`: not in the configuration; `?`: no configuration seen yet"),
+    ("last index", "the last log entry that it is known to have; `?`: unknown"),
+    ("lag", "entries that the leader has sent to any follower, and this server lacks"),
+    ("silent", "it does not respond, and the capture cannot show why"),
+    ("seen", "time since its last message"),
+    ("timeline", "[2 term 4]: leader and term; `.`: no leader; `?`: unknown"),
+    ("skip, +12", "12 messages before this one are hidden: idle heartbeats, filtered messages, those of other "
+     "clusters, or those that were not sampled"),
 )  # fmt: skip
 
 
@@ -67,7 +67,7 @@ class TextPage(Screen[None]):
     ]
 
     def __init__(self, heading: str, body: Callable[[int], Iterable[str | Text]]) -> None:
-        """`body` gives the lines, for a terminal of some width."""
+        """`body` returns the lines for a given terminal width."""
         super().__init__()
         self._heading = heading
         self._body = body
@@ -84,19 +84,21 @@ class TextPage(Screen[None]):
         self.query_one(VerticalScroll).scroll_relative(y=lines, animate=False)
 
 
-def message_page(seen: Seen, who: str, clock: Clock, several: bool) -> TextPage:
+def message_page(sample: SampledMessage, who: str, clock: Clock, several: bool) -> TextPage:
     def body(width: int) -> Iterator[str | Text]:
-        yield f"{clock.time(seen.place.time_ns, 9)}  {_filter(seen.place, several)}"
-        yield f"{seen.source} > {seen.destination}  tcp.stream == {seen.stream // 2}"
-        handshake = "not seen: the connection is older than the capture" if seen.handshake is None else seen.handshake
+        yield f"{clock.time(sample.place.time_ns, 9)}  {_filter(sample.place, several)}"
+        yield f"{sample.source} > {sample.destination}  tcp.stream == {sample.stream // 2}"
+        handshake = (
+            "not seen: the connection is older than the capture" if sample.handshake is None else sample.handshake
+        )
         yield f"handshake: {handshake}"
-        yield f"in short: {seen.details}" if seen.details else ""
+        yield f"summary: {sample.details}" if sample.details else ""
         yield ""
         yield Text(f"{'offset':>6} {'bytes':>5}  {'field':{_NAME}} {'value':{_VALUE}} meaning", style="dim")
-        for field in fields(seen):
+        for field in fields(sample):
             yield from _field(field, width)
 
-    return TextPage(f"{seen.name}  {who}", body)
+    return TextPage(f"{sample.name}  {who}", body)
 
 
 def _field(field: FieldLine, width: int) -> Iterator[str]:
@@ -114,7 +116,7 @@ def _field(field: FieldLine, width: int) -> Iterator[str]:
 
 
 def _filter(place: Place, several: bool) -> str:
-    """What finds a packet in Wireshark."""
+    """Return the Wireshark display filter for a packet."""
     if not place.frame:
         return ""
     return f"frame.number == {place.frame}" + (f" of file {place.file + 1}" if several else "")
@@ -122,11 +124,11 @@ def _filter(place: Place, several: bool) -> str:
 
 def event_page(event: EventLine, clock: Clock, several: bool) -> TextPage:
     where = f"{clock.iso(event.place.time_ns)}  {_filter(event.place, several)}"
-    return TextPage(event.kind, lambda width: [where, "", *wrapped(event.told, width, "", "")])
+    return TextPage(event.kind, lambda width: [where, "", *wrapped(event.full_text, width, "", "")])
 
 
 def help_page() -> TextPage:
-    explained = (*_KEYS, ("", ""), *_READING)
+    explained = (*_KEYS, ("", ""), *_LEGEND)
     return TextPage(
         "Keys",
         lambda width: [line for word, text in explained for line in wrapped(text, width, f" {word:15}", " " * 16)],

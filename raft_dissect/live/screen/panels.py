@@ -1,4 +1,4 @@
-"""The widgets of the full-screen view: parts that show lines, and lists in which one line can be chosen."""
+"""The widgets of the full-screen view: panels of text, and lists with a selectable line."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Panel(Widget):
-    """Some lines; it is drawn again only when they have changed, so that little goes over a slow connection."""
+    """A block of lines that is redrawn only when they change, which saves bandwidth on a slow connection."""
 
     DEFAULT_CSS = "Panel { height: auto; width: 100%; }"
 
@@ -42,26 +42,26 @@ class Panel(Widget):
 
     @property
     def text(self) -> str:
-        """What it shows, without its styles."""
+        """The content without styles."""
         return "\n".join(line.plain for line in self.lines)
 
 
 class List(Panel, can_focus=True):
-    """A list whose last lines are shown, until one line is chosen, which then stays in sight."""
+    """A list that follows its latest lines until one is selected, and then keeps that line visible."""
 
     DEFAULT_CSS = "List { height: 1fr; }"
     BINDINGS: ClassVar[list[BindingType]] = [
-        Binding("up,k", "move(-1)", "Choose the line above"),
-        Binding("down,j", "move(1)", "Choose the line below"),
-        Binding("pageup", "page(-1)", "A page up"),
-        Binding("pagedown", "page(1)", "A page down"),
-        Binding("home,g", "first", "The oldest"),
-        Binding("end,G", "latest", "Go on with the latest"),
-        Binding("enter", "inspect", "Look at it closely"),
+        Binding("up,k", "move(-1)", "Previous line"),
+        Binding("down,j", "move(1)", "Next line"),
+        Binding("pageup", "page(-1)", "Page up"),
+        Binding("pagedown", "page(1)", "Page down"),
+        Binding("home,g", "first", "Oldest"),
+        Binding("end,G", "latest", "Follow the latest"),
+        Binding("enter", "inspect", "Details"),
     ]
 
-    class Chosen(Signal):
-        """A line is to be looked at closely."""
+    class Opened(Signal):
+        """The user asked for the details of a line."""
 
         def __init__(self, where: List, serial: int) -> None:
             super().__init__()
@@ -71,15 +71,15 @@ class List(Panel, can_focus=True):
     def __init__(self, id: str) -> None:
         super().__init__(id=id)
         self.serials: list[int] = []
-        """Of all lines that it holds."""
+        """The serial numbers of all its lines."""
         self._head: list[Text] = []
         self.line: Callable[[int], Text] = lambda _: Text("")
-        """Gives the line at a position."""
-        self.chosen: int | None = None
-        """Serial of the chosen line; None while the latest are followed."""
+        """Renders the line at a position."""
+        self.selected: int | None = None
+        """Serial number of the selected line; None while the list follows the latest."""
 
     def fill(self, head: Sequence[Text], serials: Sequence[int], make: Callable[[int], Text]) -> None:
-        """Show other lines below a head; `make` gives the line at a position, and is asked for those in sight only."""
+        """Replace the content. `make` renders the line at a position, and is called only for visible lines."""
         self._head, self.serials, self.line = list(head), list(serials), make
         self.draw()
 
@@ -97,47 +97,47 @@ class List(Panel, can_focus=True):
         self.show([*self._head, *lines])
 
     def get_content_height(self, container: Size, viewport: Size, width: int) -> int:  # noqa: ARG002 - Textual's names
-        """It takes what the others leave."""
+        """Return the height in use; the layout gives a list the space that the panels leave."""
         return max(len(self.lines), 1)
 
     def on_resize(self) -> None:
         self.draw()
 
     def _position(self) -> int | None:
-        """Where the chosen line stands; when it is not there any more, the one after it."""
-        if self.chosen is None or not self.serials:
+        """Return the position of the selected line, or of the next one if it has been evicted."""
+        if self.selected is None or not self.serials:
             return None
         for position, serial in enumerate(self.serials):
-            if serial >= self.chosen:
+            if serial >= self.selected:
                 return position
         return len(self.serials) - 1
 
-    def _choose(self, position: int) -> None:
+    def _select(self, position: int) -> None:
         if self.serials:
-            self.chosen = self.serials[min(max(position, 0), len(self.serials) - 1)]
+            self.selected = self.serials[min(max(position, 0), len(self.serials) - 1)]
             self.draw()
 
     def action_move(self, by: int) -> None:
-        """Choose another line; the last one when none was chosen."""
+        """Move the selection; the first move selects the last line."""
         at = self._position()
-        self._choose(len(self.serials) - 1 if at is None else at + by)
+        self._select(len(self.serials) - 1 if at is None else at + by)
 
     def action_page(self, by: int) -> None:
         at = self._position()
         at = len(self.serials) - 1 if at is None else at
-        self._choose(at + by * max(self.size.height - len(self._head) - 1, 1))
+        self._select(at + by * max(self.size.height - len(self._head) - 1, 1))
 
     def action_first(self) -> None:
-        self._choose(0)
+        self._select(0)
 
     def action_latest(self) -> None:
-        """Choose no line, so that the latest are followed."""
-        self.chosen = None
+        """Clear the selection, and follow the latest lines."""
+        self.selected = None
         self.draw()
 
     def action_inspect(self) -> None:
         at = self._position()
         if self.serials:
-            self.chosen = self.serials[-1 if at is None else at]
+            self.selected = self.serials[-1 if at is None else at]
             self.draw()
-            self.post_message(self.Chosen(self, self.chosen))
+            self.post_message(self.Opened(self, self.selected))

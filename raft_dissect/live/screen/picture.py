@@ -1,4 +1,4 @@
-"""What the full-screen view shows at a time: values that never change, made by the loop and drawn by the terminal."""
+"""The immutable values that the capture thread builds and the terminal thread draws."""
 
 from __future__ import annotations
 
@@ -20,25 +20,25 @@ if TYPE_CHECKING:
 
 
 class ServerRow(NamedTuple):
-    """What is known of one server; all times are nanoseconds since the epoch."""
+    """The state of one server. Times are in nanoseconds since the epoch."""
 
     id: ServerName
     name: str
-    """Short; of a server whose id is not known it is the host."""
+    """The display name, as in all other commands."""
     address: str
     state: State
     role: str | None
-    """None when no configuration that names it was seen."""
+    """None if no known configuration contains the server."""
     term: int | None
     last_index: int | None
     commit: int | None
     behind: int | None
     heard_ns: int | None
-    """When it last sent anything, or tried to connect to another server; None if it was never heard."""
+    """When it last sent a message or tried to connect to a peer; None if it never did."""
     ack_seconds: tuple[float, float] | None
-    """From the present leader's requests to its answers: the median and the 99th percentile."""
+    """The p50 and p99 of its response time to the current leader."""
     absence: AbsenceKind | None = None
-    """How it is missing; None if nothing shows that it is."""
+    """The kind of its absence; None without evidence that it is missing."""
 
     @property
     def id_known(self) -> bool:
@@ -46,12 +46,12 @@ class ServerRow(NamedTuple):
 
 
 class LeaderSpan(NamedTuple):
-    """A time in which one server led, or nobody."""
+    """A period with one leader, or with none."""
 
     begin_ns: int
-    """It lasts until the next one begins."""
+    """The span lasts until the next one begins."""
     leader: ServerName | None
-    """None when nobody is known to lead."""
+    """None if no leader is known."""
     term: int | None
     is_unknown: bool = False
     """Whether there may have been a leader that the capture does not show."""
@@ -59,82 +59,82 @@ class LeaderSpan(NamedTuple):
 
 class Rates(NamedTuple):
     messages: float | None
-    """Per second, over the last five seconds, as all here; None before the first second is over."""
+    """Per second, averaged over five seconds like the other rates; None during the first second."""
     entries: float | None
-    """By which the commit index grew; None while it is not known."""
+    """Growth of the commit index per second; None while it is unknown."""
     trend: tuple[float, ...]
     """Messages per second, one number for each of the last seconds, oldest first."""
     commit_seconds: tuple[float, float] | None
-    """From when the leader first sent an entry until it was committed, at least: median and 99th percentile."""
+    """The p50 and p99 of the commit latency's lower bound, measured from when the leader first sent an entry."""
 
 
 class ClusterPicture(NamedTuple):
     key: int
-    """Stays the same as long as the cluster is known, wherever it stands among the others."""
+    """Identifies the cluster even when its number changes."""
     parts: frozenset[int]
-    """Its key, and those of clusters that turned out to be parts of it."""
+    """Its key, and the keys of the clusters that were merged into it."""
     number: int
-    """In the order in which clusters were seen, from 0, as in what happens in it."""
+    """Its index in order of appearance, from 0, as used in events."""
     leader: ServerName | None
     term: int | None
     servers: tuple[ServerRow, ...]
-    reigns: tuple[LeaderSpan, ...]
-    """In the order of time; the last one goes on."""
+    leader_spans: tuple[LeaderSpan, ...]
+    """In order of time; the last one is current."""
     rates: Rates
-    steps: tuple[Seen, ...] = ()
-    """The latest messages that were looked at, oldest first."""
+    samples: tuple[SampledMessage, ...] = ()
+    """The latest sampled messages, oldest first."""
     condition: Condition | None = None
-    """None before its first message."""
+    """None before the cluster's first message."""
     verdict: str = ""
-    """Unless it is healthy: its state, and what to do."""
+    """The cluster's state and the recommended action; empty if it is healthy."""
     findings: tuple[tuple[str, str], ...] = ()
-    """Severity and text of the findings that still last."""
+    """Severity and text of each open finding."""
     estimated: bool = False
-    """Whether none of its messages can be read."""
+    """Whether the state is estimated, because no Raft message can be decoded."""
 
 
 class EventLine(NamedTuple):
-    """Something that happened, or that the audit has found."""
+    """One event or audit finding."""
 
     serial: int
     cluster: int | None
-    """Key of its cluster at that time; None if it is not about a certain one."""
+    """The key of its cluster at that time; None if it belongs to no cluster."""
     kind: str
-    """One of the kinds of events, or the level of a finding."""
+    """The kind of the event, or the level of the finding."""
     time: str
     text: str
     colour: str | None
     place: Place
-    """Of the last one, as all here but the serial."""
+    """Of the last repetition, like all fields except `serial`."""
     times: int = 1
-    """How often it happened in a row."""
+    """Number of consecutive repetitions."""
 
     @property
-    def told(self) -> str:
-        """Its sentence, and how often it happened."""
+    def full_text(self) -> str:
+        """The text, after the number of repetitions if there are any."""
         return self.text if self.times == 1 else f"{self.times:,}x {self.text}"
 
 
-class Seen(NamedTuple):
-    """A message that was sampled, with all that is needed to look at it field by field."""
+class SampledMessage(NamedTuple):
+    """A sampled message, with everything that its detail page needs."""
 
     serial: int
-    """Counts all messages, also those that were not sampled."""
+    """Its number among all messages, sampled or not."""
     steady: bool
-    """Whether it is a heartbeat or an answer that says the same as the one before it."""
+    """Whether it is a heartbeat or a response that repeats the previous one."""
     place: Place
     stream: int
     source: str
     destination: str
     handshake: str | None
-    """The kind of the handshake on its connection; None when none was seen."""
+    """The kind of its connection's handshake; None if that was not captured."""
     name: str
     details: str
     colour: str
     term: int | None
     preamble: wire.Preamble
     header: bytes
-    """No more than `MAX_HEADER` bytes of it."""
+    """The first `MAX_HEADER` bytes of the header."""
     layout: str | None
     payload_length: int | None
     missing: int | None
@@ -144,74 +144,74 @@ MAX_HEADER = 4096
 
 
 class Ends(NamedTuple):
-    """Between whom a stream is."""
+    """The cluster, sender and receiver of a stream."""
 
     cluster: int
     sender: ServerName
     receiver: ServerName
 
 
-class Coming(NamedTuple):
-    """A message whose payload is still coming, such as a large snapshot."""
+class IncomingMessage(NamedTuple):
+    """A message whose payload is still being transferred, such as a large snapshot."""
 
     name: str
     stream: int
     received: int
     size: int
-    """Bytes of the payload, and those of them that have passed."""
+    """Size of the payload in bytes; `received` counts those transferred so far."""
     rate: float | None
-    """Bytes per second since it began; None when it has just begun."""
+    """Mean bytes per second; None after only one packet."""
 
 
 class ClientsPicture(NamedTuple):
-    """What the clients of some of dqlite's servers had executed."""
+    """The statement totals of the clients of one cluster."""
 
     since_ns: int = 0
-    """From when on it is counted, in nanoseconds since the epoch; 0 for the beginning of the capture."""
+    """The start of counting, in nanoseconds since the epoch; 0 for the start of the capture."""
     statements: int = 0
     failures: int = 0
     seconds: float = 0.0
     groups: tuple[Group, ...] = ()
-    """Statements that differ only in their values: those that took most time, which come first."""
+    """The most expensive groups of statements that differ only in their values, by total time."""
     kinds: int = 0
-    """How many groups there are."""
+    """The total number of groups."""
     changes: int = 0
-    """Those of which is known where their time went."""
+    """The number of writes whose time could be broken down."""
     waits: Waits = Waits(0.0, 0.0, 0.0)
-    """That of all of them together."""
+    """The summed breakdown of those writes."""
     conflicts: tuple[Conflict, ...] = ()
-    """Who kept others from writing, the latest first."""
+    """The lock holders that blocked other writers, latest first."""
     gaps: int = 0
-    """How often bytes are missing in the capture that may be theirs."""
+    """The number of capture gaps that may have hit these clients."""
     lock_wait_seconds: float = 0.0
     """The part of `waits.execution` in which changes were queued behind other writers."""
 
 
 class Picture(NamedTuple):
     now_ns: int = 0
-    """Nanoseconds since the epoch; 0 before the first beat."""
+    """Nanoseconds since the epoch; 0 before the first tick."""
     clusters: tuple[ClusterPicture, ...] = ()
     sources: Sequence[SourceStatistics] = ()
     packets: int = 0
     packet_rate: float | None = None
     byte_rate: float | None = None
-    """Per second, of everything that was captured; None before the first second is over."""
+    """Bytes per second of all captured traffic; None during the first second."""
     messages: int = 0
     gaps: int = 0
     findings: int = 0
-    """Violations and suspects of the audit."""
-    troubled_ns: int = 0
-    """When there was a dropped packet, a gap or a finding last, in nanoseconds since the epoch."""
+    """The number of audit findings with the verdict violation or suspect."""
+    problem_ns: int = 0
+    """The time of the last drop, gap or audit finding, in nanoseconds since the epoch."""
     late_seconds: float = 0.0
     events: tuple[EventLine, ...] = ()
-    """The latest, oldest first."""
+    """The latest events, oldest first."""
     ends: Mapping[int, Ends] = {}
-    """Of each stream of messages that are shown, or still coming."""
-    coming: tuple[Coming, ...] = ()
+    """By stream number, for the streams of the displayed and the incoming messages."""
+    incoming: tuple[IncomingMessage, ...] = ()
     sampled: tuple[int, int] = (0, 0)
-    """How many messages of the last second were looked at, and how many there were; zeros if it was all of them."""
+    """The sampled and the total number of messages in the last second; zeros if all were sampled."""
     tls_ports: Sequence[int] = ()
-    """Ports that carry TLS, where no Raft was found."""
+    """The ports that carry TLS, as long as no Raft has been found."""
     ended: bool = False
     clients: Mapping[int | None, ClientsPicture] = {}
-    """By key of the cluster that they asked; None for servers of which it is not known."""
+    """By cluster key; None for the servers of unknown clusters."""

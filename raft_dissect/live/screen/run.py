@@ -1,4 +1,4 @@
-"""Runs a loop over packets in a thread, and its full-screen view in the terminal, until somebody leaves."""
+"""Runs the capture loop in a thread and the full-screen view in the terminal, until the user quits."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ if TYPE_CHECKING:
     from raft_dissect.live.screen.view import ScreenView
     from raft_dissect.live.view import LiveState
 
-_PATIENCE = 5.0
-"""Seconds that the loop may take to end once it was asked to."""
+_JOIN_SECONDS = 5.0
+"""How long to wait for the loop after it was stopped."""
 
 
 class ViewEnd(NamedTuple):
     last: LiveState | None
-    """What the loop knew at its end; None if it had not ended in time."""
+    """The loop's final state; None if it did not end in time."""
     signal: int | None
-    """The signal that ended the view; None if somebody left it by a key."""
+    """The signal that ended the view; None if the user quit with a key."""
 
 
 class _Runner:
@@ -33,32 +33,32 @@ class _Runner:
         self._run = run
         self.last: LiveState | None = None
         self.error: BaseException | None = None
-        self.thread = threading.Thread(target=self._go, name="packets", daemon=True)
+        self.thread = threading.Thread(target=self._run_loop, name="packets", daemon=True)
 
-    def _go(self) -> None:
+    def _run_loop(self) -> None:
         try:
             self.last = self._run()
-        except BaseException as error:  # whatever it is, the terminal is put in order before anybody hears of it
+        except BaseException as error:  # raised again after the terminal has been restored
             self.error = error
 
 
 def run_screen(view: ScreenView, run: Callable[[], LiveState], stop: Callable[[], None]) -> ViewEnd:
-    """Show a view until somebody leaves it; `run` is the loop that tells it, `stop` ends its packets.
+    """Display a view until the user quits. `run` is the loop that feeds it, and `stop` ends that loop's capture.
 
-    Both must be made for another thread than this, which must be the main one. When the packets end by themselves the
-    view stays until somebody leaves. An exception in the loop or the view is raised here, after the terminal has been
-    restored. Call `what_is_missing` first.
+    Call this in the main thread, after `what_is_missing`; `run` is called in another thread. The view stays open when
+    the capture ends by itself. An exception in the loop or the view is raised here, after the terminal has been
+    restored.
     """
-    from raft_dissect.live.screen.app import ScreenApp  # here because importing Textual takes a while
+    from raft_dissect.live.screen.app import ScreenApp  # imported lazily: Textual is slow to load
 
     runner = _Runner(run)
     style = Style(blocks=can_write_blocks(sys.__stderr__.encoding if sys.__stderr__ else None))
     app = ScreenApp(view, style=style, failed=lambda: runner.error is not None, takes_signals=True)
     runner.thread.start()
-    with _signals_as_before(), keyboard():
-        app.run(mouse=False)  # so that text can be marked and copied as in any terminal
+    with _restoring_signals(), keyboard():
+        app.run(mouse=False)  # so that text can be selected and copied as usual
     stop()
-    runner.thread.join(_PATIENCE)
+    runner.thread.join(_JOIN_SECONDS)
     error = runner.error or app.error
     if error is not None:
         raise error
@@ -66,13 +66,13 @@ def run_screen(view: ScreenView, run: Callable[[], LiveState], stop: Callable[[]
 
 
 @contextmanager
-def _signals_as_before() -> Iterator[None]:
-    """Put the handlers of signals back that the view changes."""
+def _restoring_signals() -> Iterator[None]:
+    """Restore the signal handlers that the view replaces."""
     numbers = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP, signal.SIGTSTP, signal.SIGCONT)
     before = {number: signal.getsignal(number) for number in numbers}
     try:
         yield
     finally:
         for number, handler in before.items():
-            if handler is not None:  # it was not set from Python, so it was not changed from there either
+            if handler is not None:  # None is a handler from outside Python, which the view leaves alone
                 signal.signal(number, handler)

@@ -1,11 +1,11 @@
-"""The latest messages, a few of each beat where there are many: the telling ones first."""
+"""Samples the messages for the full-screen view: a fixed number per tick, rare types first."""
 
 from __future__ import annotations
 
 from collections import deque
 from typing import TYPE_CHECKING
 
-from raft_dissect.live.screen.picture import MAX_HEADER, Seen
+from raft_dissect.live.screen.picture import MAX_HEADER, SampledMessage
 from raft_dissect.report.text.lines import colour, details
 from raft_dissect.util.units import SECOND_NS
 from raft_dissect.wire import table
@@ -17,86 +17,86 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 PER_BEAT = 40
-"""Messages of one beat that are looked at."""
-_KEPT = 300
-"""Messages that are kept, of those that say something and of the others."""
+"""Maximum number of messages sampled per tick."""
+_RETAINED = 300
+"""Messages retained per cluster, separately for idle heartbeats and for the rest."""
 _STREAMS = 4096
-"""Streams of which it is remembered what was said last."""
+"""Maximum number of streams whose last message is remembered."""
 
 
-class Kept:
-    """The latest messages of one cluster; heartbeats that say nothing new cannot drive out the others."""
+class RecentMessages:
+    """The latest messages of one cluster. Idle heartbeats never evict other messages."""
 
     def __init__(self) -> None:
-        self._telling: deque[Seen] = deque(maxlen=_KEPT)
-        self._steady: deque[Seen] = deque(maxlen=_KEPT)
-        self._all: tuple[Seen, ...] | None = ()
+        self._notable: deque[SampledMessage] = deque(maxlen=_RETAINED)
+        self._steady: deque[SampledMessage] = deque(maxlen=_RETAINED)
+        self._all: tuple[SampledMessage, ...] | None = ()
 
-    def add(self, seen: Seen) -> None:
-        (self._steady if seen.steady else self._telling).append(seen)
+    def add(self, sample: SampledMessage) -> None:
+        (self._steady if sample.steady else self._notable).append(sample)
         self._all = None
 
-    def all(self) -> tuple[Seen, ...]:
-        """All that are kept, in their order."""
+    def all(self) -> tuple[SampledMessage, ...]:
+        """Return all retained messages, oldest first."""
         if self._all is None:
-            self._all = tuple(sorted((*self._telling, *self._steady)))
+            self._all = tuple(sorted((*self._notable, *self._steady)))
         return self._all
 
 
 class Sampler:
-    """Looks at messages; where more come than can be looked at, at some of them, rare types before others."""
+    """Samples up to `PER_BEAT` messages per tick, and prefers rare message types."""
 
     def __init__(self) -> None:
-        self._said: dict[int, tuple[object, ...]] = {}
+        self._last_fields: dict[int, tuple[object, ...]] = {}
         self._left = PER_BEAT
         self.messages = 0
-        self._looked = 0
+        self._sampled_total = 0
         self._before = (0, 0)
         self._second = 0
         self.sampled = (0, 0)
-        """Of the last second, if some were left out: how many were looked at, and how many there were."""
+        """The sampled and the total number of messages in the last second; zeros if all were sampled."""
 
-    def take(self, batch: MessageBatch) -> list[tuple[Stream, Seen]]:
-        """Look at the messages of a batch, as far as there is time."""
+    def take(self, batch: MessageBatch) -> list[tuple[Stream, SampledMessage]]:
+        """Sample the messages of a batch, within the budget of the current tick."""
         found = []
         first, rows = self.messages, batch.rows
         self.messages += rows
-        chosen = range(rows) if rows <= self._left else sorted(self._choose(batch))
-        self._left -= len(chosen)
-        self._looked += len(chosen)
-        for row in chosen:
+        selected = range(rows) if rows <= self._left else sorted(self._select(batch))
+        self._left -= len(selected)
+        self._sampled_total += len(selected)
+        for row in selected:
             message = batch.message(row)
             found.append((message.stream, self._seen(message, first + row)))
         return found
 
     def beat(self, now_ns: int) -> None:
-        """A beat has passed: as many messages can be looked at again."""
+        """Renew the budget at a tick."""
         self._left = PER_BEAT
         if now_ns // SECOND_NS != self._second:
-            looked, messages = self._before
-            looked, messages = self._looked - looked, self.messages - messages
-            self.sampled = (looked, messages) if looked < messages else (0, 0)
-            self._before = (self._looked, self.messages)
+            sampled, messages = self._before
+            sampled, messages = self._sampled_total - sampled, self.messages - messages
+            self.sampled = (sampled, messages) if sampled < messages else (0, 0)
+            self._before = (self._sampled_total, self.messages)
             self._second = now_ns // SECOND_NS
 
-    def _choose(self, batch: MessageBatch) -> Iterable[int]:
-        """As many rows as are left to look at: those of rare types, then the last ones."""
+    def _select(self, batch: MessageBatch) -> Iterable[int]:
+        """Select rows within the remaining budget: rare types first, then the latest."""
         if not self._left:
             return ()
         usual = (table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT)
         rare = [row for row, shape in enumerate(batch.shapes[: batch.rows]) if shape & 0xFF not in usual]
-        chosen = set(rare[-self._left :])
+        selected = set(rare[-self._left :])
         row = batch.rows
-        while len(chosen) < self._left and row:
+        while len(selected) < self._left and row:
             row -= 1
-            chosen.add(row)
-        return chosen
+            selected.add(row)
+        return selected
 
-    def _seen(self, message: Message, serial: int) -> Seen:
+    def _seen(self, message: Message, serial: int) -> SampledMessage:
         stream, handshake = message.stream, message.stream.handshake
-        return Seen(
+        return SampledMessage(
             serial,
-            self._says_nothing_new(message),
+            self._is_steady(message),
             message.place,
             stream.number,
             str(stream.source),
@@ -113,13 +113,13 @@ class Sampler:
             message.missing,
         )
 
-    def _says_nothing_new(self, message: Message) -> bool:
+    def _is_steady(self, message: Message) -> bool:
         if message.type not in (table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT):
             return False
         fields, number = message.fields, message.stream.number
-        said = tuple(fields.values())
-        known = self._said.get(number)
-        if known is None and len(self._said) >= _STREAMS:
-            self._said.clear()
-        self._said[number] = said
-        return said == known and not (message.partial or fields.get("n_entries") or fields.get("rejected"))
+        values = tuple(fields.values())
+        known = self._last_fields.get(number)
+        if known is None and len(self._last_fields) >= _STREAMS:
+            self._last_fields.clear()
+        self._last_fields[number] = values
+        return values == known and not (message.partial or fields.get("n_entries") or fields.get("rejected"))

@@ -1,4 +1,4 @@
-"""The view that the loop tells: it keeps the latest of everything, and makes the picture that a terminal shows."""
+"""The `View` behind the full screen: it retains recent events and messages, and builds the `Picture` to draw."""
 
 from __future__ import annotations
 
@@ -7,9 +7,9 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from raft_dissect.events.folding import Repetitions
-from raft_dissect.live.screen.clients import ClientHistory, Listening
+from raft_dissect.live.screen.clients import ClientHistory, ClusterLookup
 from raft_dissect.live.screen.history import Histories, History, Rate
-from raft_dissect.live.screen.picture import Coming, Ends, EventLine, Picture, Seen
+from raft_dissect.live.screen.picture import Ends, EventLine, IncomingMessage, Picture, SampledMessage
 from raft_dissect.live.screen.sampling import Sampler
 from raft_dissect.live.view import View
 from raft_dissect.report.audit.words import level
@@ -33,20 +33,20 @@ if TYPE_CHECKING:
 
 _SNAPSHOT = MESSAGE_NAMES[table.INSTALL_SNAPSHOT]
 _EVENTS = 500
-"""Events that are kept."""
+"""Maximum number of events retained."""
 _STREAMS = 512
-"""Streams that are remembered before it is looked which of them are shown."""
-_AGAIN_NS = 1_000_000_000
-"""Nanoseconds after which it is asked again between whom streams are."""
-_TELLING = ("violation", "suspect", "warning")
-"""Levels of findings that are events; figures and notes are for a report."""
+"""Above this number of streams, those without a retained message are forgotten."""
+_REFRESH_NS = 1_000_000_000
+"""Interval at which the ends of all streams are looked up again."""
+_LISTED_LEVELS = ("violation", "suspect", "warning")
+"""The levels of audit findings that are listed with the events."""
 _NUMBERED = re.compile(r" at index \d+| \(frame [\d:]+\)")
 
 
 class ScreenView(View):
-    """Makes a picture at each beat; whoever draws it reads `picture` when there is time, in any thread.
+    """Builds a `Picture` at each tick. Any thread may read `picture` at any time.
 
-    All that it keeps is bounded, and so is what it does at a beat, however many messages came.
+    Its memory and its work per tick are bounded, whatever the message rate.
     """
 
     wants_messages = True
@@ -55,68 +55,69 @@ class ScreenView(View):
     def __init__(
         self, clock: Clock | None = None, several: bool = False, given: Mapping[str, str] | None = None
     ) -> None:
-        """`clock` has the time zone; with `several` files the number of a frame has that of its file before it.
+        """`clock` has the time zone. With `several` files, a frame number is prefixed with its file's number.
 
         `given` are the user's names for servers, by id, host or address.
         """
         self.clock = Clock() if clock is None else clock
         self.several = several
         self.picture = Picture()
-        """The latest; it is a value, which is replaced and never changed."""
+        """The latest picture. It is replaced, never modified."""
         self.names = names = ServerNames(given)
         self._text = EventText(self.clock, Style(), None, several, names)
         self._sampler = Sampler()
         self._histories = Histories(lambda key: History(key, names))
         self._packets, self._bytes = Rate(), Rate()
         self._events: deque[EventLine] = deque(maxlen=_EVENTS)
-        self._told = 0
+        self._serial = 0
         self._new: list[tuple[int | None, EventLine]] = []
         self._whereabouts: Callable[[Stream], Whereabouts | None] = lambda _: None
-        self._fresh: list[Seen] = []
+        self._fresh: list[SampledMessage] = []
         self._streams: dict[int, Stream] = {}
-        self._asked: dict[int, Whereabouts] = {}
-        """Since the last beat, by stream."""
+        self._new_ends: dict[int, Whereabouts] = {}
+        """The ends of the streams that appeared since the last tick."""
         self._known: dict[int, Ends] = {}
-        """By stream: between whom it was when it was asked for last."""
-        self._asked_ns = 0
+        """The last known ends of each stream."""
+        self._refreshed_ns = 0
         self._clusters = 0
-        self._troubles = (0, 0, 0)
-        self._troubled_ns = 0
-        self._listening = Listening()
+        self._problems = (0, 0, 0)
+        self._problem_ns = 0
+        self._lookup = ClusterLookup()
         self._clients = ClientHistory()
-        self._counts_anew = False
+        self._is_reset_due = False
 
     def begin(self, whereabouts: Callable[[Stream], Whereabouts | None]) -> None:
         self._whereabouts = whereabouts
 
     def batch(self, batch: MessageBatch) -> None:
-        for stream, seen in self._sampler.take(batch):
-            self._fresh.append(seen)
+        for stream, sample in self._sampler.take(batch):
+            self._fresh.append(sample)
             if stream.number not in self._streams:
                 self._streams[stream.number] = stream
-                where = self._whereabouts(stream)  # it may be closed before the beat
+                where = self._whereabouts(stream)  # the stream may close before the next tick
                 if where is not None:
-                    self._asked[stream.number] = where
+                    self._new_ends[stream.number] = where
 
     def happened(self, events: Sequence[ClusterEvent]) -> None:
-        """Remember what happened; which cluster it was in is known when the beat comes."""
-        self._tell(one for event in events for one in self._text.folding.take(event))
+        """Queue events until the next tick, which resolves their clusters."""
+        self._add_events(item for event in events for item in self._text.folding.take(event))
 
-    def _tell(self, found: Iterable[ClusterEvent | Repetitions]) -> None:
-        for one in found:
-            if isinstance(one, Repetitions):
-                self._event(None, "repetitions", self._text.repetitions(one), None, one.last)
+    def _add_events(self, found: Iterable[ClusterEvent | Repetitions]) -> None:
+        for item in found:
+            if isinstance(item, Repetitions):
+                self._event(None, "repetitions", self._text.repetitions(item), None, item.last)
                 continue
-            cluster = None if one.kind == "diagnostic" else one.cluster
-            colour = SEVERITY_COLOURS.get(severity(one))
-            self._event(cluster, one.kind, self._text.sentence(one), colour, one.place)
+            cluster = None if item.kind == "diagnostic" else item.cluster
+            colour = SEVERITY_COLOURS.get(severity(item))
+            self._event(cluster, item.kind, self._text.sentence(item), colour, item.place)
 
     def found(self, finding: AuditFinding) -> None:
         kind = level(finding)
         about = finding.rule.id, finding.cluster
-        if kind not in _TELLING or not self._text.folding.tells("finding", finding.place, *about):
+        if kind not in _LISTED_LEVELS or not self._text.folding.tells("finding", finding.place, *about):
             return
-        text = f"{kind.upper()} {finding.rule.id}: {finding.message} (frame {self._frame(finding.place)})"
+        message = self.names.shortened(finding.message)
+        text = f"{kind.upper()} {finding.rule.id}: {message} (frame {self._frame(finding.place)})"
         self._event(finding.cluster, kind, text, "red" if kind == "violation" else "yellow", finding.place)
 
     def executed(self, statements: Sequence[Statement]) -> None:
@@ -125,20 +126,20 @@ class ScreenView(View):
     def missed(self, gaps: Sequence[ClientGap]) -> None:
         self._clients.missed(gaps)
 
-    def count_anew(self) -> None:
-        """Forget at the next beat what clients had executed; may be called in any thread."""
-        self._counts_anew = True
+    def reset_counts(self) -> None:
+        """Reset the statement totals at the next tick. Any thread may call this."""
+        self._is_reset_due = True
 
     def _frame(self, place: Place) -> str:
         return f"{place.file + 1}:{place.frame}" if self.several else str(place.frame)
 
     def _event(self, cluster: int | None, kind: str, text: str, colour: str | None, place: Place) -> None:
-        self._told += 1
+        self._serial += 1
         time = self.clock.time(place.time_ns, 3)
-        self._new.append((cluster, EventLine(self._told, None, kind, time, text, colour, place)))
+        self._new.append((cluster, EventLine(self._serial, None, kind, time, text, colour, place)))
 
-    def _keep_event(self, event: EventLine) -> None:
-        """Keep an event; a rejection right after another of the same request by the same server is told with it."""
+    def _retain_event(self, event: EventLine) -> None:
+        """Retain an event. Consecutive rejections that differ only in index and frame are folded into one line."""
         last = self._events[-1] if self._events else None
         if last is not None and event.kind == "rejection" and _same(last, event):
             event = event._replace(serial=last.serial, times=last.times + 1)
@@ -153,26 +154,26 @@ class ScreenView(View):
 
     def _make(self, snapshot: LiveState, *, ended: bool) -> Picture:
         now_ns = snapshot.now_ns
-        self._tell(self._text.folding.pass_to(now_ns, is_over=ended))
+        self._add_events(self._text.folding.pass_to(now_ns, is_over=ended))
         self._sampler.beat(now_ns)
         histories = self._histories.of(snapshot.clusters)
         keys = {state.number: history.key for history, state in zip(histories, snapshot.clusters, strict=True)}
         for number, event in self._new:
-            self._keep_event(event._replace(cluster=None if number is None else keys.get(number)))
+            self._retain_event(event._replace(cluster=None if number is None else keys.get(number)))
         self._new.clear()
         if self._packets.is_due(now_ns):
             self._packets.note(now_ns, snapshot.packets)
             self._bytes.note(now_ns, snapshot.bytes)
         findings = sum(count for (_, verdict), count in snapshot.findings.items() if verdict != "observation")
-        troubles = sum(source.dropped for source in snapshot.sources), snapshot.gaps, findings
-        if troubles != self._troubles:
-            self._troubles, self._troubled_ns = troubles, now_ns
-        coming = [one for one in snapshot.arriving if one.fact.bytes]
-        self._streams.update((one.stream.number, one.stream) for one in coming)
+        problems = sum(source.dropped for source in snapshot.sources), snapshot.gaps, findings
+        if problems != self._problems:
+            self._problems, self._problem_ns = problems, now_ns
+        incoming = [transfer for transfer in snapshot.arriving if transfer.fact.bytes]
+        self._streams.update((message.stream.number, message.stream) for message in incoming)
         ends = self._ends(keys, now_ns)
-        self._keep(histories, ends)
-        if self._counts_anew:
-            self._clients, self._counts_anew = ClientHistory(now_ns), False
+        self._retain_messages(histories, ends)
+        if self._is_reset_due:
+            self._clients, self._is_reset_due = ClientHistory(now_ns), False
         clusters = tuple(
             history.picture(state, snapshot.conditions.get(state.number), now_ns, estimated=snapshot.estimated)
             for history, state in zip(histories, snapshot.clusters, strict=True)
@@ -187,54 +188,56 @@ class ScreenView(View):
             self._sampler.messages,
             snapshot.gaps,
             findings,
-            self._troubled_ns,
+            self._problem_ns,
             snapshot.late_seconds,
             tuple(self._events),
             ends,
-            tuple(map(_coming, coming)),
+            tuple(map(_incoming, incoming)),
             self._sampler.sampled,
             snapshot.tls_ports,
             ended,
-            self._clients.pictures(now_ns, clusters, self._listening, is_over=ended),
+            self._clients.pictures(now_ns, clusters, self._lookup, is_over=ended),
         )
 
     def _ends(self, keys: Mapping[int, int], now_ns: int) -> Mapping[int, Ends]:
-        """Between whom all streams are of which messages are kept; it is asked again once in a second.
+        """Return the ends of the streams with retained messages, refreshed once a second.
 
-        `keys` are those of the clusters by their numbers. Of streams that are closed it stays as it was known last.
+        `keys` maps cluster numbers to keys. A closed stream keeps its last known ends.
         """
-        due = now_ns - self._asked_ns >= _AGAIN_NS or len(keys) != self._clusters
+        due = now_ns - self._refreshed_ns >= _REFRESH_NS or len(keys) != self._clusters
         if due:
-            self._asked_ns, self._clusters = now_ns, len(keys)
+            self._refreshed_ns, self._clusters = now_ns, len(keys)
         for number, stream in self._streams.items():
             if due or number not in self._known:
-                where = self._whereabouts(stream) or self._asked.get(number)
+                where = self._whereabouts(stream) or self._new_ends.get(number)
                 if where is not None and where.cluster in keys:
                     self._known[number] = Ends(keys[where.cluster], where.sender, where.receiver)
-                    self._listening.note(stream, keys[where.cluster])
-        self._asked.clear()
+                    self._lookup.note(stream, keys[where.cluster])
+        self._new_ends.clear()
         return self._known.copy()
 
-    def _keep(self, histories: Sequence[History], ends: Mapping[int, Ends]) -> None:
-        """Give the messages of this beat to their clusters, and forget streams of which none is kept any more."""
-        kept = {history.key: history.kept for history in histories}
-        for seen in self._fresh:
-            where = ends.get(seen.stream)
-            if where is not None and where.cluster in kept:
-                kept[where.cluster].add(seen)
+    def _retain_messages(self, histories: Sequence[History], ends: Mapping[int, Ends]) -> None:
+        """Add this tick's messages to their clusters, and forget the streams without a retained message."""
+        recent = {history.key: history.recent for history in histories}
+        for sample in self._fresh:
+            where = ends.get(sample.stream)
+            if where is not None and where.cluster in recent:
+                recent[where.cluster].add(sample)
         self._fresh.clear()
         if len(self._streams) > _STREAMS:
-            shown = {seen.stream for one in kept.values() for seen in one.all()}
+            shown = {sample.stream for messages in recent.values() for sample in messages.all()}
             self._streams = {number: stream for number, stream in self._streams.items() if number in shown}
             self._known = {number: ends for number, ends in self._known.items() if number in shown}
 
 
-def _same(one: EventLine, other: EventLine) -> bool:
-    """Whether two rejections differ in their index and frame alone."""
-    if (one.kind, one.cluster) != (other.kind, other.cluster):
+def _same(event: EventLine, other: EventLine) -> bool:
+    """Whether two rejections differ only in their index and frame."""
+    if (event.kind, event.cluster) != (other.kind, other.cluster):
         return False
-    return _NUMBERED.sub("", one.text) == _NUMBERED.sub("", other.text)
+    return _NUMBERED.sub("", event.text) == _NUMBERED.sub("", other.text)
 
 
-def _coming(one: SnapshotInFlight) -> Coming:
-    return Coming(_SNAPSHOT, one.stream.number, one.received, one.fact.bytes or 0, one.bytes_per_second)
+def _incoming(transfer: SnapshotInFlight) -> IncomingMessage:
+    return IncomingMessage(
+        _SNAPSHOT, transfer.stream.number, transfer.received, transfer.fact.bytes or 0, transfer.bytes_per_second
+    )

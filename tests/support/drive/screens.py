@@ -108,7 +108,9 @@ class Shown:
         """The text that Enter would show for each event and message, without the time that drawing it takes."""
         view = vars(self.app)["_view"]
         pages = [event_page(event, view.clock, False) for event in view.picture.events]
-        pages += [message_page(seen, "", view.clock, False) for one in view.picture.clusters for seen in one.steps]
+        pages += [
+            message_page(seen, "", view.clock, False) for cluster in view.picture.clusters for seen in cluster.samples
+        ]
         for page in pages:
             yield "\n".join(map(str, vars(page)["_body"](self.app.size.width)))
 

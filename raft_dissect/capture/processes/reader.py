@@ -1,4 +1,4 @@
-"""Follows processes over their restarts, and hears what they say to one another now."""
+"""Traces processes across restarts, and turns their socket calls into packets and process events."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from raft_dissect.capture.drops import PendingDrops, discarded, dropped
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.live import RING_SIZE
 from raft_dissect.capture.processes.conversations import Conversations
-from raft_dissect.capture.processes.finding import KNOWN, is_there, name_of, processes_of, service_of
+from raft_dissect.capture.processes.finding import KNOWN, is_running, name_of, processes_of, service_of
 from raft_dissect.capture.processes.lifecycle import Lifecycle
 from raft_dissect.capture.processes.permission import check_system, refused
 from raft_dissect.capture.processes.program import Kind, Program
@@ -29,12 +29,12 @@ _CLOCK_ERROR_NS = 1_000_000
 _LOSING_NS = 1_000_000_000
 _COUNT_SECONDS = 1.0
 _SKIP_REPORT_SECONDS = 60.0
-_MUCH = 1 / 8
-"""Of the ring."""
+_FILLING = 1 / 8
+"""The fill level of the ring above which the reader must not pause."""
 
 
-class Hearing:
-    """What processes say, which goes into packets."""
+class ProcessReader:
+    """Reads the kernel's ring of socket calls, and adds the resulting packets to a `Packets`."""
 
     def __init__(
         self,
@@ -47,23 +47,25 @@ class Hearing:
         *,
         clients: bool = False,
     ) -> None:
-        """Begin to follow processes, given by their numbers or by names, which later ones may have, too.
+        """Start tracing processes, given by PID or by name. A name also matches processes that start later.
 
-        With `clients` it hears what dqlite's clients say to them, too.
-        Each process gets a number among `names`, as captured by `file`. Raises UnavailableError where that is not
-        allowed or not possible, CaptureError for a process that does not exist.
+        With `clients`, the traffic of dqlite's clients is read too. Each process gets an interface number in `names`,
+        under the source index `file`. Raises UnavailableError if tracing is not permitted or not supported, and
+        CaptureError for an unknown PID.
         """
         self.name = " ".join(given)
         check_system(self.name)
         self._names, self._file = names, file
         self._packets = packets
-        numbers = [int(each) for each in given if each.isdecimal()]
-        wanted = [name for each in given for name in (KNOWN if each == ANY else (each,)) if not each.isdecimal()]
-        self._waits = bool(wanted)
-        """Whether there may be other processes later."""
+        numbers = [int(target) for target in given if target.isdecimal()]
+        wanted = [
+            name for target in given for name in (KNOWN if target == ANY else (target,)) if not target.isdecimal()
+        ]
+        self._expects_more = bool(wanted)
+        """Whether more processes may start later."""
         self._ahead_ns = 0
         self._interfaces: dict[int, int] = {}
-        """The number under which each process tells what it says."""
+        """The interface number of each process."""
         self._has_seen_process = self._has_seen_tcp = False
         self._shutdown = shutdown
         self._drops = PendingDrops()
@@ -84,31 +86,31 @@ class Hearing:
             self._conversations = Conversations(
                 packets,
                 self._interface_of,
-                self._program.leave_out,
+                self._program.mute,
                 self._clock_ns,
                 self._lifecycle.serves,
                 clients=clients,
             )
             self._followed = {*numbers, *(process for name in wanted for process in processes_of(name))}
             for process in self._followed:
-                self._follow(process, since_ns, must_be=process in numbers)
+                self._follow(process, since_ns, must_exist=process in numbers)
         except BaseException:
             self._program.close()
             raise
 
     @property
     def followed(self) -> int:
-        """How many processes there are now."""
+        """The current number of traced processes."""
         return len(self._followed)
 
     @property
     def is_over(self) -> bool:
-        """Whether all processes have ended and none was followed by its name."""
-        return not self._waits and not self._followed
+        """Whether all processes have exited, and none was given by name."""
+        return not self._expects_more and not self._followed
 
     @property
     def lost(self) -> int:
-        """Pieces of what was said for which there was no room."""
+        """The number of system calls that were dropped or discarded."""
         return self._program.lost + self._discarded
 
     @property
@@ -118,13 +120,13 @@ class Hearing:
 
     @property
     def is_losing(self) -> bool:
-        """Whether some were lost just now."""
+        """Whether system calls were dropped around the position of the reader."""
         return self._program.lost > self._reported or self._event_ns < self._loss_ns + _LOSING_NS
 
     @property
-    def is_pressing(self) -> bool:
-        """Whether so much waits to be heard that there may soon be no room for more."""
-        return self._program.ring.filled > _MUCH
+    def is_filling(self) -> bool:
+        """Whether the ring is filling up, so that the reader must not pause."""
+        return self._program.ring.filled > _FILLING
 
     def explain_silence(self) -> str | None:
         """Why the processes may have yielded no traffic so far, and what to try; None if they have yielded some."""
@@ -139,8 +141,8 @@ class Hearing:
             "have no reachable peer, be a spare, or run without TLS, in which case -i IFACE reads its traffic"
         )
 
-    def hear(self) -> bool:
-        """Take some of what was said; False when there was nothing."""
+    def read(self) -> bool:
+        """Process one batch of events; return False if the ring was empty."""
         self._set_clock()
         events = self._program.events()
         if events:
@@ -202,30 +204,30 @@ class Hearing:
     def _reap(self) -> None:
         """End the processes whose exit event was lost. Only an empty ring proves that."""
         lost = self._program.lost
-        gone = [pid for pid in {*self._followed, *self._lifecycle.processes, *self._interfaces} if not is_there(pid)]
+        gone = [pid for pid in {*self._followed, *self._lifecycle.processes, *self._interfaces} if not is_running(pid)]
         if not self._program.ring.filled:
             self._reaped = lost
             for process in gone:
                 self._exited(process, time.monotonic_ns())
 
     def stop(self) -> None:
-        """Let nothing more be said; what was can be heard still."""
+        """Stop tracing. The events in the ring can still be read."""
         self._program.stop()
 
     def close(self) -> None:
         self._program.close()
 
-    def _follow(self, process: int, since_ns: int, *, must_be: bool) -> None:
+    def _follow(self, process: int, since_ns: int, *, must_exist: bool) -> None:
         try:
             sockets = self._program.follow(process)
             for found in sockets:
-                self._conversations.know(found)
+                self._conversations.register(found)
             ends = [found.ends for found in sockets if found.ends is not None]
-            self._lifecycle.attach(process, since_ns, ends, is_server=must_be)
+            self._lifecycle.attach(process, since_ns, ends, is_server=must_exist)
         except PermissionError as error:
             raise refused(self.name, error) from error
-        except OSError as error:  # it has ended
-            if must_be:
+        except OSError as error:  # it has exited
+            if must_exist:
                 raise CaptureError(str(process), "there is no such process") from error
 
     def _exited(self, process: int, time_ns: int) -> None:
@@ -243,10 +245,10 @@ class Hearing:
         return number
 
     def _set_clock(self) -> None:
-        """Know how far the time of day is ahead of the clock that the kernel gives events their times from."""
+        """Measure the offset of the wall clock from the monotonic clock, which the kernel uses for event times."""
         before = time.monotonic_ns()
         ahead = time.time_ns() - before
-        is_exact = time.monotonic_ns() - before < _CLOCK_ERROR_NS  # else this process had to wait between the two
+        is_exact = time.monotonic_ns() - before < _CLOCK_ERROR_NS  # otherwise it was preempted in between
         if (is_exact and abs(ahead - self._ahead_ns) > _CLOCK_ERROR_NS) or not self._ahead_ns:
             self._ahead_ns = ahead
             self._packets.newest_ns = 0

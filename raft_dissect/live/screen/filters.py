@@ -1,4 +1,4 @@
-"""What a user wants to see of messages and events: words, and what is known to stand for a server, a term or a type."""
+"""The display filter of the full-screen view: words, `server=`, `term=` and `type=`."""
 
 from __future__ import annotations
 
@@ -6,35 +6,35 @@ import re
 from typing import TYPE_CHECKING, NamedTuple
 
 if TYPE_CHECKING:
-    from raft_dissect.live.screen.picture import EventLine, Seen
+    from raft_dissect.live.screen.picture import EventLine, SampledMessage
 
 
-class Wanted(NamedTuple):
-    """Everything that was asked for must hold; what is empty asks for nothing."""
+class DisplayFilter(NamedTuple):
+    """A line must match every non-empty field."""
 
     words: tuple[str, ...] = ()
-    """In lower case; each must be in the line."""
+    """In lower case; the line must contain all of them."""
     servers: tuple[str, ...] = ()
-    """Short names, of which one must be at either end."""
+    """Server names; the sender or the receiver must be one of them."""
     terms: tuple[int, ...] = ()
     types: tuple[str, ...] = ()
-    """Beginnings of names of messages or kinds of events, in lower case."""
+    """Prefixes of message names or event kinds, in lower case."""
 
     def __bool__(self) -> bool:
         return any(self)
 
-    def message(self, seen: Seen, sender: str, receiver: str) -> bool:
-        """Whether a message between two servers is wanted."""
-        line = f"{seen.name} {seen.details} term {seen.term} {sender} > {receiver}".lower()
+    def message(self, sample: SampledMessage, sender: str, receiver: str) -> bool:
+        """Whether a message matches."""
+        line = f"{sample.name} {sample.details} term {sample.term} {sender} > {receiver}".lower()
         return (
             all(word in line for word in self.words)
             and (not self.servers or sender in self.servers or receiver in self.servers)
-            and (not self.terms or seen.term in self.terms)
-            and (not self.types or seen.name.lower().startswith(self.types))
+            and (not self.terms or sample.term in self.terms)
+            and (not self.types or sample.name.lower().startswith(self.types))
         )
 
     def event(self, event: EventLine) -> bool:
-        """Whether an event is wanted, as far as its sentence tells."""
+        """Whether an event matches, judged by its text."""
         line = f"{event.kind} {event.text}"
         return (
             all(word in line.lower() for word in self.words)
@@ -45,12 +45,12 @@ class Wanted(NamedTuple):
 
 
 def _names(server: str, line: str) -> bool:
-    """Whether a sentence is about a server."""
+    """Whether a sentence mentions a server."""
     return re.search(rf"(\bserver |\s|^){re.escape(server)}(?![\w.])", line) is not None
 
 
-def understand(text: str) -> Wanted:
-    """What a user has written: `server=2 term=5 type=RequestVote`, and words; raises ValueError with what is wrong."""
+def parse_filter(text: str) -> DisplayFilter:
+    """Parse words and terms such as `server=2 term=5 type=RequestVote`. Raises ValueError with a user message."""
     found: dict[str, list[str]] = {"server": [], "term": [], "type": []}
     words = []
     for word in text.split():
@@ -58,12 +58,12 @@ def understand(text: str) -> Wanted:
         if not sign:
             words.append(word.lower())
         elif key not in found:
-            raise ValueError(f"{key}= is not known: there are server=, term= and type=")
+            raise ValueError(f"unknown filter {key}=; use server=, term= or type=")
         elif not value:
-            raise ValueError(f"{key}= wants a value, such as {key}={'RequestVote' if key == 'type' else 2}")
+            raise ValueError(f"{key}= requires a value, such as {key}={'RequestVote' if key == 'type' else 2}")
         else:
             found[key].append(value)
     if not all(term.isdecimal() for term in found["term"]):
-        raise ValueError("term= wants a number")
+        raise ValueError("term= requires a number")
     types = tuple(type_.lower() for type_ in found["type"])
-    return Wanted(tuple(words), tuple(found["server"]), tuple(map(int, found["term"])), types)
+    return DisplayFilter(tuple(words), tuple(found["server"]), tuple(map(int, found["term"])), types)
