@@ -86,7 +86,7 @@ class View:
     """The view's names of servers, which the loop updates before `happened` and `found`."""
 
     def begin(self, whereabouts: Callable[[Stream], Whereabouts | None]) -> None:
-        """Called before the first packet. `whereabouts` returns a stream's cluster and ends, in the loop's thread only."""
+        """Called first. `whereabouts` returns the cluster and the ends of a stream; use it only in this thread."""
 
     def batch(self, batch: MessageBatch) -> None:
         """Called with new messages. The batch is valid until this returns."""

@@ -39,7 +39,7 @@ def append(path: Path, data: bytes) -> None:
 
 @pytest.fixture
 def followed(tmp_path: Path) -> Iterator[tuple[Path, Capture]]:
-    """A file with one packet, and the capture that follows it; if a test waits in vain the file is removed."""
+    """A file with one packet, and a capture that follows it. The file is removed if a test blocks."""
     path = tmp_path / "growing.pcap"
     path.write_bytes(pcap(packet(1)))
     watchdog = threading.Timer(20, path.unlink, kwargs={"missing_ok": True})

@@ -77,7 +77,7 @@ def test_a_connection_over_loopback_is_captured_once_and_whole(given: str, link:
     segments = list(map(segment, captured.packets))
     to_server = [each for each in segments if each.key[-2:] == port.to_bytes(2, "big")]
     start = to_server[0].sequence + 1
-    # A few of them are sent again when nobody has read yet.
+    # A few are retransmitted while the receiver has not read yet.
     seen = {
         offset for each in to_server for offset in range(each.sequence - start, each.sequence - start + each.length)
     }
@@ -86,7 +86,7 @@ def test_a_connection_over_loopback_is_captured_once_and_whole(given: str, link:
     assert all(len(packet.data) == packet.original_length for packet in captured.packets)
 
 
-def test_packets_go_into_the_engine_as_those_of_a_file_do() -> None:
+def test_the_engine_reads_live_packets_like_those_of_a_file() -> None:
     with open_interfaces(["lo"]) as capture:
         exchange(1000)
         captured = capture_until(capture, lambda so_far: sum(segment(p).flags & 1 for p in so_far.packets) == 2)
@@ -133,7 +133,7 @@ HOSTS = {
     "icmpv6": icmpv6(1, 3, FRAMES["ipv6"][14:]),
     "too large": icmpv6(2, 0, FRAMES["ipv6"][14:], 1280),
 }
-"""What the network says of hosts, whatever the ports."""
+"""ARP, neighbour discovery and ICMP errors, which are captured on any port."""
 NOT_TCP = {
     "udp": ethernet(ipv4(CLIENT.host, SERVER.host, bytes(30), protocol=17)),
     "udp over ipv6": ethernet(ipv6("fd00::1", "fd00::2", bytes(30), protocol=17)),
@@ -153,7 +153,7 @@ LAST = Connection().data(2, b"the last one")
 
 @pytest.mark.parametrize("device", ["v0", "v1"], ids=["going out", "coming in"])
 @pytest.mark.parametrize("given", ["name", "pattern"])
-def test_frames_come_as_they_were_sent(device: str, given: str) -> None:
+def test_frames_are_captured_unchanged(device: str, given: str) -> None:
     veth()
     ports = [1, 9001, 65535]
     with open_interfaces([device if given == "name" else f"?{device[1]}"], ports) as capture:
@@ -164,7 +164,7 @@ def test_frames_come_as_they_were_sent(device: str, given: str) -> None:
 
 
 @pytest.mark.parametrize("ports", [None, range(1, 52)], ids=["no ports", "too many ports for a filter"])
-def test_without_ports_all_of_tcp_comes(ports: Sequence[int] | None) -> None:
+def test_without_ports_all_tcp_is_captured(ports: Sequence[int] | None) -> None:
     veth()
     with open_interfaces(["v1"], ports) as capture:
         send("v0", [*NOT_TCP.values(), *OTHER_PORTS.values(), *FRAMES.values(), LAST])
@@ -172,8 +172,8 @@ def test_without_ports_all_of_tcp_comes(ports: Sequence[int] | None) -> None:
     assert [packet.data for packet in packets] == [*OTHER_PORTS.values(), *FRAMES.values(), LAST]
 
 
-def test_what_the_network_says_of_hosts_comes_from_all_interfaces_too() -> None:
-    """The link-layer header is not there then; what is in a VLAN comes whatever it is."""
+def test_arp_and_icmp_are_captured_on_any_too() -> None:
+    """`any` has no link-layer header, and accepts every VLAN-tagged packet."""
     veth()
     with open_interfaces(["any"], [9001]) as capture:
         send("v0", [frame for frame in (*NOT_TCP.values(), *HOSTS.values(), LAST) if frame[12:14] != b"\x81\x00"])
@@ -182,7 +182,7 @@ def test_what_the_network_says_of_hosts_comes_from_all_interfaces_too() -> None:
     assert sorted(packet.data[20:] for packet in packets) == sorted(2 * wanted)
 
 
-def test_the_answers_from_a_port_come_too() -> None:
+def test_responses_from_a_port_are_captured_too() -> None:
     veth()
     with open_interfaces(["v1"], [9001]) as capture:
         send("v0", [Connection().reply(0, b"x"), LAST])
@@ -221,7 +221,7 @@ def test_what_a_bridge_forwards_between_others_is_seen() -> None:
     for name in ("p0", "p1"):
         ip(f"link set {name} master br0")
     wait_for(lambda: "state forwarding" in bridge_ports())
-    # With IPv6, for the firewall of bridges drops IPv4 headers without a checksum.
+    # IPv6, because the bridge's firewall drops IPv4 headers without a checksum.
     frames = [Connection(*SIX).data(number, b"x") for number in range(3)]
     answer = Connection(*SIX).reply(0, b"x")
     answer = answer[6:12] + answer[:6] + answer[12:]
@@ -304,7 +304,7 @@ def test_packets_of_several_interfaces_are_merged_by_time() -> None:
 
 
 def test_packets_that_can_be_read_earlier_wait_for_older_ones() -> None:
-    """A block of the ring that is full can be read at once, the one with a single packet only later."""
+    """A full ring block is readable at once, but a block with a single packet only after its timeout."""
     veth()
     with open_interfaces(["v1", "lo"]) as capture:
         send("v0", numbered(1))
@@ -321,7 +321,7 @@ def test_an_interface_that_is_quiet_does_not_hold_up_the_others() -> None:
         assert numbers(packets_of(capture, 5)) == list(range(5))
 
 
-def test_an_interface_that_comes_later_is_taken_up_and_one_that_goes_is_told_of() -> None:
+def test_added_interfaces_are_captured_and_removed_ones_reported() -> None:
     veth("c0", "x0")
     with open_interfaces(["c*"]) as capture:
         items = capture.blocks()
@@ -342,7 +342,7 @@ def test_an_interface_that_comes_later_is_taken_up_and_one_that_goes_is_told_of(
 
 
 def comes(items: Iterator[Item], capture: LiveCapture, captured: networks.Captured, device: str, number: int) -> bool:
-    """Send a packet on a device; say whether one is captured, or time passes instead."""
+    """Send a packet on a device, and return whether one is captured before the next `TimePassed`."""
     send(device, numbered(1, first=number))
     for item in items:
         networks.take(capture, item, captured)
@@ -365,11 +365,11 @@ def read_until(items: Iterator[Item], capture: LiveCapture, captured: networks.C
         networks.take(capture, next(items), captured)
 
 
-# --- What goes wrong ---
+# --- Failures ---
 
 
 @pytest.mark.parametrize("given", ["v1", "v*"])
-def test_an_interface_that_is_deleted_ends_the_capture_behind_its_last_packets(given: str) -> None:
+def test_a_deleted_interface_ends_the_capture_after_its_last_packets(given: str) -> None:
     veth()
     with open_interfaces([given]) as capture:
         send("v0", numbered(100))
@@ -384,10 +384,8 @@ def test_an_interface_that_is_deleted_ends_the_capture_behind_its_last_packets(g
 
 
 @pytest.mark.parametrize("others", [[], ["lo"]])
-def test_an_interface_that_is_made_anew_soon_is_captured_on_again(
-    others: list[str], monkeypatch: pytest.MonkeyPatch
-) -> None:
-    """As by a restart of the network; how soon depends on how busy the machine is."""
+def test_capturing_resumes_on_a_recreated_interface(others: list[str], monkeypatch: pytest.MonkeyPatch) -> None:
+    """As in a network restart; the timing depends on the machine's load."""
     monkeypatch.setattr("raft_dissect.capture.interfaces.sources._RETURN_SECONDS", 60)
     veth()
     with open_interfaces(["v1", *others]) as capture:
@@ -444,7 +442,7 @@ def test_a_container_that_ends_takes_its_interface_away() -> None:
     assert [problem.detail for problem in captured.problems][-1] == "v0 is gone"
 
 
-def test_an_interface_that_is_down_is_told_of_once_and_captured_on_again() -> None:
+def test_a_down_interface_is_reported_once_and_capturing_resumes() -> None:
     veth()
     with open_interfaces(["v0"]) as capture:
         items, captured = capture.blocks(), networks.Captured([], [], [])
@@ -472,7 +470,7 @@ def test_a_burst_of_200000_packets_is_captured_whole() -> None:
 
 
 @pytest.mark.parametrize("given", ["lo", *(["l*", "any"] if EVERY else [])])
-def test_what_a_ring_that_is_too_small_drops_is_counted(given: str) -> None:
+def test_drops_of_a_small_ring_are_counted(given: str) -> None:
     sent = 20_000
     with open_interfaces([given], ring_size=1) as capture:
         send("lo", numbered(sent))
@@ -485,8 +483,8 @@ def test_what_a_ring_that_is_too_small_drops_is_counted(given: str) -> None:
     assert captured.problems[0].detail == detail
 
 
-def test_what_a_full_ring_drops_lies_in_few_places() -> None:
-    """Whoever takes a block where two come has a hole behind each, unless the kernel gets many back together."""
+def test_drops_of_a_full_ring_form_few_gaps() -> None:
+    """A reader at half the packet rate would see a hole after each block, unless blocks are returned in batches."""
     rounds, frames = 100, numbered(40_000, 1400)
     each = len(frames) // rounds
     packets: list[Packet] = []
@@ -502,7 +500,7 @@ def test_what_a_full_ring_drops_lies_in_few_places() -> None:
     assert 1 <= sum(after != before + 1 for before, after in pairwise(found)) <= rounds // 10
 
 
-# --- The run of a capture ---
+# --- Start and stop ---
 
 
 def test_time_passes_while_nothing_comes() -> None:
@@ -528,7 +526,7 @@ def test_no_packet_is_older_than_the_time_that_has_passed() -> None:
         sending.join()
 
 
-def test_a_signal_handler_can_stop_it_and_what_was_captured_comes_still() -> None:
+def test_a_signal_handler_can_stop_it_without_losing_packets() -> None:
     before = signal.signal(signal.SIGUSR1, lambda *_: capture.stop())
     try:
         with open_interfaces(["lo"]) as capture:
@@ -565,14 +563,14 @@ def test_statistics_are_known_after_the_end() -> None:
         (["any", "lo"], "any: it already includes all interfaces; omit the others"),
     ],
 )
-def test_what_cannot_be_captured_on_is_said(given: list[str], message: str) -> None:
+def test_invalid_interfaces_are_reported(given: list[str], message: str) -> None:
     veth()
     with pytest.raises(CaptureError) as raised:
         open_interfaces(given)
     assert str(raised.value) == message
 
 
-def test_a_ring_that_no_kernel_makes() -> None:
+def test_an_oversized_ring_is_rejected() -> None:
     with pytest.raises(CaptureError) as raised:
         open_interfaces(["lo"], ring_size=2**40)
     assert str(raised.value) == "lo: a ring of 1048576 MiB is too large; it must be less than 4 GiB"

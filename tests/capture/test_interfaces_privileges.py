@@ -1,4 +1,4 @@
-"""Who may capture, what those are told who may not, and how root is given up."""
+"""Capture permissions, the advice for users who lack them, and dropping root."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ def _namespace() -> Iterator[None]:
 
 @pytest.fixture
 def public() -> Iterator[Path]:
-    """A directory that everybody may enter, with the package in it, which nobody else's files are needed for."""
+    """A world-readable directory with a self-contained copy of the package."""
     directory = Path(tempfile.mkdtemp())
     try:
         directory.chmod(0o755)
@@ -58,7 +58,7 @@ def run(
     sudo: str | None = None,
     python: str = PYTHON,
 ) -> Any:
-    """What a script prints last, as JSON, when a Python runs it that finds the package in a directory."""
+    """Run a script with the package in a directory, and return its last line of output as JSON."""
     environment = {**os.environ, "PYTHONPATH": str(directory), "PYTHONDONTWRITEBYTECODE": "1"}
     for name in ("SUDO_UID", "SUDO_GID"):
         environment.pop(name, None)
@@ -93,7 +93,7 @@ def refused(action):
 
 @needs_public_python
 @pytest.mark.parametrize("given", ["l*", *(["lo", "any"] if EVERY else [])])
-def test_who_may_not_capture_is_told_how_to_be_allowed_to(given: str, public: Path) -> None:
+def test_a_user_without_permission_gets_advice(given: str, public: Path) -> None:
     kind, message, advice = run(
         "print(json.dumps(refused(lambda: open_interfaces([sys.argv[1]]))))", public, given, before=AS_NOBODY
     )
@@ -126,10 +126,10 @@ ASKS = "print(json.dumps(refused(lambda: open_interfaces(['lo']))))"
         ),
     ],
 )
-def test_who_does_what_is_advised_may_capture_and_no_other_python_may(
+def test_the_advised_commands_grant_permission_to_one_interpreter_only(
     environment: str | None, whose: str, public: Path
 ) -> None:
-    """Otherwise every script that anybody runs could capture."""
+    """Otherwise any user's scripts could capture."""
     python, own = PYTHON, str(public / "raft-capture/bin/python3")
     if environment is not None:
         subprocess.run([PYTHON, "-m", "venv", environment, "--without-pip", public / "raft-capture"], check=True)
@@ -159,7 +159,7 @@ def test_no_capability_is_advised_where_the_kernel_ignores_those_of_files(public
     ]
 
 
-def test_root_without_the_capability_is_told_so(public: Path) -> None:
+def test_root_without_the_capability_gets_advice(public: Path) -> None:
     script = "print(json.dumps(refused(lambda: open_interfaces(['lo']))))"
     assert run(script, public, before=["setpriv", "--bounding-set=-net_raw"]) == [
         "UnavailableError",
@@ -168,7 +168,7 @@ def test_root_without_the_capability_is_told_so(public: Path) -> None:
     ]
 
 
-# --- Root is given up ---
+# --- Dropping root ---
 
 
 STATE = """
@@ -201,7 +201,7 @@ def gained():
         *([(None, None, "nobody"), ("daemon", "bin", "bin")] if EVERY else []),
     ],
 )
-def test_root_is_given_up_for_good(sudo: str | None, asked: str | None, expected: str, public: Path) -> None:
+def test_root_is_dropped_permanently(sudo: str | None, asked: str | None, expected: str, public: Path) -> None:
     script = f"""{STATE}
 with open_interfaces(["lo"]) as capture:
     identity = drop_privileges({asked!r})
@@ -215,7 +215,7 @@ with open_interfaces(["lo"]) as capture:
     assert gained == []
 
 
-def test_root_who_may_not_become_another_is_told_how_to_stay_root(public: Path) -> None:
+def test_root_that_cannot_change_user_gets_advice(public: Path) -> None:
     """As in a container that was started with --cap-drop ALL --cap-add NET_RAW."""
     script = """
 with open_interfaces(["lo"]):
@@ -238,8 +238,8 @@ print(json.dumps([wrong, drop_privileges("root"), state()[0]]))
     assert run(script, public, sudo="daemon") == [["UnavailableError", message, []], None, [0, 0, 0]]
 
 
-def test_a_program_that_the_other_user_may_not_read_is_said_before_it_fails(public: Path) -> None:
-    """What it needs is loaded when it needs it, which would fail then."""
+def test_an_unreadable_program_is_reported_in_advance(public: Path) -> None:
+    """Modules are imported lazily, which would fail later."""
     (public / "raft_dissect").chmod(0o700)
     kind, message, _advice = run("print(json.dumps(refused(drop_privileges)))", public)
     assert kind == "UnavailableError"
@@ -248,7 +248,7 @@ def test_a_program_that_the_other_user_may_not_read_is_said_before_it_fails(publ
 
 
 @needs_public_python
-def test_who_is_not_root_loses_the_capability_once_it_captures(public: Path) -> None:
+def test_an_ordinary_user_loses_the_capability_once_capturing(public: Path) -> None:
     script = f"""{STATE}
 with open_interfaces(["lo"]) as capture:
     print(json.dumps([drop_privileges(), state(), gained()]))
@@ -330,8 +330,8 @@ with open_interfaces(["lo"]) as capture:
 
 
 @needs_public_python
-def test_a_directory_inside_one_that_the_other_user_may_not_enter_is_told_apart(public: Path) -> None:
-    """As in root's home, where the directory that was advised was made."""
+def test_an_inaccessible_parent_directory_is_named(public: Path) -> None:
+    """As when the advised directory was created in root's home."""
     home = public / "root"
     home.mkdir(mode=0o700)
     (home / "captures").mkdir()

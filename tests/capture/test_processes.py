@@ -1,4 +1,4 @@
-"""What processes say to one another encrypted, read inside them: whole, from the middle on, and with what is lost."""
+"""Reading encrypted traffic inside processes: from the start, mid-connection, and with drops."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ if TYPE_CHECKING:
 
 SMALLEST_RING = 1 << 16
 LONG_ENOUGH = 0.1
-"""Seconds after which nobody waits for what the ring had no room for."""
+"""Seconds after which reassembly no longer waits for dropped bytes."""
 
 
 @pytest.fixture
@@ -50,7 +50,7 @@ in_a_namespace = pytest.mark.usefixtures("_namespace")
 @needs_root
 @in_a_namespace
 @pytest.mark.parametrize("followed", [("connecting",), ("accepting",), ("connecting", "accepting")])
-def test_a_conversation_is_told_once_from_either_end_or_from_both(followed: tuple[str, ...]) -> None:
+def test_a_connection_is_emitted_once_whichever_ends_are_traced(followed: tuple[str, ...]) -> None:
     with speakers() as both, open_processes([getattr(both, name) for name in followed]) as capture:
         both.say(HELLO, HEARTBEAT, HEARTBEAT)
         both.close()
@@ -77,7 +77,7 @@ def test_a_connection_that_had_begun_before_is_read_from_its_next_message_on() -
 
 @needs_root
 @in_a_namespace
-def test_what_the_ring_had_no_room_for_is_a_gap() -> None:
+def test_a_ring_overflow_is_a_gap() -> None:
     with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
         both.say(HELLO, HEARTBEAT)
         events = iter(Dissection(capture))
@@ -98,7 +98,7 @@ def test_what_the_ring_had_no_room_for_is_a_gap() -> None:
 
 @needs_root
 @in_a_namespace
-def test_pages_of_a_database_take_as_much_of_the_ring_as_they_need() -> None:
+def test_database_pages_use_small_ring_slots() -> None:
     page = wire.encode_message(
         table.APPEND_ENTRIES,
         {"term": 3, "prev_log_index": 1, "prev_log_term": 3, "leader_commit": 1},
@@ -106,7 +106,7 @@ def test_pages_of_a_database_take_as_much_of_the_ring_as_they_need() -> None:
         entries=[(3, table.COMMAND, bytes(4096))],
     )
     with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
-        both.say(HELLO, *[page] * 6)  # each of which is written by the engine and then read from it
+        both.say(HELLO, *[page] * 6)  # each is written by dqlite's end and then read by the proxy
         both.close()
         messages = [event for event in Dissection(capture) if isinstance(event, Message)]
         assert (len(messages), capture.statistics()[0].dropped) == (6, 0)
@@ -114,11 +114,11 @@ def test_pages_of_a_database_take_as_much_of_the_ring_as_they_need() -> None:
 
 @needs_root
 @in_a_namespace
-def test_what_clients_of_the_database_say_is_left_out_and_soon_not_even_copied() -> None:
+def test_client_traffic_is_omitted_and_then_muted() -> None:
     with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
         both.say(SQL, HEARTBEAT)
         next(item for item in capture.blocks() if isinstance(item, TimePassed))
-        both.say(*[HEARTBEAT] * 500)  # which the ring has no room for
+        both.say(*[HEARTBEAT] * 500)  # more than the ring holds
         both.close()
         assert all(isinstance(event, ProcessEvent) for event in Dissection(capture))
         assert capture.statistics()[0].dropped == 0
@@ -126,13 +126,13 @@ def test_what_clients_of_the_database_say_is_left_out_and_soon_not_even_copied()
 
 @needs_root
 @in_a_namespace
-def test_clients_that_were_connected_before_are_soon_left_out_as_well() -> None:
+def test_clients_that_predate_the_capture_are_muted_too() -> None:
     with speakers() as both:
         both.say(SQL)
         with open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
             both.say(*[LEADER] * 10)
             next(item for item in capture.blocks() if isinstance(item, TimePassed))
-            both.say(*[LEADER] * 1000)  # which the ring has no room for
+            both.say(*[LEADER] * 1000)  # more than the ring holds
             both.close()
             assert all(isinstance(event, ProcessEvent) for event in Dissection(capture))
             assert capture.statistics()[0].dropped == 0
@@ -141,8 +141,8 @@ def test_clients_that_were_connected_before_are_soon_left_out_as_well() -> None:
 @needs_root
 @in_a_namespace
 @pytest.mark.parametrize("has_begun", [False, True])
-def test_what_clients_say_is_kept_where_it_is_asked_for(has_begun: bool) -> None:
-    """Only one side speaks here, so nobody answers."""
+def test_client_traffic_is_captured_on_request(has_begun: bool) -> None:
+    """Only one side sends here, so there are no responses."""
     statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(6)]
     with ExitStack() as stack:
         both = stack.enter_context(speakers())
@@ -158,7 +158,7 @@ def test_what_clients_say_is_kept_where_it_is_asked_for(has_begun: bool) -> None
 
 @pytest.mark.parametrize("name", ["incusd", "microovnd", "microcloudd", "jujuagentd"])
 @needs_root
-def test_the_programs_around_dqlite_are_found_by_themselves(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
+def test_auto_finds_the_known_programs(name: str, monkeypatch: pytest.MonkeyPatch) -> None:
     """The process list and the kernel's table of names are replaced, so that no real server of this host is read."""
     monkeypatch.setattr(reader, "processes_of", lambda wanted: [os.getpid()] if wanted == name else [])
     monkeypatch.setattr(reader, "Program", lambda _names, size: Program([], size))
@@ -208,7 +208,7 @@ def test_a_missing_kernel_feature_is_named(
 
 @needs_root
 def test_the_kernel_accepts_the_program_for_arm64(monkeypatch: pytest.MonkeyPatch) -> None:
-    """It checks a program the same on every processor; this test does not run it."""
+    """The verifier is the same on every architecture; this test does not run the program."""
     attached: list[str] = []
     monkeypatch.setitem(bpf.CALLS, "aarch64", bpf.CALLS[platform.machine()])
     monkeypatch.setattr(platform, "machine", lambda: "aarch64")
@@ -218,7 +218,7 @@ def test_the_kernel_accepts_the_program_for_arm64(monkeypatch: pytest.MonkeyPatc
 
 
 @pytest.mark.skipif(shutil.which("clang") is None, reason="not installed: clang")
-def test_the_program_for_the_kernel_is_what_its_source_says() -> None:
+def test_the_bpf_bytecode_matches_its_source() -> None:
     built = json.loads(build.BUILT.read_text())
     if built["compiler"] != build.compiler():
         pytest.skip(f"the bytes are those of {built['compiler']}")

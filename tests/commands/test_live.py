@@ -1,4 +1,4 @@
-"""The command `live` as a guest on a machine: full disks, small rings, devices that come and go, wrong options."""
+"""The command `live` with full disks, small rings, changing interfaces and invalid options."""
 
 from __future__ import annotations
 
@@ -34,14 +34,14 @@ def _namespace() -> Iterator[None]:
         yield
 
 
-def test_packets_that_the_kernel_dropped_are_told_as_packets() -> None:
+def test_kernel_drops_are_reported_in_packets() -> None:
     with live("-i", "lo", "--ring-size", "1") as process:
         send("lo", numbered(20_000))
         line = line_with(process, "dropped")
     assert re.search(r"  dropped: the kernel dropped [\d,]+ packets of lo: its ring buffer was full", line)
 
 
-def test_disk_that_is_full_is_told_at_once(tmp_path: Path) -> None:
+def test_a_full_disk_is_reported_at_once(tmp_path: Path) -> None:
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200k,mode=777", "none", str(tmp_path)], check=True)
     try:
         file = tmp_path / "live.pcapng"
@@ -84,7 +84,7 @@ def test_rotation_goes_on_once_a_full_disk_has_room_again(tmp_path: Path) -> Non
 
 @contextmanager
 def sending_from(first: int) -> Iterator[list[int]]:
-    """Send a packet now and then, from a number on; gives the numbers of those that were sent."""
+    """Send numbered packets at intervals, and yield the numbers that were sent."""
     sent: list[int] = []
     enough = threading.Event()
 
@@ -103,7 +103,7 @@ def sending_from(first: int) -> Iterator[list[int]]:
 
 
 def is_stuck(pid: int) -> bool:
-    """Whether a process waits for somebody who reads its lines; a signal wakes it until it was handled."""
+    """Whether a process is blocked writing its output, with no signal pending."""
     return "pipe_write" in Path(f"/proc/{pid}/wchan").read_text()
 
 
@@ -125,8 +125,8 @@ def test_signals_end_it_with_a_whole_file_when_nobody_reads_its_lines(
     assert [packet.data for packet in read(file)] == frames
 
 
-def test_interfaces_that_go_away_are_told_of_each_at_its_time() -> None:
-    """Nothing was captured before, whose time could be taken."""
+def test_removed_interfaces_are_reported_with_their_own_times() -> None:
+    """There is no earlier packet whose time could be used."""
     veth()
     with live("-i", "v*") as process:
         begun = time.time()
@@ -149,7 +149,7 @@ def test_interfaces_that_are_not_there_yet_are_waited_for() -> None:
 
 
 @pytest.mark.parametrize("number", ["0", "x"])
-def test_number_of_files_that_cannot_be_kept_is_refused(number: str, tmp_path: Path) -> None:
+def test_an_invalid_number_of_files_is_rejected(number: str, tmp_path: Path) -> None:
     rotation = ["--write", str(tmp_path / "live.pcapng"), "--rotate-size", "1M", "--rotate-files", number]
     done = run("live", "-i", "lo", "--user", "root", *rotation)
     assert done.code == 2

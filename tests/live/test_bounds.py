@@ -1,4 +1,4 @@
-"""Live capture that goes on for days: what is kept of the past stops growing."""
+"""The memory of a live capture that runs for days stops growing."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _FORGOTTEN = 12
-"""Minutes after which all of the first one is forgotten: the history has ten, and connections that are over four."""
+"""Minutes until the first minute is forgotten: ten of history, and four for closed connections."""
 _TERMS = 2
-"""Of which something is remembered here."""
+"""The modules whose retention times are shortened."""
 
 
 class Growth(View):
-    """Looks at the end of some minutes how much memory is in use."""
+    """Records the memory in use at the end of given minutes."""
 
     def __init__(self, *minutes: int) -> None:
         self._times = [START + minute * days.MINUTE_NS for minute in minutes]
         self.blocks: list[int] = []
-        """Of Python's allocator."""
+        """Blocks of Python's allocator."""
 
     def beat(self, snapshot: LiveState) -> None:
         if self._times and snapshot.now_ns >= self._times[0]:
@@ -46,7 +46,7 @@ class Growth(View):
 @pytest.mark.parametrize(
     ("shorter", "minutes", "most"), [(6, 4, 340), pytest.param(1, 10, 280, marks=thorough)], ids=["short", "real"]
 )
-def test_memory_hardly_grows_when_the_past_begins_to_be_forgotten(
+def test_memory_stops_growing_once_history_is_trimmed(
     shorter: int, minutes: int, most: int, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each minute has an election, connections that end and begin, strangers, a snapshot and a configuration.
@@ -60,7 +60,7 @@ def test_memory_hardly_grows_when_the_past_begins_to_be_forgotten(
         (engine, "LINGER_NS"),
     ]:
         monkeypatch.setattr(place, name, getattr(place, name) // shorter)
-    monkeypatch.setattr(clusters, "_MAX_EVENTS", 50)  # the first ones, which are kept for a while
+    monkeypatch.setattr(clusters, "_MAX_EVENTS", 50)  # the first events, which are retained for a while
     monkeypatch.setattr(bounded, "MOST_TERMS", _TERMS)
     begin = _FORGOTTEN + _TERMS
     growth = Growth(begin, begin + minutes)

@@ -64,7 +64,7 @@ def screen_text(picture: Picture) -> list[str]:
     ]
 
 
-def test_metrics_say_nothing_against_the_leader_when_the_watched_follower_exits() -> None:
+def test_metrics_do_not_blame_the_leader_when_the_watched_follower_exits() -> None:
     scrapes = outputs(EXITED).scrapes
     assert {value for scrape in scrapes for value in scrape.get(HAS_LEADER).values()} == {1}
     assert not scrapes[-1].get(HAS_LEADER)
@@ -74,7 +74,7 @@ def test_metrics_say_nothing_against_the_leader_when_the_watched_follower_exits(
     }
 
 
-def test_screen_says_nothing_against_the_leader_when_the_watched_follower_exits() -> None:
+def test_screen_does_not_blame_the_leader_when_the_watched_follower_exits() -> None:
     picture = outputs(EXITED).picture
     title, _, leader, follower, *notices = screen_text(picture)
     assert title.startswith("leader unknown")

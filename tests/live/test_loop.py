@@ -1,4 +1,4 @@
-"""The loop of live traffic, run over captures: its views are told what `events` and `audit` say of the same packets."""
+"""The live loop, run over captures, gives its views the same results as `events` and `audit`."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ FILES = [
 
 
 class Recorder(View):
-    """A view that keeps all that it is told."""
+    """A view that records everything it receives."""
 
     def __init__(self) -> None:
         self.events: list[ClusterEvent] = []
@@ -72,7 +72,7 @@ def record(file: str) -> Recorder:
 
 
 @pytest.mark.parametrize("file", FILES)
-def test_views_are_told_what_events_and_audit_say(file: str) -> None:
+def test_views_receive_the_results_of_events_and_audit(file: str) -> None:
     recorder = record(file)
     assert [(one.kind, one.place) for one in recorder.events] == [(one.kind, one.place) for one in events(PCAPS / file)]
     told = Counter((one.rule.id, one.verdict, one.place) for one in recorder.findings)
@@ -105,7 +105,7 @@ def test_findings_name_the_cluster_that_they_are_about() -> None:
     assert found == [1] * len(alone) != []
 
 
-def test_where_there_is_only_tls_its_port_is_told_while_connections_go_on(capsys: pytest.CaptureFixture[str]) -> None:
+def test_the_tls_port_is_reported_while_its_connections_are_open(capsys: pytest.CaptureFixture[str]) -> None:
     packets = captures.packets("tls13-cowsql-0.22.1.pcap")
     midway = numbered(packets[len(packets) // 2 :])
     recorder = Recorder()

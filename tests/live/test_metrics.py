@@ -1,4 +1,4 @@
-"""Metrics over HTTP while a loop goes through real captures: what Prometheus reads is what the servers logged."""
+"""The metrics that Prometheus scrapes during real captures match the servers' logs."""
 
 from __future__ import annotations
 
@@ -117,7 +117,7 @@ def test_servers_reach_what_they_logged_at_their_end() -> None:
         assert found.one("raft_dissect_server_term", server=name) == 6
         assert found.one("raft_dissect_server_last_index", server=name) == exit_["last_index"]
         leads = exit_["node"] == last["node"]
-        if not leads:  # the leader commits once more than it can tell the others
+        if not leads:  # the leader's last commit is not announced to the followers
             assert found.one("raft_dissect_server_commit_index", server=name) == exit_["commit"]
         shown = {
             state
@@ -128,7 +128,7 @@ def test_servers_reach_what_they_logged_at_their_end() -> None:
 
 
 def test_a_server_that_is_down_lags_behind_the_present_leader() -> None:
-    """Server 1 is killed with 303 entries, under another leader than the one whose log ends with 360."""
+    """Server 1 is killed with 303 entries; a later leader's log ends at 360."""
     found = of_file("lo-cowsql-0.22.1.pcap")
     assert [one["last_index"] for one in captures.truth("lo-cowsql-0.22.1")["exits"]] == [360, 360]
     assert found.get("raft_dissect_server_lag_entries", cluster="1") == {("1",): 360 - 303, ("2",): 0}
@@ -138,23 +138,21 @@ def test_a_server_that_is_down_lags_behind_the_present_leader() -> None:
     ("name", "voters", "up", "may_fail"),
     [("commit-time-healthy", 3, 3, 1), ("handover", 3, 2, 0), ("quorum-lost-known-voters", 3, 1, 0)],
 )
-def test_how_many_voters_are_up_and_may_fail_is_what_befell_the_cluster(
-    name: str, voters: int, up: int, may_fail: int
-) -> None:
+def test_voters_up_and_fault_tolerance_follow_the_failures(name: str, voters: int, up: int, may_fail: int) -> None:
     found = scraped(SITUATIONS / f"{name}.pcap")
     shown = [found.one(f"raft_dissect_cluster_{each}") for each in ("voters", "voters_up", "may_fail")]
     assert shown == [voters, up, may_fail]
 
 
 def test_voters_that_the_capture_does_not_show_are_not_counted() -> None:
-    """It was made at a follower, which does not hear the other one."""
+    """The capture is from a follower, which does not see the other follower."""
     found = scraped(SITUATIONS / "cable-pulled.pcap")
     assert found.get("raft_dissect_cluster_has_leader") == {("1",): 1}
     assert not found.get("raft_dissect_cluster_may_fail")
 
 
-def test_a_server_that_was_never_heard_is_not_said_to_do_anything_when_nobody_leads() -> None:
-    """Server 4 stands in the configuration, and nothing is captured of it; later the others fall silent."""
+def test_an_unseen_server_has_no_state_without_a_leader() -> None:
+    """Server 4 is in the configuration but sends nothing; later the others stop as well."""
     packets = [one for one in captures.packets("s6-canon-0.18.1.pcap") if bytes([10, 77, 77, 4]) not in one.data[:40]]
     known = packets[: next(at for at, one in enumerate(packets) if one.time_ns - packets[0].time_ns > 2 * SECOND)]
     stranger = known[-1]._replace(data=bytes(60), time_ns=known[-1].time_ns + 5 * SECOND)
@@ -174,7 +172,7 @@ def test_findings_and_events_are_those_of_the_commands(file: str) -> None:
     assert found.get("raft_dissect_events_total") == {(kind,): events[kind] for kind in KINDS}
 
 
-def test_rules_that_are_not_asked_have_no_series() -> None:
+def test_disabled_rules_have_no_series() -> None:
     found = scraped(captures.packets("noise-canon-0.18.1.pcap")[:100], rules_off=["EL-01"])
     rules = {rule for rule, _ in found.get("raft_dissect_audit_findings_total")}
     assert rules == {rule.id for rule in RULES} - {"EL-01"}
@@ -184,7 +182,7 @@ def test_rules_that_are_not_asked_have_no_series() -> None:
 
 
 def requests_and_answers(file: str) -> dict[tuple[str, str], list[tuple[Message, Message]]]:
-    """By hosts of leader and follower: each AppendEntries with its answer, where all are answered in their order."""
+    """The response times by leader and follower host, assuming that every AppendEntries is answered in order."""
     requests: dict[tuple[str, str], list[Message]] = {}
     answers: dict[tuple[str, str], list[Message]] = {}
     for message in captures.run_file(file).messages:
@@ -197,7 +195,7 @@ def requests_and_answers(file: str) -> dict[tuple[str, str], list[tuple[Message,
 
 
 def near(bounds: tuple[float, ...], counts: list[float], exact: list[float]) -> bool:
-    """Whether so many of the exact values are not above each bound, if they may be 2 % off."""
+    """Whether the bucket counts match the exact values, with a tolerance of 2 %."""
     return all(
         sum(one <= 0.98 * bound for one in exact) <= count <= sum(0.98 * one <= bound for one in exact)
         for bound, count in zip(bounds, counts, strict=True)
@@ -205,13 +203,13 @@ def near(bounds: tuple[float, ...], counts: list[float], exact: list[float]) -> 
 
 
 def buckets(found: Scrape, name: str, **labels: str) -> list[float]:
-    """The counts of the buckets in their order, without the last one."""
+    """The bucket counts in order, without +Inf."""
     by_bound = {float(bound): count for (bound,), count in found.get(f"{name}_bucket", **labels).items()}
     assert by_bound.pop(float("inf")) == found.one(f"{name}_count", **labels)
     return [by_bound[bound] for bound in BUCKETS]
 
 
-def test_times_until_answers_are_those_between_packets() -> None:
+def test_response_times_match_the_packets() -> None:
     file, name = "noise-canon-0.18.1.pcap", "raft_dissect_acknowledge_seconds"
     found = of_file(file)
     pairs = requests_and_answers(file)
@@ -231,7 +229,7 @@ def test_every_answered_request_is_in_the_histogram() -> None:
 
 
 def test_every_entry_that_is_committed_is_in_the_histogram() -> None:
-    """The first entry is the bootstrapped configuration, the last one is sent and not committed any more."""
+    """The first entry is the bootstrap configuration, and the last one is sent but never committed."""
     file = "noise-canon-0.18.1.pcap"
     indexes = {
         message.fields["prev_log_index"] + 1 + number
@@ -245,7 +243,7 @@ def test_every_entry_that_is_committed_is_in_the_histogram() -> None:
 
 
 def last_requests(file: str) -> dict[str, int]:
-    """By the last digit of the follower's address, which is its id: when a leader last sent it AppendEntries."""
+    """When each follower was last sent AppendEntries, by its id, which is the last digit of its address."""
     return {
         message.stream.destination.host[-1]: message.place.time_ns
         for message in captures.run_file(file).messages
@@ -253,7 +251,7 @@ def last_requests(file: str) -> dict[str, int]:
     }
 
 
-def test_ages_of_heartbeats_in_a_file_end_where_it_ends() -> None:
+def test_heartbeat_ages_of_a_file_stop_at_its_end() -> None:
     file = "noise-canon-0.18.1.pcap"
     found = of_file(file)
     end_ns, sent = captures.packets(file)[-1].time_ns, last_requests(file)
@@ -263,7 +261,7 @@ def test_ages_of_heartbeats_in_a_file_end_where_it_ends() -> None:
     assert found.one("raft_dissect_late_seconds") == 0
 
 
-def test_ages_of_heartbeats_grow_while_nothing_comes_from_an_interface() -> None:
+def test_heartbeat_ages_grow_while_an_interface_is_idle() -> None:
     file = "noise-canon-0.18.1.pcap"
     end_ns = captures.packets(file)[-1].time_ns
     found = scraped(PCAPS / file, clock=lambda: end_ns + 5 * SECOND)
@@ -275,12 +273,12 @@ def test_ages_of_heartbeats_grow_while_nothing_comes_from_an_interface() -> None
     assert found.one("raft_dissect_last_update_timestamp_seconds") == pytest.approx(end_ns / 1e9)
 
 
-# While the loop goes on
+# While the loop runs
 
 
 @lru_cache
 def scrapes(file: str) -> list[Scrape]:
-    """The metrics each 600 ms of a capture."""
+    """The metrics at every 600 ms of a capture."""
     with MetricsView(ANYWHERE) as view:
         scraper = Scraper(view, every=6)
         Loop(Dissection(PCAPS / file), [view, scraper]).run()
@@ -303,7 +301,7 @@ def test_counters_never_go_back(file: str) -> None:
 
 
 def test_the_first_election_shows_as_an_increase(view: MetricsView) -> None:
-    """A counter that begins with 1 has not increased, as Prometheus sees it."""
+    """Prometheus sees no increase in a counter that starts at 1."""
     view.beat(snapshot(cluster(server(1))))
     found = Scrape(view)
     for name in ("elections", "elections_ended", "leaderships", "rejections", "snapshots", "snapshots_ended"):
@@ -318,7 +316,7 @@ def test_a_server_is_shown_by_its_host_until_its_id_is_known() -> None:
     assert names[-1] == {"1", "2", "3"}
 
 
-def test_before_the_first_packet_the_endpoint_says_that_it_waits(view: MetricsView) -> None:
+def test_the_endpoint_serves_before_the_first_packet(view: MetricsView) -> None:
     found = Scrape(view)
     assert found.one("raft_dissect_capturing") == 1
     assert found.one("raft_dissect_packets_total") == 0
@@ -332,10 +330,10 @@ def test_the_end_of_the_capture_shows(view: MetricsView) -> None:
     assert Scrape(view).one("raft_dissect_capturing") == 0
 
 
-# What there can be much of
+# Limits
 
 
-def test_two_clusters_with_the_same_ids_are_told_apart() -> None:
+def test_two_clusters_with_the_same_ids_are_distinguished() -> None:
     one, other = captures.packets("lo-cowsql-0.22.1.pcap"), captures.packets("s4-64k-canon-0.18.1.pcap")
     later = begun_at(moved(other, ("10.77.77.", "10.88.88.")), one[-1].time_ns + SECOND)
     found = scraped(numbered([*one, *later]))
@@ -380,8 +378,8 @@ def test_too_many_servers_and_clusters_are_counted_and_not_shown(view: MetricsVi
     assert found.one("raft_dissect_clusters") == 100
 
 
-def test_what_one_cluster_did_counts_for_the_one_that_it_turns_out_to_be_a_part_of() -> None:
-    """Of three clusters the first two are one: what was the third is the second now."""
+def test_counts_are_added_when_clusters_are_merged() -> None:
+    """The first two of three clusters are merged, so the third becomes the second."""
     counts = EventCounts()
     apart = [cluster(server(number), number=number) for number in range(3)]
     counts.note(snapshot_begun(number) for number in range(3))
@@ -415,7 +413,7 @@ def test_text_from_the_wire_is_harmless(view: MetricsView) -> None:
 # The capture itself
 
 
-def test_what_the_kernel_dropped_is_told_of_each_interface(view: MetricsView) -> None:
+def test_kernel_drops_are_counted_per_interface(view: MetricsView) -> None:
     sources = (SourceStatistics("eth0", 1000, 7), SourceStatistics("eth1", 20, 0))
     view.beat(snapshot(sources=sources, packets=1020, bytes=99))
     found = Scrape(view)

@@ -1,4 +1,4 @@
-"""The table of the metrics, and the dashboard and the alerts that ask for them."""
+"""The table of metrics, and the dashboard and alerts that query them."""
 
 from __future__ import annotations
 
@@ -45,7 +45,7 @@ def dashboard() -> dict[str, Any]:
 
 
 def queries() -> list[str]:
-    """What the dashboard asks Prometheus, in its panels, its variables and its annotations; and the alerts."""
+    """The queries of the dashboard's panels, variables and annotations, and of the alerts."""
     found = dashboard()
     panels = [target["expr"] for panel in found["panels"] for target in panel.get("targets", ())]
     variables = [one["definition"] for one in found["templating"]["list"] if one["type"] == "query"]
@@ -54,7 +54,7 @@ def queries() -> list[str]:
 
 
 def series_of_the_table() -> dict[str, set[str]]:
-    """The labels of every name that a query can ask for."""
+    """The labels of every series name that a query can use."""
     found = {metric.name: {*metric.labels, "instance"} for metric in METRICS if metric.type != "histogram"}
     for metric in METRICS:
         if metric.type == "histogram":
@@ -63,7 +63,7 @@ def series_of_the_table() -> dict[str, set[str]]:
     return found
 
 
-def test_the_dashboard_asks_for_what_there_is() -> None:
+def test_the_dashboard_queries_only_existing_metrics() -> None:
     known = series_of_the_table()
     for query in queries():
         asked = re.findall(r"(raft_dissect_\w+)(?:\{([^}]*)\})?", query)
@@ -73,7 +73,7 @@ def test_the_dashboard_asks_for_what_there_is() -> None:
             assert set(re.findall(r"(\w+)=~?\"", labels)) <= known[name], query
 
 
-def test_the_dashboard_groups_and_names_series_by_labels_that_there_are() -> None:
+def test_the_dashboard_uses_only_existing_labels() -> None:
     known = series_of_the_table()
     for panel in dashboard()["panels"]:
         for target in panel.get("targets", ()):
@@ -83,8 +83,8 @@ def test_the_dashboard_groups_and_names_series_by_labels_that_there_are() -> Non
             assert set(re.findall(r"\{\{(\w+)\}\}", target["legendFormat"])) <= grouped, target["expr"]
 
 
-def test_what_the_dashboard_says_of_the_present_is_not_from_the_past() -> None:
-    """Over a range who led before has a last value as well, and so has a capture that is over."""
+def test_current_values_use_instant_queries() -> None:
+    """A range query would also return the last values of former leaders and of ended captures."""
     now = [panel for panel in dashboard()["panels"] if panel["type"] == "stat"]
     assert {"Leader", "Capture"} <= {panel["title"] for panel in now}
     assert all(target["instant"] and not target["range"] for panel in now for target in panel["targets"])
@@ -101,7 +101,7 @@ def test_the_dashboard_shows_what_an_operator_asks_for() -> None:
     }
 
 
-def test_the_dashboard_is_one_that_grafana_reads() -> None:
+def test_the_dashboard_has_the_fields_that_grafana_requires() -> None:
     """The parts of Grafana's dashboard model that a dashboard needs; panels lie beside each other on 24 columns."""
     found = dashboard()
     assert (found["id"], found["schemaVersion"]) == (None, 38)

@@ -1,4 +1,4 @@
-"""The endpoint of the metrics: where it listens, what it answers, and what it leaves behind."""
+"""The metrics endpoint: its address, its responses and its shutdown."""
 
 from __future__ import annotations
 
@@ -77,7 +77,7 @@ def test_addresses_are_read(text: str, address: Address) -> None:
         "a:1/x",
     ],
 )
-def test_what_is_no_address_is_refused_in_one_line(text: str) -> None:
+def test_an_invalid_address_gets_a_one_line_error(text: str) -> None:
     with pytest.raises(ValueError, match=r"^[^\n]+$"):
         parse_address(text)
 
@@ -95,7 +95,7 @@ def test_what_is_no_address_is_refused_in_one_line(text: str) -> None:
         ("example.org", False),
     ],
 )
-def test_it_is_known_who_can_connect(host: str, loopback: bool) -> None:
+def test_loopback_addresses_are_recognised(host: str, loopback: bool) -> None:
     assert Address(host, 1).is_loopback is loopback
 
 
@@ -127,28 +127,28 @@ def test_both_formats_give_the_same_series(view: MetricsView) -> None:
     assert ours[0] == ours[1]
 
 
-def test_one_metric_can_be_asked_for(view: MetricsView) -> None:
+def test_a_single_metric_can_be_requested(view: MetricsView) -> None:
     view.beat(snapshot(packets=5))
     assert Scrape(view, "?name[]=raft_dissect_packets_total").values == {("raft_dissect_packets_total", frozenset()): 5}
 
 
-def test_it_can_be_asked_whether_there_are_metrics(view: MetricsView) -> None:
+def test_head_requests_are_answered(view: MetricsView) -> None:
     with urlopen(Request(view.url, method="HEAD")) as answer:
         assert (answer.status, answer.read()) == (200, b"")
 
 
-def test_a_port_that_is_taken_is_told(view: MetricsView) -> None:
+def test_a_port_in_use_is_reported(view: MetricsView) -> None:
     with pytest.raises(MetricsError) as error:
         MetricsView(view.address)
     assert str(error.value) == f"cannot serve metrics at {view.address}: Address already in use"
 
 
-def test_an_address_of_another_machine_is_told() -> None:
+def test_a_foreign_address_is_reported() -> None:
     with pytest.raises(MetricsError, match=r"at 192\.0\.2\.1:9290: Cannot assign requested address"):
         MetricsView(Address("192.0.2.1", 9290))
 
 
-def test_what_to_install_is_told() -> None:
+def test_a_missing_package_is_reported_with_its_install_command() -> None:
     """An installation without the extra has no prometheus_client."""
     program = (
         "import sys; sys.modules['prometheus_client'] = None\n"
@@ -162,13 +162,13 @@ def test_what_to_install_is_told() -> None:
 
 @pytest.fixture
 def patient(monkeypatch: pytest.MonkeyPatch) -> None:
-    """The endpoint waits a minute for its clients, so that whatever ends before that has another cause."""
+    """Raise the client timeout to a minute, so that it cannot explain an earlier close."""
     monkeypatch.setattr("raft_dissect.live.metrics.endpoint._SLOW_SECONDS", 60)
 
 
 @pytest.mark.usefixtures("patient")
 def test_nothing_is_left_when_it_is_closed() -> None:
-    """Also with a client that has connected and says nothing."""
+    """Even with a client that has connected and sends nothing."""
     threads = threading.active_count()
     view = MetricsView(ANYWHERE)
     with socket.create_connection(view.address) as silent:
@@ -202,13 +202,13 @@ def test_clients_that_speak_no_http_or_go_away_do_no_harm(view: MetricsView, cap
 
 
 @pytest.mark.usefixtures("patient")
-def test_more_connections_than_anybody_needs_are_closed_at_once() -> None:
+def test_connections_beyond_the_limit_are_closed_at_once() -> None:
     with MetricsView(ANYWHERE) as view:
         clients = [socket.create_connection(view.address, timeout=30) for _ in range(33)]
         assert clients[-1].recv(1) == b""
         clients.pop().close()
         clients.pop().close()
-        while True:  # the place is free as soon as the server has seen that
+        while True:  # the slot is free once the server has noticed the close
             with suppress(OSError):
                 assert Scrape(view).one("raft_dissect_capturing") == 1
                 break

@@ -31,7 +31,7 @@ class Waiting:
 
 
 def replayed(monkeypatch: pytest.MonkeyPatch, speed: float, limit: float = 1000) -> tuple[float, int]:
-    """The seconds that a replay waits, and the packets that it gives."""
+    """Return the seconds that a replay waits, and the packets that it yields."""
     waiting = Waiting(limit)
     monkeypatch.setattr("raft_dissect.live.replay.Event", lambda: waiting)
     monkeypatch.setattr("raft_dissect.live.replay.time", SimpleNamespace(monotonic=lambda: 500 + waiting.seconds))
@@ -61,6 +61,6 @@ def test_leaving_the_screen_stops_the_replay(monkeypatch: pytest.MonkeyPatch) ->
         (("--screen", FILE), 4, "terminal"),
     ],
 )
-def test_what_cannot_be_replayed(arguments: tuple[str, ...], code: int, said: str) -> None:
+def test_invalid_replay_options_are_rejected(arguments: tuple[str, ...], code: int, said: str) -> None:
     done = run("live", *arguments)
     assert (done.code, said in one_line(done.err)) == (code, True)

@@ -1,4 +1,4 @@
-"""The full-screen view of live packets: what somebody who looks at it sees of real clusters, and what keys do."""
+"""The full-screen view on real captures: its content and its keys."""
 
 from __future__ import annotations
 
@@ -27,16 +27,16 @@ STEADY = "s1-canon-0.18.1.pcap"
 SIZES = [(80, 24), (120, 40)] if EVERY else [(80, 24)]
 
 
-def look(
-    file: str, what: Callable[[Shown], Coroutine[Any, Any, None]], seconds: float | None = None, **options: Any
+def run_screen_test(
+    file: str, check: Callable[[Shown], Coroutine[Any, Any, None]], seconds: float | None = None, **options: Any
 ) -> None:
-    """Show a capture, of which packets come for some seconds, or to its end; and look at it."""
+    """Display a capture, in full or for its first seconds, and run the checks in `check`."""
     packets = captures.packets(file)
 
     async def run() -> None:
         source = (file,) if seconds is None else (packets, within(packets, seconds))
         async with shown(*source, **options) as view:
-            await what(view)
+            await check(view)
 
     asyncio.run(run())
 
@@ -53,7 +53,7 @@ def test_each_server_has_its_state_at_the_end_as_it_logged_it(size: tuple[int, i
     ends = {exit_["node"]: exit_ for exit_ in truth["exits"]}
     (leader,) = truth["leaders_by_term"][str(truth["max_term"])]
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         assert f"leader {leader['node']}, term {truth['max_term']}" in view.panel("cluster")[0]
         for server in (1, 2, 3):
             _, state, _, term, last, commit, lag, *_ = row(view, str(server))
@@ -62,20 +62,20 @@ def test_each_server_has_its_state_at_the_end_as_it_logged_it(size: tuple[int, i
             assert (int(term), int(last)) == (truth["max_term"], ends[server]["last_index"])
             assert (
                 int(commit) == 279
-            )  # all that its leader had told anybody: the last entry was acknowledged at the end
+            )  # the last commit index that the leader announced; the final entry was acknowledged later
         assert "ENDED" in view.lines[0]
 
-    look(KILLS, what, size=size)
+    run_screen_test(KILLS, check, size=size)
 
 
-def test_the_line_of_leaders_names_those_that_were_logged_in_their_order() -> None:
+def test_the_timeline_shows_the_logged_leaders_in_order() -> None:
     leaders = [
         (item["node"], term)
         for term, found in captures.truth("s2-cowsql-0.22.1")["leaders_by_term"].items()
         for item in found
     ]
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         line = view.panel("leaders")[0]
         assert [(int(a), b) for a, b in re.findall(r"\[=*(\d) (?:term |t)(\d+)=*\]", line)] == leaders
         assert "." in line  # nobody led after each kill
@@ -84,13 +84,13 @@ def test_the_line_of_leaders_names_those_that_were_logged_in_their_order() -> No
         await view.press("plus", "plus")
         assert "10 s ago" in view.panel("leaders")[1]
 
-    look(KILLS, what, size=(120, 40))
+    run_screen_test(KILLS, check, size=(120, 40))
 
 
 def test_a_server_that_is_down_does_not_count_as_up() -> None:
     """Server 1 is killed 2.1 s after the capture begins, and is back after 4.1 s."""
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         _, state, _, _, _, _, lag, heard, unit = row(view, "1")
         assert (state, unit) == ("unknown", "s")
         assert 1.5 < float(heard) < 2
@@ -99,23 +99,23 @@ def test_a_server_that_is_down_does_not_count_as_up() -> None:
         await view.end()
         assert "2 of 3 voters up, fault tolerance 0" in view.panel("cluster")[0]
 
-    look("lo-cowsql-0.22.1.pcap", what, 4.05)
+    run_screen_test("lo-cowsql-0.22.1.pcap", check, 4.05)
 
 
 def test_a_server_that_was_removed_has_no_role() -> None:
     """Server 4 was removed, then server 1, and at last the leader 3 itself."""
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         assert {server: row(view, server)[2] for server in "12345"} == {
             **dict.fromkeys("134", "none"),
             **dict.fromkeys("25", "voter"),
         }
 
-    look("s6-canon-0.18.1.pcap", what)
+    run_screen_test("s6-canon-0.18.1.pcap", check)
 
 
-def test_it_is_said_for_how_long_nobody_leads() -> None:
-    """Server 1 is stopped first, and the leader was heard last 9.08 s after the capture began."""
+def test_the_time_without_a_leader_is_shown() -> None:
+    """Server 1 is stopped first, and the leader's last message is 9.08 s into the capture."""
     packets = captures.packets("lo-cowsql-0.22.1.pcap")
     known = packets[: within(packets, 9.2)]
     stranger = known[-1]._replace(data=bytes(60), time_ns=packets[0].time_ns + 13 * SECOND)
@@ -129,22 +129,22 @@ def test_it_is_said_for_how_long_nobody_leads() -> None:
 
 
 def test_connections_older_than_the_capture_show_servers_by_their_hosts_until_ids_are_known() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         for host in ("10.77.77.1", "10.77.77.2", "10.77.77.3"):
             assert row(view, host)[1:3] == ["id", "?"]
         assert row(view, "10.77.77.1")[3] == "LEADER"
         notice = "\n".join(view.panel("notices"))
         assert "not known yet: all ids (no handshake seen); roles (no configuration seen)" in notice
-        await view.end()  # the leader is killed and comes back: handshakes and votes say the ids
+        await view.end()  # the leader is killed and returns: handshakes and votes reveal the ids
         assert row(view, "2")[1] == "LEADER"
         assert "ids" not in "\n".join(view.panel("notices"))
         assert "1 term 2" in view.panel("leaders")[0]  # known only after it was killed
         assert "10.77" not in "\n".join(view.panel("servers") + view.panel("ladder"))
 
-    look(MIDWAY, what, 1.5)
+    run_screen_test(MIDWAY, check, 1.5)
 
 
-def test_what_was_seen_stays_when_a_configuration_says_where_all_servers_are() -> None:
+def test_history_survives_when_a_configuration_identifies_the_servers() -> None:
     """All connections are older than the capture; two seconds later a server is added."""
     packets = captures.packets("s6-canon-0.18.1.pcap")
     begun = packets[0].time_ns + 3 * SECOND
@@ -166,7 +166,7 @@ def test_the_ladder_has_the_last_messages_with_arrows_between_their_servers(size
     messages = captures.run_file(STEADY).messages
     ids = {"10.77.77.1": 0, "10.77.77.2": 1, "10.77.77.3": 2}
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.press("h")  # heartbeats as well
         lines = view.panel("ladder")[2:]
         assert len(lines) == view.of("ladder").size.height - 2
@@ -179,7 +179,7 @@ def test_the_ladder_has_the_last_messages_with_arrows_between_their_servers(size
             assert (">" in drawn) == (sender < receiver)
             assert drawn.count("|") == (3 if abs(sender - receiver) == 1 else 2)
 
-    look(STEADY, what, size=size)
+    run_screen_test(STEADY, check, size=size)
 
 
 def test_both_ends_of_a_message_are_named_where_servers_are_too_many_to_draw() -> None:
@@ -196,10 +196,10 @@ def test_both_ends_of_a_message_are_named_where_servers_are_too_many_to_draw() -
     asyncio.run(run())
 
 
-def test_heartbeats_that_say_nothing_new_are_left_out_and_counted() -> None:
+def test_idle_heartbeats_are_hidden_and_counted() -> None:
     total = len(captures.run_file(STEADY).messages)
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         ladder = view.of("ladder")
         lines = [ladder.line(position).plain for position in range(len(ladder.serials))]
         left = [int(found[1]) for found in (re.match(r"\S+ +\+(\d+) ", line) for line in lines) if found]
@@ -212,7 +212,7 @@ def test_heartbeats_that_say_nothing_new_are_left_out_and_counted() -> None:
         lines = [ladder.line(position).plain for position in range(len(ladder.serials))]
         assert len([line for line in lines if "AppendEntries prev" in line]) > len(said)
 
-    look(STEADY, what)
+    run_screen_test(STEADY, check)
 
 
 def test_a_message_is_shown_field_by_field() -> None:
@@ -220,7 +220,7 @@ def test_a_message_is_shown_field_by_field() -> None:
         message for message in captures.run_file(SNAPSHOT).messages if message.type == table.INSTALL_SNAPSHOT
     )
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.press("f")
         await view.write("type=InstallSnapshot")
         assert "filter: type=InstallSnapshot" in view.panel("ladder")[0]
@@ -236,11 +236,11 @@ def test_a_message_is_shown_field_by_field() -> None:
         await view.press("escape")
         assert view.lines[1].startswith("leader")
 
-    look(SNAPSHOT, what)
+    run_screen_test(SNAPSHOT, check)
 
 
 def test_a_filter_chooses_messages_and_events_by_server_term_and_words() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.press("slash")
         await view.write("server=1 term=6")
         events, messages = view.panel("events")[1:], view.panel("ladder")[2:]
@@ -249,7 +249,7 @@ def test_a_filter_chooses_messages_and_events_by_server_term_and_words() -> None
         assert all("server 1" in line.lower() and re.search(r"term (5 to )?6", line) for line in events)
         assert all(re.search(r"\|-|<-", line) for line in messages)  # server 1 is at the left end
         await view.press("f")
-        await view.write("x")  # to what was asked before
+        await view.write("x")  # appended to the previous filter
         assert view.panel("ladder")[2:] == []
         await view.press("f", "ctrl+u")
         await view.write("term=x")
@@ -258,11 +258,11 @@ def test_a_filter_chooses_messages_and_events_by_server_term_and_words() -> None
         await view.press("f", "ctrl+u", "enter")
         assert len(view.panel("ladder")) > 5
 
-    look(KILLS, what, size=(200, 40))
+    run_screen_test(KILLS, check, size=(200, 40))
 
 
-def test_what_is_wrong_with_a_filter_is_said_until_it_is_mended_while_packets_come() -> None:
-    async def what(view: Shown) -> None:
+def test_a_filter_error_stays_until_it_is_corrected() -> None:
+    async def check(view: Shown) -> None:
         await view.press("f", *"term", "equals_sign", *"six", "enter")
         await view.end()
         assert "term= requires a number" in view.lines[-1]
@@ -270,11 +270,11 @@ def test_what_is_wrong_with_a_filter_is_said_until_it_is_mended_while_packets_co
         assert "filter: term=6" in view.panel("ladder")[0]
         assert "term= requires a number" not in view.text
 
-    look(STEADY, what, 2)
+    run_screen_test(STEADY, check, 2)
 
 
 def test_a_pause_stops_the_picture_while_packets_are_taken() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.press("p")
         before = view.lines[1:]
         await view.end()
@@ -285,11 +285,11 @@ def test_a_pause_stops_the_picture_while_packets_are_taken() -> None:
         assert "ENDED" in view.lines[0]
         assert "leader 3, term 2" in view.lines[1]
 
-    look(STEADY, what, 2)
+    run_screen_test(STEADY, check, 2)
 
 
-def test_the_end_of_the_capture_is_said_and_the_view_stays() -> None:
-    async def what(view: Shown) -> None:
+def test_the_view_stays_open_after_the_capture_ends() -> None:
+    async def check(view: Shown) -> None:
         assert "live" in view.lines[0]
         await view.end()
         assert "ENDED" in view.lines[0]
@@ -298,15 +298,15 @@ def test_the_end_of_the_capture_is_said_and_the_view_stays() -> None:
         await view.press("q")
         assert not view.app.is_running
 
-    look(STEADY, what, 2)
+    run_screen_test(STEADY, check, 2)
 
 
 def test_ctrl_c_leaves_the_view_while_packets_come() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.press("ctrl+c")
         assert not view.app.is_running
 
-    look(STEADY, what, 2)
+    run_screen_test(STEADY, check, 2)
 
 
 def test_clusters_with_the_same_ids_are_shown_one_at_a_time() -> None:
@@ -354,7 +354,7 @@ def test_a_cluster_without_a_leader_is_named_where_another_one_is_shown() -> Non
     asyncio.run(run())
 
 
-def test_drops_and_gaps_are_said() -> None:
+def test_drops_and_gaps_are_shown() -> None:
     packets = list(captures.packets(SNAPSHOT))
     del packets[400:403]
 
@@ -370,14 +370,14 @@ def test_drops_and_gaps_are_said() -> None:
     asyncio.run(run())
 
 
-def test_a_snapshot_on_its_way_has_a_bar() -> None:
+def test_a_snapshot_transfer_has_a_progress_bar() -> None:
     packets = captures.packets(SNAPSHOT)
     snapshot = next(
         message for message in captures.run_file(SNAPSHOT).messages if message.type == table.INSTALL_SNAPSHOT
     )
     between = [at for at, packet in enumerate(packets) if snapshot.first.frame < packet.frame <= snapshot.place.frame]
     half = list(packets[: between[len(between) // 2]])
-    # Time goes on without packets of it: one that is no Raft comes a second later.
+    # A non-Raft packet a second later advances the time.
     late = packets[-1]._replace(data=bytes(60), time_ns=half[-1].time_ns + 1_000_000_000, frame=len(half) + 1)
 
     async def run() -> None:
@@ -389,8 +389,8 @@ def test_a_snapshot_on_its_way_has_a_bar() -> None:
 
 
 @pytest.mark.parametrize("file", ["s6-canon-0.18.1.pcap", *(["s7-canon-0.18.1-pv.pcap", MIDWAY] if EVERY else [])])
-def test_everything_has_its_place_in_80_columns_and_24_lines(file: str) -> None:
-    async def what(view: Shown) -> None:
+def test_everything_fits_into_80_columns_and_24_lines(file: str) -> None:
+    async def check(view: Shown) -> None:
         lines = view.lines
         assert len(lines) == 24
         assert all(len(line) <= 80 for line in lines)
@@ -405,19 +405,19 @@ def test_everything_has_its_place_in_80_columns_and_24_lines(file: str) -> None:
             assert widget.size.height >= len(view.panel(name))
             assert widget.region.bottom <= 23
 
-    look(file, what)
+    run_screen_test(file, check)
 
 
-def test_where_there_is_only_tls_it_is_said_what_opens_it() -> None:
-    async def what(view: Shown) -> None:
+def test_encrypted_traffic_gets_a_hint() -> None:
+    async def check(view: Shown) -> None:
         assert "(estimated)" in view.panel("cluster")[0]
         assert "use --process or --tls-keys" in view.text
 
-    look("tls13-cowsql-0.22.1.pcap", what, 3)
+    run_screen_test("tls13-cowsql-0.22.1.pcap", check, 3)
 
 
 def test_a_terminal_that_becomes_too_small_says_what_is_needed() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.pilot.resize_terminal(70, 20)
         await view.drawn()
         assert "needs 80x24, and this terminal has 70x20" in view.text
@@ -425,11 +425,11 @@ def test_a_terminal_that_becomes_too_small_says_what_is_needed() -> None:
         await view.drawn()
         assert view.lines[1].startswith("leader 2, term 8")
 
-    look(KILLS, what)
+    run_screen_test(KILLS, check)
 
 
-def test_the_lists_are_walked_and_an_event_is_shown_in_full() -> None:
-    async def what(view: Shown) -> None:
+def test_lists_can_be_navigated_and_an_event_opened() -> None:
+    async def check(view: Shown) -> None:
         await view.press("tab" if view.of("ladder").has_focus else "shift+tab")
         assert view.of("events").has_focus
         assert view.panel("events")[0].startswith(">>")
@@ -440,4 +440,4 @@ def test_the_lists_are_walked_and_an_event_is_shown_in_full() -> None:
         await view.press("escape", "escape")
         assert view.of("events").selected is None
 
-    look(KILLS, what)
+    run_screen_test(KILLS, check)

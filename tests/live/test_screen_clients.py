@@ -1,4 +1,4 @@
-"""The page of the full-screen view about dqlite's clients: what takes time, who locks databases, what is not known."""
+"""The SQL page of the full-screen view: expensive statements, lock holders and missing data."""
 
 from __future__ import annotations
 
@@ -24,11 +24,11 @@ if TYPE_CHECKING:
 SECOND = 1_000_000_000
 
 
-def look(what: Callable[[Shown], Coroutine[Any, Any, None]], *source: Any) -> None:
+def run_screen_test(check: Callable[[Shown], Coroutine[Any, Any, None]], *source: Any) -> None:
     async def run() -> None:
         async with shown(*source) as view:
             await view.press("s")
-            await what(view)
+            await check(view)
 
     asyncio.run(run())
 
@@ -37,13 +37,13 @@ def drawn(clients: ClientsPicture, now_ns: int = 0) -> str:
     return "\n".join(line.plain for line in client_lines(clients, now_ns, Clock(), 80, 22))
 
 
-def test_what_takes_most_time_and_who_held_the_lock_fit_the_smallest_terminal() -> None:
-    """One client inserts 21 rows, the last in a transaction that keeps the other from its UPDATE for 15.3 ms.
+def test_statements_and_lock_holders_fit_the_smallest_terminal() -> None:
+    """One client inserts 21 rows, the last in a transaction that blocks the other's UPDATE for 15.3 ms.
 
-    That is from packet 244, the INSERT, to the response to its COMMIT, as tshark tells their times.
+    According to tshark, that is the time from the INSERT in packet 244 to the response to its COMMIT.
     """
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         lines = [" ".join(line.split()) for line in view.lines]
         assert len(lines) == 24
         assert lines[1].startswith("-- 26 statements, 124 ms in total, 1 failed")
@@ -53,44 +53,44 @@ def test_what_takes_most_time_and_who_held_the_lock_fit_the_smallest_terminal() 
         await view.press("escape")
         assert "messages:" in view.text
 
-    look(what, LOCKED)
+    run_screen_test(check, LOCKED)
 
 
 def test_no_value_is_shown() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         await view.press("enter")
         assert "UPDATE t SET a=coalesce(a,?)" in view.text
         assert "CANARY" not in view.text
 
-    look(what, str(CLIENTS / "double-quotes.pcap.xz"))
+    run_screen_test(check, str(CLIENTS / "double-quotes.pcap.xz"))
 
 
 def test_a_lock_wait_is_shown_with_its_holder() -> None:
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         text = " ".join(view.text.split())
         assert "1.53 s waiting for the write lock" in text
         assert "127.0.0.99:52857 1.53 s INSERT INTO t" in text
 
-    look(what, str(CLIENTS / "waits-for-lock.pcap.xz"))
+    run_screen_test(check, str(CLIENTS / "waits-for-lock.pcap.xz"))
 
 
-def test_long_texts_are_cut_and_shown_whole_when_asked_for() -> None:
+def test_long_statements_are_shown_in_full_on_request() -> None:
     whole = "SELECT node_id, cluster_groups.name FROM nodes_cluster_groups JOIN cluster_groups"
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         assert "SELECT ... FROM nodes_cluster" in view.text
         assert re.search(r"and \d+ others with less total time", view.text)
         await view.press("enter")
         assert whole in " ".join(view.text.split())
 
-    look(what, LXD)
+    run_screen_test(check, LXD)
 
 
-def test_it_counts_anew_when_asked_to() -> None:
+def test_the_counts_can_be_reset() -> None:
     """The capture has 297 statements in 23 seconds."""
     packets = captures.packets(LXD)
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         before = int(view.lines[1].split()[1])
         await view.press("r")
         await view.end()
@@ -99,7 +99,7 @@ def test_it_counts_anew_when_asked_to() -> None:
         assert found is not None
         assert 0 < int(found[1]) <= 297 - before
 
-    look(what, packets, within(packets, 15))
+    run_screen_test(check, packets, within(packets, 15))
 
 
 def elsewhere(file: str, start_ns: int) -> list[Packet]:
@@ -115,11 +115,11 @@ def elsewhere(file: str, start_ns: int) -> list[Packet]:
 
 
 def test_clusters_have_pages_of_their_own() -> None:
-    """In one of them the leader was cut off, so that a client went on with the next one: both are its servers."""
+    """In one cluster a client moves to a new leader after a partition; both servers count for that cluster."""
     packets = captures.packets(LOCKED)
     both = by_time([*packets, *elsewhere(LOST, packets[0].time_ns)])
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         first = view.text
         await view.press("c")
         await asyncio.sleep(0.5)
@@ -131,7 +131,7 @@ def test_clusters_have_pages_of_their_own() -> None:
         assert "(name TEXT)" not in locked
         assert "not shown" not in first + view.text
 
-    look(what, both)
+    run_screen_test(check, both)
 
 
 def test_statements_of_no_known_cluster_are_counted_beside_the_others() -> None:
@@ -140,21 +140,21 @@ def test_statements_of_no_known_cluster_are_counted_beside_the_others() -> None:
     start_ns = packets[0].time_ns
     both = by_time([*packets, *elsewhere(LOST, start_ns), *elsewhere(LXD, start_ns)])
 
-    async def what(view: Shown) -> None:
+    async def check(view: Shown) -> None:
         assert re.search(r"cluster 1 of 2: \d+ statements", view.text)
         assert "297 statements sent to servers of an unknown cluster" in view.text
 
-    look(what, both)
+    run_screen_test(check, both)
 
 
-def test_it_is_said_why_there_may_be_nothing() -> None:
+def test_an_empty_page_explains_why() -> None:
     text = " ".join(drawn(ClientsPicture(gaps=2)).split())
     assert text.startswith("2 gaps in client traffic: statements may be missing No SQL statements")
     assert "capture on its host" in text
     assert drawn(ClientsPicture(since_ns=3 * SECOND)) == "No statements since 00:00:03"
 
 
-def test_a_lock_whose_holder_is_not_known_for_certain_says_so() -> None:
+def test_an_uncertain_lock_holder_is_marked() -> None:
     client = Stream(0, Endpoint("10.0.0.1", 4000), Endpoint("10.0.0.2", 9000))
     holder = Holder(client, Place(SECOND, 1), None, None, "UPDATE t SET a = ?", None)
     conflicts = Conflict(holder, "db", Place(2 * SECOND, 2), 3), Conflict(None, None, Place(SECOND, 1), 1)

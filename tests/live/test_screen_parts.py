@@ -1,4 +1,4 @@
-"""The parts of the full-screen view: what is sampled, who led when, filters, and messages field by field."""
+"""The parts of the full-screen view: sampling, the leader timeline, filters and message fields."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ SECOND = 1_000_000_000
 
 
 def seen(message: Message) -> SampledMessage:
-    """A message as the view keeps it."""
+    """Return a message as the view samples it."""
     sampler = Sampler()
     ((_, found),) = sampler.take(MessageBatch.of([message]))
     return found
@@ -69,8 +69,8 @@ def test_the_timeline_has_a_segment_for_each_leader_as_long_as_it_led() -> None:
     assert line == " " * 19 + "?" * 10 + "[=====1 term 4=====]" + "." * 5 + "[2 t5]"
 
 
-def test_a_spare_of_which_nothing_is_heard_is_no_gap_in_what_is_known() -> None:
-    """Leaders send spares nothing, and dqlite has as many as it likes."""
+def test_a_silent_spare_is_not_listed_as_unknown() -> None:
+    """Leaders send nothing to spares, and a dqlite cluster may have any number of them."""
     known = cluster(LeaderSpan(SECOND, 1, 4))
     for role, told in (("spare", ""), ("voter", "not known yet: state of 3 (no messages seen)")):
         silent = row(3)._replace(role=role, term=None, state="unknown")
@@ -82,14 +82,12 @@ def test_a_spare_of_which_nothing_is_heard_is_no_gap_in_what_is_known() -> None:
     ("bounds", "told"),
     [((0.245, 1.43), "commit p50 > 245 ms p99 > 1.43 s"), ((0.0, 1.43), "commit p99 > 1.43 s"), ((0.0, 0.0), "")],
 )
-def test_how_long_commits_take_at_least_is_left_out_where_that_says_nothing(
-    bounds: tuple[float, float], told: str
-) -> None:
+def test_a_zero_bound_of_the_commit_latency_is_omitted(bounds: tuple[float, float], told: str) -> None:
     known = cluster()._replace(rates=Rates(None, None, (), bounds))
     assert lines.trend(known, Style(), 80).removeprefix("messages/s -").strip() == told
 
 
-def test_what_is_not_the_present_does_not_look_like_it() -> None:
+def test_paused_and_ended_headers_differ_from_the_live_one() -> None:
     shown = [
         lines.header(picture, Clock(), paused, 80).style
         for picture, paused in ((Picture(), ""), (Picture(), "PAUSED for 3 s"), (Picture(ended=True), ""))
@@ -98,7 +96,7 @@ def test_what_is_not_the_present_does_not_look_like_it() -> None:
 
 
 @pytest.mark.parametrize("width", [80, 104, 130])
-def test_servers_with_long_addresses_are_told_apart_and_nothing_is_cut_in_the_middle(width: int) -> None:
+def test_servers_with_long_addresses_stay_distinguishable(width: int) -> None:
     hosts = [f"2001:db8:1234:5678:9abc:def0:1234:567{number}" for number in range(3)]
     rows = tuple(row(1)._replace(id=host, name=host, address=host, heard_ns=SECOND) for host in hosts)
     known = cluster(LeaderSpan(SECOND, hosts[0], 4))._replace(
@@ -112,7 +110,7 @@ def test_servers_with_long_addresses_are_told_apart_and_nothing_is_cut_in_the_mi
 
 
 @pytest.mark.parametrize(("missing", "told"), [(0, "fault tolerance 1"), (1, "fault tolerance 0"), (2, "quorum lost")])
-def test_the_first_line_of_a_cluster_says_how_many_voters_may_fail(missing: int, told: str) -> None:
+def test_the_cluster_title_shows_the_fault_tolerance(missing: int, told: str) -> None:
     away = tuple(Absence(number, "down", Place(1, 1), Place(1, 1), None) for number in range(missing))
     condition = Condition("degraded" if away else "healthy", Quorum((0, 1, 2), True, True, away, ()), leader=1)
     known = cluster(LeaderSpan(SECOND, 1, 4))._replace(condition=condition)
@@ -125,9 +123,7 @@ def test_the_first_line_of_a_cluster_says_how_many_voters_may_fail(missing: int,
     st.sampled_from([10, 60, 600]),
     st.integers(40, 200),
 )
-def test_the_timeline_is_as_wide_as_its_place(
-    lengths: list[tuple[int, int | str | None]], seconds: int, width: int
-) -> None:
+def test_the_timeline_fills_its_width(lengths: list[tuple[int, int | str | None]], seconds: int, width: int) -> None:
     leader_spans, now = [], 0
     for length, leader in lengths:
         leader_spans.append(LeaderSpan(now, leader, 7))
@@ -147,7 +143,7 @@ def test_a_second_with_too_many_messages_is_sampled_and_rare_ones_are_seen() -> 
     assert sampler.sampled == (PER_BEAT, len(messages))
     looked_at = Counter(one.name for _, one in found)
     assert looked_at["RequestVote"] + looked_at["RequestVoteResult"] == min(len(rare), PER_BEAT)
-    # In the next second all are looked at.
+    # In the next second all messages are sampled.
     assert len(sampler.take(MessageBatch.of(messages[:PER_BEAT]))) == PER_BEAT
     assert sampler.take(MessageBatch.of(messages[:1])) == []
     sampler.beat(11 * SECOND + SECOND // 10)
@@ -174,7 +170,7 @@ def test_leaders_of_the_picture_are_those_that_the_servers_logged(file: str) -> 
     ]
     for term, found in logged.items():
         first = next(leader_span for leader_span in shown.leader_spans if leader_span.term == int(term))
-        # It is told at the first beat after the leader's first message.
+        # The span starts at the first tick after the leader's first message.
         assert 0 <= first.begin_ns / 1e9 - found[0]["t"] < 0.3
 
 
@@ -190,7 +186,7 @@ def test_rejections_in_a_row_are_one_event() -> None:
 @pytest.mark.parametrize(
     ("text", "wrong"), [("term=x", "a number"), ("server=", "requires a value"), ("peer=2", "unknown filter")]
 )
-def test_a_filter_that_means_nothing_is_told(text: str, wrong: str) -> None:
+def test_an_invalid_filter_is_rejected(text: str, wrong: str) -> None:
     with pytest.raises(ValueError, match=wrong):
         parse_filter(text)
 
@@ -234,7 +230,7 @@ def test_whatever_a_header_holds_its_fields_are_printable(data: bytes, type_: in
 
 
 def test_names_from_the_wire_are_escaped() -> None:
-    """A server calls itself by text that terminals obey, and Rich's markup."""
+    """A server's address contains terminal escape sequences and Rich markup."""
     address = "[red]\x1b]0;x\x07:1"
     servers = (wire.ConfigurationServer(1, address, 1),)
     configuration = wire.encode_configuration(servers)

@@ -1,4 +1,4 @@
-"""The full-screen view in a real terminal, which tmux is: what it shows, how it ends, and what it says it needs."""
+"""The full-screen view in a real terminal (tmux): its content, its exit and its requirements."""
 
 from __future__ import annotations
 
@@ -58,7 +58,7 @@ class Terminal:
         return [line.rstrip() for line in self.tmux("capture-pane", "-p", *options).split("\n")[:-1]]
 
     def wait_for(self, is_there: Callable[[str], object]) -> list[str]:
-        """The lines of the screen once they are as they are wanted, and have not changed for a moment."""
+        """Return the screen's lines once they match and have been stable for a moment."""
         deadline = time.monotonic() + 60
         before: list[str] = []
         while time.monotonic() < deadline:
@@ -71,7 +71,7 @@ class Terminal:
 
     @property
     def pid(self) -> int:
-        """Of the program itself, which the terminal's shell has started."""
+        """The PID of the program that the terminal's shell started."""
         shell = self.tmux("display-message", "-p", "#{pane_pid}").strip()
         children = subprocess.run(["ps", "-o", "pid=", "--ppid", shell], capture_output=True, text=True, check=True)
         return int(children.stdout.split()[0])
@@ -93,7 +93,7 @@ def program(*arguments: str) -> str:
 
 @lru_cache
 def expected(size: tuple[int, int]) -> list[str]:
-    """What the view shows where there is no terminal that could tear it."""
+    """The same view, rendered without a terminal."""
 
     async def run() -> list[str]:
         packets = captures.packets(STEADY)
@@ -104,22 +104,22 @@ def expected(size: tuple[int, int]) -> list[str]:
 
 
 def is_drawn(text: str) -> bool:
-    """Whether it shows what it does once all packets have come."""
+    """Whether the screen shows the final state of the capture."""
     packets = expected((80, 24))[0].split(",")[0]
     return packets in text and "leader 3, term 2" in text and "q quit" in text
 
 
 @needs_tmux
 @pytest.mark.parametrize("size", [(80, 24), *([(120, 40)] if EVERY else [])])
-def test_nothing_is_torn_and_keys_come_from_the_terminal(tmp_path: Path, size: tuple[int, int]) -> None:
-    """Also where standard input is something else."""
+def test_the_screen_renders_intact_and_reads_keys_from_the_terminal(tmp_path: Path, size: tuple[int, int]) -> None:
+    """Even if standard input is not the terminal."""
     with terminal(tmp_path, f"echo before; {program(STEADY, str(SECONDS))} </dev/null", size) as opened:
         lines = opened.wait_for(is_drawn)
         assert len(lines) == size[1]
         wanted = expected(size)
         bars = next(number for number, line in enumerate(wanted) if line.startswith("messages/s"))
         assert lines[:bars] + lines[bars + 1 :] == wanted[:bars] + wanted[bars + 1 :]
-        # The bars are block characters here, and as many as they were there.
+        # The sparkline uses block characters here, and has the same length.
         assert len(lines[bars]) == len(wanted[bars])
         assert re.search(f"[▁▂▃▄▅▆▇█]{{{SECONDS - 1}}}", lines[bars])
         opened.tmux("send-keys", "?")
@@ -131,7 +131,7 @@ def test_nothing_is_torn_and_keys_come_from_the_terminal(tmp_path: Path, size: t
 
 
 def assert_given_back(opened: Terminal, number: int | None) -> None:
-    """The terminal has what was there before, and what is said at the end."""
+    """The terminal shows its earlier content, followed by the final message."""
     lines = opened.wait_for(lambda text: "code" in text)
     packets = within(captures.packets(STEADY), SECONDS)
     assert [line for line in lines if line] == ["before", f"ended with {packets} packets, signal {number}", "code 0"]
@@ -139,7 +139,7 @@ def assert_given_back(opened: Terminal, number: int | None) -> None:
 
 @needs_tmux
 @pytest.mark.parametrize("number", [signal.SIGTERM, *([signal.SIGINT] if EVERY else [])])
-def test_a_signal_gives_the_terminal_back(tmp_path: Path, number: signal.Signals) -> None:
+def test_a_signal_restores_the_terminal(tmp_path: Path, number: signal.Signals) -> None:
     with terminal(tmp_path, f"echo before; {program(STEADY, str(SECONDS))}") as opened:
         opened.wait_for(is_drawn)
         os.kill(opened.pid, number)
@@ -165,7 +165,7 @@ def test_a_terminal_that_goes_away_ends_the_program(tmp_path: Path) -> None:
 
 @needs_tmux
 @thorough
-def test_without_colours_everything_is_still_told(tmp_path: Path) -> None:
+def test_nothing_depends_on_colour(tmp_path: Path) -> None:
     with terminal(tmp_path, f"NO_COLOR=1 {program(STEADY, str(SECONDS))}") as opened:
         lines = opened.wait_for(is_drawn)
         codes = {
@@ -174,7 +174,7 @@ def test_without_colours_everything_is_still_told(tmp_path: Path) -> None:
             for found in re.findall(r"\x1b\[([\d;]*)m", line)
             for code in found.split(";")
         }
-        # Bold, dim, reverse, and back to what is usual: no colour of text or background.
+        # Only bold, dim, reverse and their resets: no foreground or background colour.
         assert codes <= {"", "0", "1", "2", "7", "22", "27", "39", "49"}
         assert any("LEADER" in line for line in lines)
         assert any("3 term 2" in line for line in lines)
@@ -189,9 +189,7 @@ def test_without_colours_everything_is_still_told(tmp_path: Path) -> None:
         *([("TERM=", (80, 24), "TERM is not set")] if EVERY else []),
     ],
 )
-def test_a_terminal_that_cannot_is_told_what_is_needed(
-    tmp_path: Path, before: str, size: tuple[int, int], said: str
-) -> None:
+def test_an_unsuitable_terminal_is_reported(tmp_path: Path, before: str, size: tuple[int, int], said: str) -> None:
     with terminal(tmp_path, f"{before} {program(STEADY)}", size) as opened:
         lines = opened.wait_for(lambda text: "code" in text)
         text = " ".join(line.strip() for line in lines if line)

@@ -45,7 +45,7 @@ def test_the_output_file_is_private_and_names_its_processes() -> None:
 
 
 @needs_root
-def test_the_traced_servers_are_listed_first() -> None:
+def test_the_traced_servers_have_the_higher_priority() -> None:
     with live("--process", str(os.getpid())) as process:
         assert os.getpriority(os.PRIO_PROCESS, process.pid) > os.getpriority(os.PRIO_PROCESS, 0)
 

@@ -94,7 +94,7 @@ def _shown(cluster: ClusterState, now_ns: int, begun_ns: int) -> ClusterState:
 
 
 class Waits:
-    """Converts the analysis's histograms to fixed buckets, and caches those that have not changed since the last tick."""
+    """Converts histograms to fixed buckets, and caches those that have not changed since the last tick."""
 
     def __init__(self, bounds: Iterable[float]) -> None:
         """`bounds` are the upper bounds of the buckets, in seconds."""
