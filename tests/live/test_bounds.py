@@ -51,8 +51,8 @@ def test_memory_stops_growing_once_history_is_trimmed(
 ) -> None:
     """Each minute has an election, connections that end and begin, strangers, a snapshot and a configuration.
 
-    A minute, and all that is remembered for minutes, may be `shorter`. `most` blocks of memory, about 100 bytes each,
-    are kept of each until hundreds of configurations and entries are known.
+    `shorter` scales down the minutes and the retention times. Each minute may retain `most` blocks of about 100 bytes,
+    until hundreds of configurations and entries are known.
     """
     for place, name in [
         *((days, name) for name in ("MINUTE_MS", "MINUTE_NS")),

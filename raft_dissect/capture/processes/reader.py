@@ -70,7 +70,7 @@ class ProcessReader:
         self._shutdown = shutdown
         self._drops = PendingDrops()
         self._reported = self._reaped = self._discarded = self._skipped = 0
-        self._loss_ns = 0
+        self._losing_until_ns = self._loss_ns = 0
         """Monotonic time of the last loss that was counted."""
         self._counted_at = self._skip_reported_at = -math.inf
         self._event_ns = time.monotonic_ns()
@@ -121,7 +121,7 @@ class ProcessReader:
     @property
     def is_losing(self) -> bool:
         """Whether system calls were dropped around the position of the reader."""
-        return self._program.lost > self._reported or self._event_ns < self._loss_ns + _LOSING_NS
+        return self._program.lost > self._reported or self._event_ns < self._losing_until_ns
 
     @property
     def is_filling(self) -> bool:
@@ -195,6 +195,7 @@ class ProcessReader:
             return
         self._reported += count
         self._counted_at = time.monotonic()
+        self._losing_until_ns = time.monotonic_ns() + _LOSING_NS  # a hole shows only with a stream's next event
         self._shutdown.note_drop()
         first_ns, last_ns = self._program.take_loss_times()
         first_ns, self._loss_ns = first_ns or self._loss_ns, last_ns  # 0 if it raced with the previous call
