@@ -242,3 +242,13 @@ def test_names_from_the_wire_are_escaped() -> None:
     (server,) = (field for field in fields(kept) if field.name == "server")
     assert server.value.isprintable()
     assert re.match(r"1 \[red\]\\x1b\]0;x\\x07:1 voter", server.value)
+
+
+def test_given_names_replace_ids_in_the_table_the_events_and_the_audit_findings() -> None:
+    """In this capture, leaders commit entries of earlier terms by counting, which the audit reports."""
+    names = {"1": "ada", "2": "bob", "3": "cyd"}
+    view = ScreenView(given=names)
+    Loop(Dissection(PCAPS / "s5-canon-0.10.0.pcap", digest_data=True), [view]).run()
+    assert {server.name for server in view.picture.clusters[0].servers} == {*names.values()}
+    assert any(event.kind in ("violation", "suspect", "warning") for event in view.picture.events)
+    assert [event.text for event in view.picture.events if re.search(r"(?i)(server|leader) [123]\b", event.text)] == []

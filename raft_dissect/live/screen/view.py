@@ -63,7 +63,7 @@ class ScreenView(View):
         self.several = several
         self.picture = Picture()
         """The latest picture. It is replaced, never modified."""
-        self.names = names = ServerNames(given)
+        self.names = self._names = names = ServerNames(given)
         self._text = EventText(self.clock, Style(), None, several, names)
         self._sampler = Sampler()
         self._histories = Histories(lambda key: History(key, names))
@@ -116,7 +116,7 @@ class ScreenView(View):
         about = finding.rule.id, finding.cluster
         if kind not in _LISTED_LEVELS or not self._text.folding.tells("finding", finding.place, *about):
             return
-        message = self.names.shortened(finding.message)
+        message = self._names.shortened(finding.message)
         text = f"{kind.upper()} {finding.rule.id}: {message} (frame {self._frame(finding.place)})"
         self._event(finding.cluster, kind, text, "red" if kind == "violation" else "yellow", finding.place)
 
