@@ -42,7 +42,6 @@ _IMPORTED_LATER = (
     "raft_dissect.cluster.estimated.analysis",
     "raft_dissect.cluster.estimated.backlogs",
     "raft_dissect.diagnosis.clocks",
-    "raft_dissect.diagnosis.drops",
     "raft_dissect.events.findings",
     "raft_dissect.events.following",
     "raft_dissect.streams.clients",

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.diagnosis.drops import may_be_artifact
 from raft_dissect.diagnosis.findings import Finding
 
 if TYPE_CHECKING:
@@ -53,7 +54,6 @@ def of_cluster(facts: ClusterFacts, evidence: Evidence | None = None, waited: Wa
     """Return the root causes in one cluster, each with its effects."""
     from raft_dissect.diagnosis.causes import folded  # as above
     from raft_dissect.diagnosis.clients import client_waits
-    from raft_dissect.diagnosis.drops import may_be_artifact
     from raft_dissect.diagnosis.kinds import FINDERS, OBSERVERS
 
     found = [finding for find in FINDERS for finding in find(facts)]
