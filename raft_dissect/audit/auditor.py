@@ -6,12 +6,12 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.catalogue import GROUPS, RULES
 from raft_dissect.audit.defects import explanations
-from raft_dissect.audit.group import Group, given_up, listeners, listening
+from raft_dissect.audit.fast_path import FastPath
+from raft_dissect.audit.group import Group, common_steady_fields, listeners, listening
 from raft_dissect.audit.hosts import BY_HOST, HostAudit
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge import Knowledge
 from raft_dissect.audit.named_judge import NamedJudge
-from raft_dissect.audit.quiet import QuietMessages
 from raft_dissect.audit.rules.liveness import CLOCKS
 from raft_dissect.audit.step import Step
 from raft_dissect.audit.verdicts import Tally, Verdicts
@@ -47,18 +47,18 @@ def together(audits: Sequence[ClusterAudit], off: Collection[str] = ()) -> Verdi
     """Combine the results of all clusters in a capture; `off` lists the ids of disabled rules."""
     findings: list[AuditFinding] = []
     tallies = {rule.id: Tally(rule, 0, 0, 0, 0, {}) for rule in RULES if rule.id not in off}
-    for number, one in enumerate(audits):
-        findings += [finding._replace(cluster=number) for finding in one.findings]
-        for tally in one.judge.tallies:
+    for number, audit in enumerate(audits):
+        findings += [finding._replace(cluster=number) for finding in audit.findings]
+        for tally in audit.judge.tallies:
             tallies[tally.rule.id] = tallies[tally.rule.id].plus(tally)
     findings.sort(key=lambda finding: (finding.place, finding.rule.id))
-    return Verdicts(tuple(findings), tuple(tallies.values()), len(audits), sum(one.messages for one in audits))
+    return Verdicts(tuple(findings), tuple(tallies.values()), len(audits), sum(audit.messages for audit in audits))
 
 
 class ClusterAudit:
     """Audits one cluster, event by event. It has the interface of `Analysis`, and uses one to identify servers."""
 
-    def __init__(self, off: Collection[str] = (), told: Callable[[AuditFinding], None] | None = None) -> None:
+    def __init__(self, off: Collection[str] = (), on_finding: Callable[[AuditFinding], None] | None = None) -> None:
         """`off` lists the ids of disabled rules. `on_finding` is called with each new finding."""
         self.analysis = Analysis()
         self._servers = self.analysis.servers
@@ -70,12 +70,12 @@ class ClusterAudit:
             lambda: bool(self.analysis.doubles.facts()),
         )
         self._groups: list[Group]
-        self._quiet: QuietMessages
+        self._fast_path: FastPath
         self._begin()
-        self._told = told
+        self._on_finding = on_finding
         self._hosts = HostAudit(self._servers, self.judge, lambda: self._groups, self._message)
         self._between: dict[Stream, tuple[Coverage, Server, Server]] = {}  # open, identified connections
-        self._wrote: dict[tuple[str, Place, str], dict[int, frozenset[str]]] = {}
+        self._layouts: dict[tuple[str, Place, str], dict[int, frozenset[str]]] = {}
         self.messages = 0
 
     def knows(self, address: str) -> bool:
@@ -85,23 +85,23 @@ class ClusterAudit:
         if row == end:
             return
         self.analysis.feed_rows(batch, row, end)
-        self._name()
+        self._identify()
         self.messages += end - row
-        quiet = self._quiet
+        fast_path = self._fast_path
         while row < end:
-            row = quiet.take_rows(batch, row, end)
+            row = fast_path.take_rows(batch, row, end)
             if row == end:
                 break
-            quiet_until = self._hosts.take_rows(batch, row, end) if self._hosts.active else row
-            row = quiet_until if quiet_until > row else self._tell_rows(batch, row, end)
+            steady_until = self._hosts.take_rows(batch, row, end) if self._hosts.active else row
+            row = steady_until if steady_until > row else self._evaluate_rows(batch, row, end)
 
-    def _tell_rows(self, batch: MessageBatch, row: int, end: int) -> int:
+    def _evaluate_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Evaluate `row` and the following rows that are not worth the fast path, and return the next row."""
         until = row if self._hosts.active else lasting(batch, row, end)
         if until == row:
             self._message(batch.shared(row))
             return row + 1
-        self._quiet.end()
+        self._fast_path.end()
         for message in map(batch.shared, range(row, until)):
             self._message(message, may_last=False)
         return until
@@ -110,7 +110,7 @@ class ClusterAudit:
         self.analysis.feed(event)
         if isinstance(event, MemberList):
             return
-        self._name()
+        self._identify()
         if isinstance(event, Message):
             self.messages += 1
             self._message(event)
@@ -121,47 +121,52 @@ class ClusterAudit:
         if isinstance(event, TransportEvent):
             self._transport(event)
             return
-        self._quiet.end()
+        self._fast_path.end()
         self._hosts.end()
         if isinstance(event, StreamOpened):
-            line = self._line(event.stream, event.place)
+            coverage = self._coverage(event.stream, event.place)
             for group in self._groups:
-                group.opened(line, event.place)
+                group.opened(coverage, event.place)
         elif isinstance(event, StreamClosed):
-            line = self._line(event.stream, event.place)
+            coverage = self._coverage(event.stream, event.place)
             for group in self._groups:
-                group.closed(line, event.place, event.reason)
-            self.knowledge.lines.closed(line, event.place, event.reason)
+                group.closed(coverage, event.place, event.reason)
+            self.knowledge.connections.closed(coverage, event.place, event.reason)
             self._between.pop(event.stream, None)
         else:
             self._diagnostic(event)
 
     def _transport(self, event: TransportEvent) -> None:
         if event.kind == "retransmission":
-            self.knowledge.lines.resent(event.stream, event.place)
+            self.knowledge.connections.resent(event.stream, event.place)
         for group in self._groups:
             group.transport(event)
 
-    def _name(self) -> None:
+    def _identify(self) -> None:
         """Retry the unidentified connections if another server has been identified."""
-        servers, lines = self._servers, self.knowledge.lines
+        servers, connections = self._servers, self.knowledge.connections
         if self._identified == servers.identities.changes:
             return
         self._identified = servers.identities.changes
-        for line in lines.nameless():
-            lines.line(line.stream, line.first, servers.sender(line.stream).id, servers.receiver(line.stream).id)
+        for coverage in connections.unidentified():
+            connections.get_or_create(
+                coverage.stream,
+                coverage.first,
+                servers.sender(coverage.stream).id,
+                servers.receiver(coverage.stream).id,
+            )
 
-    def _line(self, stream: Stream, place: Place) -> Coverage:
+    def _coverage(self, stream: Stream, place: Place) -> Coverage:
         servers = self._servers
         sender, receiver = servers.sender(stream), servers.receiver(stream)
-        return self.knowledge.lines.line(stream, place, sender.id, receiver.id)
+        return self.knowledge.connections.get_or_create(stream, place, sender.id, receiver.id)
 
     def _found(self, finding: AuditFinding) -> None:
         """Record the wire formats of a new finding's servers, since they may be upgraded later."""
         now = {id_: self._labels(id_) for id_ in (finding.server, finding.peer) if id_ is not None}
-        self._wrote[_key(finding)] = now
-        if self._told is not None:
-            self._told(finding._replace(defects=explanations(finding, now.__getitem__)))
+        self._layouts[_key(finding)] = now
+        if self._on_finding is not None:
+            self._on_finding(finding._replace(defects=explanations(finding, now.__getitem__)))
 
     def _labels(self, id_: int) -> frozenset[str]:
         server = self._servers.known(id_)
@@ -170,26 +175,27 @@ class ClusterAudit:
     @property
     def findings(self) -> list[AuditFinding]:
         return [
-            finding._replace(defects=explanations(finding, self._wrote_by(finding))) for finding in self.judge.findings
+            finding._replace(defects=explanations(finding, self._layouts_at(finding)))
+            for finding in self.judge.findings
         ]
 
-    def _wrote_by(self, finding: AuditFinding) -> Callable[[int], frozenset[str]]:
+    def _layouts_at(self, finding: AuditFinding) -> Callable[[int], frozenset[str]]:
         """Return a function that gives a server's possible wire formats at the time of the finding.
 
         Later messages narrow the set down. If they contradict it, the server was upgraded, and they are ignored.
         """
-        then = self._wrote.get(_key(finding), {})
+        then = self._layouts.get(_key(finding), {})
         return lambda id_: then.get(id_, frozenset()) & self._labels(id_) or then.get(id_) or self._labels(id_)
 
     def _message(self, message: Message, may_last: bool = True) -> None:
         """Evaluate and record a message. `may_last` is False if no steady message will follow it."""
         self.judge.advance(message.place.time_ns)
-        line, sender, receiver = self._between.get(message.stream) or self._ends(message)
-        step = Step(message, line, sender, receiver)
+        coverage, sender, receiver = self._between.get(message.stream) or self._ends(message)
+        step = Step(message, coverage, sender, receiver)
         by_host = self._hosts.step(message) if sender.id is None or receiver.id is None else None
         self.judge.by_host = _NO_RULES if by_host is None else BY_HOST
-        if (step.term or 0) < self.knowledge.terms.highest and self.knowledge.is_of_another_life(step):
-            self._begin_anew(step)
+        if (step.term or 0) < self.knowledge.terms.highest and self.knowledge.shows_recreation(step):
+            self._restart(step)
         self.knowledge.recall(step)
         if may_last or by_host is not None:
             self._sample(step, by_host)
@@ -200,8 +206,8 @@ class ClusterAudit:
 
     def _sample(self, step: Step, by_host: Step | None) -> None:
         """Evaluate and record a message, and sample its outcome for the steady messages after it."""
-        kind = self._quiet.kind(step)
-        matters = by_host is not None or self._quiet.may_go_on(step, kind)
+        kind = self._fast_path.kind(step)
+        matters = by_host is not None or self._fast_path.may_continue(step, kind)
         if matters:
             self.judge.record()
         for listen in self._listeners[step.type]:
@@ -210,7 +216,7 @@ class ClusterAudit:
             self._hosts.judge(by_host)
         sample = self.judge.recorded() if matters else None
         self.knowledge.learn(step)
-        self._quiet.hears(step, kind, sample)
+        self._fast_path.note_evaluated(step, kind, sample)
         if by_host is not None:
             self._hosts.learn(by_host, step, sample)
 
@@ -218,43 +224,43 @@ class ClusterAudit:
         """Return the connection, sender and receiver of a message."""
         stream, servers = message.stream, self._servers
         sender, receiver = servers.sender(stream), servers.receiver(stream)
-        ends = self.knowledge.lines.line(stream, message.first, sender.id, receiver.id), sender, receiver
+        ends = self.knowledge.connections.get_or_create(stream, message.first, sender.id, receiver.id), sender, receiver
         if sender.id is not None and receiver.id is not None:
             self._between[stream] = ends
         return ends
 
-    def _begin_anew(self, step: Step) -> None:
+    def _restart(self, step: Step) -> None:
         """Reset everything except the connections, because a recreated cluster reuses terms and indexes."""
         for group in self._groups:
-            group.made_anew(step)
+            group.recreated(step)
         self.judge.forget()
-        self.knowledge.lines.forget_past()
-        self.knowledge = Knowledge(self._servers, self.knowledge.lines)
+        self.knowledge.connections.forget_past()
+        self.knowledge = Knowledge(self._servers, self.knowledge.connections)
         self._begin()
 
     def _begin(self) -> None:
         self._groups = [group(self.knowledge, self.judge) for group in GROUPS]
         self._listeners = listeners(self._groups)
-        going_on = given_up(listening(self._groups))
-        self._quiet = QuietMessages(self.knowledge, self.judge, self._groups, self._message, going_on)
+        steady_fields = common_steady_fields(listening(self._groups))
+        self._fast_path = FastPath(self.knowledge, self.judge, self._groups, self._message, steady_fields)
 
     def _diagnostic(self, diagnostic: Diagnostic) -> None:
-        lines = self.knowledge.lines
+        connections = self.knowledge.connections
         if diagnostic.kind in ("file_damaged", "file_truncated", "dropped"):
-            lines.lost_everywhere(diagnostic.place)
+            connections.lost_everywhere(diagnostic.place)
             return
         if diagnostic.stream is None:
             return
-        line = lines.known(diagnostic.stream)
-        if line is None and diagnostic.kind == "malformed":
-            line = self._line(diagnostic.stream, diagnostic.place)
-        if line is None:
+        coverage = connections.known(diagnostic.stream)
+        if coverage is None and diagnostic.kind == "malformed":
+            coverage = self._coverage(diagnostic.stream, diagnostic.place)
+        if coverage is None:
             return
         for group in self._groups:
-            group.diagnostic(line, diagnostic)
-        self.knowledge.holes.add(line, diagnostic)
+            group.diagnostic(coverage, diagnostic)
+        self.knowledge.holes.add(coverage, diagnostic)
         if loses_messages(diagnostic) or diagnostic.kind == "unfinished":
-            lines.lost(line, diagnostic.place)
+            connections.lost(coverage, diagnostic.place)
 
     def clocks_differ(self, clock: ClockDifference) -> None:
         """Report a clock offset that was corrected while reading, and that the rules therefore cannot see."""
@@ -277,7 +283,7 @@ class ClusterAudit:
         self.judge.finish()
         doubles = self.analysis.doubles.facts()
         if doubles:
-            self.judge.retract(min(one.place for one in doubles))
+            self.judge.retract(min(double.place for double in doubles))
 
 
 def _key(finding: AuditFinding) -> tuple[str, Place, str]:

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 
-_MOST_TOLD = 10_000
+_MAX_REPORTED = 10_000
 """Findings retained to avoid reporting one twice."""
 
 
@@ -41,7 +41,7 @@ class AuditBuilder:
     def __init__(self, off: Collection[str] = (), told: Callable[[AuditFinding], None] | None = None) -> None:
         """`off` lists the ids of disabled rules. `told` is called once with each finding, after its batch."""
         self._off = frozenset(off)
-        self._told = told
+        self._on_finding = told
         self._found: list[tuple[ClusterAudit, AuditFinding]] = []
         self._known: dict[tuple[object, ...], None] = {}
         self._clusters = Clusters(self._new)
@@ -49,7 +49,7 @@ class AuditBuilder:
     def feed(self, batch: MessageBatch) -> None:
         """Audit a batch of events."""
         self._clusters.feed_batch(batch)
-        self._tell()
+        self._report()
 
     def present(self) -> tuple[Analysis, ...]:
         """Return the running analysis of each cluster."""
@@ -80,22 +80,22 @@ class AuditBuilder:
             audits[0].clocks_differ(clock)
         for audit_ in audits:
             audit_.finish(dissection.statistics.last_ns or 0)
-        self._tell()
+        self._report()
         return together(audits, self._off)
 
     def _new(self) -> ClusterAudit:
         def found(finding: AuditFinding) -> None:
             self._found.append((audit_, finding))
 
-        audit_ = ClusterAudit(self._off, found if self._told is not None else None)
+        audit_ = ClusterAudit(self._off, found if self._on_finding is not None else None)
         return audit_
 
-    def _tell(self) -> None:
+    def _report(self) -> None:
         """Report new findings under their current cluster numbers. Merged clusters repeat findings, so deduplicate."""
         found, self._found = self._found, []
         for audit_, finding in found:
             number = self._clusters.number(audit_)
             key = finding.rule.id, finding.verdict, finding.place, finding.message
-            if self._told is not None and number is not None and key not in self._known:
-                put(self._known, key, None, _MOST_TOLD)
-                self._told(finding._replace(cluster=number))
+            if self._on_finding is not None and number is not None and key not in self._known:
+                put(self._known, key, None, _MAX_REPORTED)
+                self._on_finding(finding._replace(cluster=number))

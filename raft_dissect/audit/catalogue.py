@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.rules import (
-    answers,
     availability,
     candidates,
     commit,
@@ -19,12 +18,13 @@ from raft_dissect.audit.rules import (
     membership,
     monotonicity,
     replication,
+    responses,
     snapshot,
     snapshot_installing,
     snapshot_sending,
     transfer,
     transport,
-    unasked,
+    unsolicited,
     votes,
 )
 
@@ -41,9 +41,9 @@ _GROUPS = (
     (candidates, candidates.CandidateRules),
     (votes, votes.VoteRules),
     (log_matching, log_matching.LogMatchingRules),
-    (answers, answers.AnswerRules),
+    (responses, responses.ResponseRules),
     (replication, replication.ReplicationRules),
-    (unasked, unasked.UnaskedRules),
+    (unsolicited, unsolicited.UnsolicitedRules),
     (commit, commit.CommitRules),
     (snapshot, snapshot.SnapshotRules),
     (snapshot_sending, snapshot_sending.SnapshotSendingRules),

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.audit.verdicts import AuditFinding
 
-Whose = Literal["server", "peer", "both"]
+Culprit = Literal["server", "peer", "both"]
 """Which of a finding's servers must run an affected release: its subject, the peer, or both."""
 
 
@@ -23,7 +23,7 @@ class Defect(NamedTuple):
     title: str
     affected: tuple[Versions, ...]
     """The affected releases."""
-    explains: Mapping[str, Whose]
+    explains: Mapping[str, Culprit]
     """The rules whose findings it explains, most characteristic first."""
     fixed_by: str = ""
     """The first release known to be fixed, as text, if that does not follow from `affected`."""
@@ -52,12 +52,14 @@ class Defect(NamedTuple):
     @property
     def releases(self) -> str:
         """The affected releases, as text."""
-        return listed([str(one) for one in self.affected])
+        return listed([str(versions) for versions in self.affected])
 
     @property
     def fixed(self) -> str:
         """The first fixed releases, as text; empty if there are none."""
-        return self.fixed_by or listed([f"{one.lineage} {one.before}" for one in self.affected if one.before])
+        return self.fixed_by or listed(
+            [f"{versions.lineage} {versions.before}" for versions in self.affected if versions.before]
+        )
 
     @property
     def told(self) -> str:
@@ -288,14 +290,16 @@ def explanations(finding: AuditFinding, labels_of: Callable[[int], frozenset[str
     for defect in known_defects(finding.rule.id):
         if (defect.id == finding.cause) != (defect.recognised or bool(finding.cause)):
             continue
-        accused = _accused(finding, defect.explains[finding.rule.id])
-        wrote = [labels_of(id_) - defect.without for id_ in accused]
-        labels = frozenset[str]().union(*wrote) if all(wrote) else frozenset()
+        suspected = _suspected(finding, defect.explains[finding.rule.id])
+        formats = [labels_of(id_) - defect.without for id_ in suspected]
+        labels = frozenset[str]().union(*formats) if all(formats) else frozenset()
         if labels and labels <= defect.layouts | defect.perhaps:
             found.append(Explanation(defect, labels <= defect.layouts))
-    return tuple(sorted(found, key=lambda told: (list(told.defect.explains).index(finding.rule.id), not told.certain)))
+    return tuple(
+        sorted(found, key=lambda known: (list(known.defect.explains).index(finding.rule.id), not known.certain))
+    )
 
 
-def _accused(finding: AuditFinding, whose: Whose) -> tuple[int, ...]:
-    named = {"server": (finding.server,), "peer": (finding.peer,), "both": (finding.server, finding.peer)}[whose]
+def _suspected(finding: AuditFinding, culprit: Culprit) -> tuple[int, ...]:
+    named = {"server": (finding.server,), "peer": (finding.peer,), "both": (finding.server, finding.peer)}[culprit]
     return tuple(id_ for id_ in named if id_ is not None)

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 class Group:
     """A group of related rules. Subclasses override the hooks that they need."""
 
-    going_on: frozenset[str] | None = None
+    steady_fields: frozenset[str] | None = None
     """The fields in which a message can differ from the previous one on its connection and still be bypassed.
 
     None if the group needs every message. `tests/values/test_steady.py` fails if a rule starts to depend on one of
@@ -59,7 +59,7 @@ class Group:
     def timeout_now(self, step: Step) -> None:
         """Handle TimeoutNow."""
 
-    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # for the groups that override it
+    def max_bypass_ns(self, step: Step) -> int | None:  # noqa: ARG002  # for the groups that override it
         """Return the longest pause after `step` for which a steady message can be bypassed; None if none can.
 
         A steady message continues the previous one in the same term: an AppendEntries with at most one new entry, or an
@@ -67,25 +67,25 @@ class Group:
         """
         return NEVER_NS
 
-    def passed(self, step: Step, times: int) -> None:
+    def bypassed(self, step: Step, times: int) -> None:
         """Account for `times` messages equivalent to `step` that the fast path bypassed."""
 
-    def passed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
+    def bypassed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
         """Account for nonzero unused bytes in bypassed messages. `leaked` counts each value; `last` is the latest."""
 
-    def made_anew(self, step: Step) -> None:
+    def recreated(self, step: Step) -> None:
         """Handle the message that shows that the cluster was recreated. A new instance then replaces this group."""
 
-    def opened(self, line: Coverage, place: Place) -> None:
+    def opened(self, coverage: Coverage, place: Place) -> None:
         """Handle a connection's handshake."""
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:
+    def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:
         """Handle the end of a connection."""
 
     def transport(self, event: TransportEvent) -> None:
         """Handle a TCP event, such as a reset or a retransmission."""
 
-    def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
+    def diagnostic(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
         """Handle missing or malformed data on a connection."""
 
     def end(self, facts: ClusterFacts) -> None:
@@ -127,7 +127,9 @@ def overriding(groups: Iterable[Group], hook: str) -> list[Group]:
     return [group for group in groups if _overrides(group, hook)]
 
 
-def given_up(groups: Iterable[Group]) -> frozenset[str] | None:
+def common_steady_fields(groups: Iterable[Group]) -> frozenset[str] | None:
     """Return the fields that every group lets vary; None if a group needs every message."""
-    fields = [group.going_on for group in groups]
-    return None if None in fields else frozenset.intersection(*(one for one in fields if one is not None))
+    fields = [group.steady_fields for group in groups]
+    return (
+        None if None in fields else frozenset.intersection(*(declared for declared in fields if declared is not None))
+    )

@@ -9,13 +9,13 @@ from __future__ import annotations
 from functools import partial
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.audit.group import Group, given_up, listeners
+from raft_dissect.audit.fast_path import FastPath
+from raft_dissect.audit.group import Group, common_steady_fields, listeners
 from raft_dissect.audit.judge import GRACE_NS, Judge
 from raft_dissect.audit.knowledge import Knowledge
-from raft_dissect.audit.quiet import QuietMessages
-from raft_dissect.audit.rules import answers, commit, leaders, log_matching, monotonicity, replication
+from raft_dissect.audit.rules import commit, leaders, log_matching, monotonicity, replication, responses
+from raft_dissect.audit.steady_streams import NONE
 from raft_dissect.audit.step import Step
-from raft_dissect.audit.talks import NONE
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import MOST, put
 from raft_dissect.util.units import NEVER_NS
@@ -24,7 +24,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
 
-    from raft_dissect.audit.judge import Found, Sample
+    from raft_dissect.audit.judge import PendingFinding, Sample
     from raft_dissect.audit.named_judge import NamedJudge
     from raft_dissect.audit.rule import Rule
     from raft_dissect.audit.verdicts import Reason
@@ -38,7 +38,7 @@ _GROUPS: tuple[type[Group], ...] = (
     monotonicity.MonotonicityRules,
     leaders.LeaderRules,
     log_matching.LogMatchingRules,
-    answers.AnswerRules,
+    responses.ResponseRules,
     replication.ReplicationRules,
     commit.CommitRules,
 )
@@ -61,7 +61,7 @@ class HostId(int):
         return self.host
 
 
-class _Speaker(NamedTuple):
+class _HostParty(NamedTuple):
     """A host as the sender or receiver of a message."""
 
     id: HostId
@@ -84,7 +84,7 @@ class Hosts:
         source, target = stream.source.host, stream.destination.host
         if source == target or is_loopback(source) or is_loopback(target) or len(self._ids) >= MOST:
             return None
-        self._look(stream)
+        self._detect_shared(stream)
         if source in self.shared or target in self.shared:
             return None
         return self._id(source), self._id(target)
@@ -96,7 +96,7 @@ class Hosts:
         """
         return all(id_.host in self._ports for id_ in hosts)
 
-    def _look(self, stream: Stream) -> None:
+    def _detect_shared(self, stream: Stream) -> None:
         """Mark a host as shared if it listens on two ports, or alternates between two connections to one peer."""
         source, (target, port) = stream.source.host, stream.destination
         if self._ports.setdefault(target, port) != port:
@@ -140,12 +140,12 @@ class _HostJudge(Judge):
     def remind(self, check: Callable[[], None], place: Place, wait_ns: int) -> None:
         self._judge.remind(lambda: check() if self.valid else None, place, wait_ns)
 
-    def take(self, found: Found) -> None:
+    def take(self, found: PendingFinding) -> None:
         """Defer the finding, to leave time for discovering that a host is shared."""
         if found.rule.id in BY_HOST:
-            self._judge.later(partial(self._tell, found), found.place)
+            self._judge.later(partial(self._report, found), found.place)
 
-    def _tell(self, found: Found) -> None:
+    def _report(self, found: PendingFinding) -> None:
         """Report the finding, unless a host is shared or it was already reported for an identified server."""
         subject = found.subject
         hosts = [id_ for id_ in subject[:2] if isinstance(id_, HostId)]
@@ -154,11 +154,11 @@ class _HostJudge(Judge):
         if found.rule is leaders.ONE_LEADER and not self._hosts.are_servers(hosts):
             self._judge.skip(found.rule, "unknown_server")
             return
-        nameless = subject._replace(server=None, peer=None)
-        self._judge.take(found._replace(subject=nameless, sure=False, about=(*hosts, found.about)))
+        anonymous = subject._replace(server=None, peer=None)
+        self._judge.take(found._replace(subject=anonymous, sure=False, about=(*hosts, found.about)))
 
 
-class _Nameless(Group):
+class _Forwarder(Group):
     """Forwards the counts of bypassed messages to the id-based rule groups."""
 
     def __init__(self, groups: Callable[[], Sequence[Group]]) -> None:
@@ -166,19 +166,19 @@ class _Nameless(Group):
         self.steps: dict[Stream, Step] = {}
         """The last message on each connection, as the id-based groups saw it."""
 
-    def patience_ns(self, step: Step) -> int | None:
+    def max_bypass_ns(self, step: Step) -> int | None:
         """Bypass nothing until the message boundaries are trusted, because the outcome changes then."""
-        return NEVER_NS if self.steps[step.message.stream].line.is_framed else None
+        return NEVER_NS if self.steps[step.message.stream].coverage.is_framed else None
 
-    def passed(self, step: Step, times: int) -> None:
+    def bypassed(self, step: Step, times: int) -> None:
         named = self.steps[step.message.stream]
-        named.line.appended_ns = step.line.appended_ns
+        named.coverage.appended_ns = step.coverage.appended_ns
         for group in self._groups():
-            group.passed(named, times)
+            group.bypassed(named, times)
 
-    def passed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
+    def bypassed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
         for group in self._groups():
-            group.passed_leaks(self.steps[step.message.stream], kind, leaked, last)
+            group.bypassed_leaks(self.steps[step.message.stream], kind, leaked, last)
 
 
 class HostAudit:
@@ -189,7 +189,7 @@ class HostAudit:
         servers: Servers,
         judge: NamedJudge,
         groups: Callable[[], Sequence[Group]],
-        told: Callable[[Message], None],
+        evaluate: Callable[[Message], None],
     ) -> None:
         """`groups` returns the id-based rule groups.
 
@@ -198,7 +198,7 @@ class HostAudit:
         self._servers = servers
         self._judge = judge
         self._named = groups
-        self._told = told
+        self._evaluate = evaluate
         self._hosts = Hosts()
         self.active = False
         """Whether any such message has been seen."""
@@ -211,19 +211,19 @@ class HostAudit:
         self._own = _HostJudge(self._judge, self._hosts)
         self._groups = [group(self._knowledge, self._own) for group in _GROUPS]
         self._listeners = listeners(self._groups)
-        self._nameless = _Nameless(self._named)
-        going_on = given_up([*self._named(), *self._groups])
-        groups = [self._nameless, *self._groups]
-        self._quiet = QuietMessages(self._knowledge, self._judge, groups, self._told, going_on)
+        self._forwarder = _Forwarder(self._named)
+        steady_fields = common_steady_fields([*self._named(), *self._groups])
+        groups = [self._forwarder, *self._groups]
+        self._fast_path = FastPath(self._knowledge, self._judge, groups, self._evaluate, steady_fields)
 
     def take_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Consume steady rows from `row` up to `end`, and return the first row that is not steady."""
         self._see_names()
-        return self._quiet.take_rows(batch, row, end)
+        return self._fast_path.take_rows(batch, row, end)
 
     def end(self) -> None:
         """Leave the fast path, because an event other than a message happened."""
-        self._quiet.end()
+        self._fast_path.end()
 
     def step(self, message: Message) -> Step | None:
         """Return the message with hosts as its sender and receiver; None if the hosts cannot stand for servers."""
@@ -233,9 +233,9 @@ class HostAudit:
         self._see_names()
         if ends is None:
             return None
-        sender, receiver = (_Speaker(end, self._servers.sender(message.stream).labels) for end in ends)
-        line = self._knowledge.lines.line(message.stream, message.first, sender.id, receiver.id)
-        return Step(message, line, sender, receiver)
+        sender, receiver = (_HostParty(end, self._servers.sender(message.stream).labels) for end in ends)
+        coverage = self._knowledge.connections.get_or_create(message.stream, message.first, sender.id, receiver.id)
+        return Step(message, coverage, sender, receiver)
 
     def _see_names(self) -> None:
         """Reset the state if a server has been identified, or a host has turned out to be shared."""
@@ -247,8 +247,8 @@ class HostAudit:
 
     def judge(self, step: Step) -> None:
         """Run the rules on a message, before it is recorded."""
-        self._knowledge.reigns.recall(step)
-        self._kind = self._quiet.kind(step)
+        self._knowledge.leader_terms.recall(step)
+        self._kind = self._fast_path.kind(step)
         for listen in self._listeners[step.type]:
             listen(step)
 
@@ -257,8 +257,8 @@ class HostAudit:
         self.active = True
         self._share_timers(step, named)
         self._knowledge.learn(step)
-        self._nameless.steps[step.message.stream] = named
-        self._quiet.hears(step, self._kind, sample)
+        self._forwarder.steps[step.message.stream] = named
+        self._fast_path.note_evaluated(step, self._kind, sample)
 
     def _share_timers(self, step: Step, named: Step) -> None:
         """Share the intervals of an identified sender, so that they also include bypassed messages."""

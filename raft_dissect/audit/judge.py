@@ -31,7 +31,7 @@ _MOST_HELD = 10_000
 """Passes that are buffered before they are added to the totals."""
 _id_of = itemgetter(0)
 """Returns a rule's id."""
-_Question = tuple[int, int, "Callable[[], None]"]
+_Check = tuple[int, int, "Callable[[], None]"]
 """A deferred check: its due time in nanoseconds, a sequence number, and the function to call."""
 
 
@@ -44,7 +44,7 @@ class Subject(NamedTuple):
     log_index: int | None = None
 
 
-class Found(NamedTuple):
+class PendingFinding(NamedTuple):
     """The arguments of `Judge.find`."""
 
     rule: Rule
@@ -66,18 +66,18 @@ class Sample(NamedTuple):
 
 
 class Judge:
-    def __init__(self, rules: Iterable[Rule], told: Callable[[AuditFinding], None] | None = None) -> None:
+    def __init__(self, rules: Iterable[Rule], on_finding: Callable[[AuditFinding], None] | None = None) -> None:
         """`rules` are the enabled rules. `on_finding` is called with each finding that is not a repeat."""
         self._rules = {rule.id: rule for rule in rules}
-        self._told = told
+        self._on_finding = on_finding
         self._times_held: Counter[str] = Counter()
         self._held: list[Rule] = []  # not yet added to the totals
         self._verdicts: Counter[tuple[str, Verdict]] = Counter()
         self._skipped: defaultdict[tuple[str, Reason], int] = defaultdict(int)
         self._findings: dict[tuple[object, ...], AuditFinding] = {}
-        self._waiting: list[_Question] = []
-        self._reminders: list[_Question] = []
-        self._asked = 0
+        self._waiting: list[_Check] = []
+        self._reminders: list[_Check] = []
+        self._scheduled = 0
         self._recorded: tuple[int, list[tuple[Rule, Reason]]] | None = None
         self.now_ns = 0
         """The latest capture time so far."""
@@ -163,9 +163,9 @@ class Judge:
         verdict, server, peer and `about` are folded as repeats. `cause` is the id of the only known defect that can
         explain the finding.
         """
-        self.take(Found(rule, place, message, subject, sure, severity, evidence, about, cause))
+        self.take(PendingFinding(rule, place, message, subject, sure, severity, evidence, about, cause))
 
-    def take(self, found: Found) -> None:
+    def take(self, found: PendingFinding) -> None:
         self._recorded = None
         rule, place, subject = found.rule, found.place, found.subject
         if rule.id not in self._rules:
@@ -178,11 +178,11 @@ class Judge:
         if known is not None:
             self._findings[key] = known._replace(times=known.times + 1, last=max(known.last or known.place, place))
         elif len(self._findings) < _MAX_FINDINGS:
-            places = tuple(sorted(one for one in {place, *found.evidence} if one is not None))
+            places = tuple(sorted(seen_at for seen_at in {place, *found.evidence} if seen_at is not None))
             finding = AuditFinding(rule, severity, verdict, place, places, *subject, found.message, cause=found.cause)
             self._findings[key] = finding
-            if self._told is not None:
-                self._told(finding)
+            if self._on_finding is not None:
+                self._on_finding(finding)
 
     def later(self, check: Callable[[], None], place: Place, wait_ns: int = GRACE_NS) -> None:
         """Call `check` when capture time is `wait_ns` past `place`, or at the end of the capture."""
@@ -193,11 +193,11 @@ class Judge:
         """Like `later`, but does not interrupt the fast path, so the check can run late."""
         self._put(self._reminders, check, place.time_ns + wait_ns)
 
-    def _put(self, questions: list[_Question], check: Callable[[], None], due_ns: int) -> None:
-        self._asked += 1
-        heappush(questions, (due_ns, self._asked, check))
-        if len(questions) > _MAX_WAITING:
-            heappop(questions)[2]()
+    def _put(self, checks: list[_Check], check: Callable[[], None], due_ns: int) -> None:
+        self._scheduled += 1
+        heappush(checks, (due_ns, self._scheduled, check))
+        if len(checks) > _MAX_WAITING:
+            heappop(checks)[2]()
 
     def forget(self) -> None:
         """Drop all deferred checks, because the cluster was recreated."""
@@ -211,14 +211,14 @@ class Judge:
             return
         self.now_ns = time_ns
         if self._waiting and self._waiting[0][0] <= time_ns:
-            _ask(self._waiting, time_ns)
+            _run_due(self._waiting, time_ns)
         if self._reminders and self._reminders[0][0] <= time_ns:
-            _ask(self._reminders, time_ns)
+            _run_due(self._reminders, time_ns)
 
     def finish(self) -> None:
         while self._waiting or self._reminders:
-            _ask(self._waiting, 2 * NEVER_NS)
-            _ask(self._reminders, 2 * NEVER_NS)
+            _run_due(self._waiting, 2 * NEVER_NS)
+            _run_due(self._reminders, 2 * NEVER_NS)
 
     @property
     def findings(self) -> list[AuditFinding]:
@@ -243,7 +243,7 @@ class Judge:
         ]
 
 
-def _ask(questions: list[_Question], time_ns: int) -> None:
+def _run_due(checks: list[_Check], time_ns: int) -> None:
     """Run the deferred checks that are due."""
-    while questions and questions[0][0] <= time_ns:
-        heappop(questions)[2]()
+    while checks and checks[0][0] <= time_ns:
+        heappop(checks)[2]()

@@ -9,7 +9,7 @@ from raft_dissect.audit.judge import Judge
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable
 
-    from raft_dissect.audit.judge import Found
+    from raft_dissect.audit.judge import PendingFinding
     from raft_dissect.audit.rule import Rule
     from raft_dissect.audit.verdicts import AuditFinding
     from raft_dissect.values import Place
@@ -22,10 +22,10 @@ _ON_ONE = ("MON-01", "MON-02", "MON-06", "LM-02", "LM-06")
 
 class NamedJudge(Judge):
     def __init__(
-        self, rules: Iterable[Rule], told: Callable[[AuditFinding], None], has_doubles: Callable[[], bool]
+        self, rules: Iterable[Rule], on_finding: Callable[[AuditFinding], None], has_doubles: Callable[[], bool]
     ) -> None:
         """`has_doubles` returns whether two hosts use the same id."""
-        super().__init__(rules, told)
+        super().__init__(rules, on_finding)
         self._has_doubles = has_doubles
 
     def has_found(self, rule: Rule, place: Place) -> bool:
@@ -40,7 +40,7 @@ class NamedJudge(Judge):
                 self._verdicts[finding.rule.id, finding.verdict] -= finding.times
                 self.skip(finding.rule, "same_id", finding.times)
 
-    def take(self, found: Found) -> None:
+    def take(self, found: PendingFinding) -> None:
         if _rests_on_ids(found.rule) and self._has_doubles():
             self.skip(found.rule, "same_id")
         else:

@@ -6,7 +6,7 @@ from itertools import repeat
 from typing import TYPE_CHECKING, Protocol
 
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.votes import answer_of, asked_by
+from raft_dissect.audit.knowledge.votes import parse_request, parse_response
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
     from raft_dissect import wire
     from raft_dissect.audit.knowledge.coverage import Coverage
-    from raft_dissect.audit.knowledge.reigns import Sent, ShownReign
-    from raft_dissect.audit.knowledge.votes import Asked, VoteAnswer
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
+    from raft_dissect.audit.knowledge.votes import VoteRequest, VoteResponse
     from raft_dissect.cluster.facts import KnownBy
     from raft_dissect.values import Message, Place
 
 
-class Speaker(Protocol):
+class Party(Protocol):
     """The sender or receiver of a message."""
 
     @property
@@ -36,9 +36,9 @@ class Speaker(Protocol):
 class Step:
     """One message from one server to another, with its context."""
 
-    def __init__(self, message: Message, line: Coverage, sender: Speaker, receiver: Speaker) -> None:
+    def __init__(self, message: Message, coverage: Coverage, sender: Party, receiver: Party) -> None:
         self.message = message
-        self.line = line
+        self.coverage = coverage
         """The connection that carried it."""
         self.place: Place = message.place
         preamble = message.preamble
@@ -56,12 +56,14 @@ class Step:
         """In AppendEntries: leader_commit; -1 if it is absent or beyond the leader's known log."""
         self.sender: int | None = sender.id
         self.receiver: int | None = receiver.id
-        self.sure: bool = sender.known_by in ("handshake", "configuration") and line.from_start and line.unbroken
+        self.sure: bool = (
+            sender.known_by in ("handshake", "configuration") and coverage.from_start and coverage.unbroken
+        )
         """Whether a handshake or configuration identifies the sender, and this is certainly a message.
 
         After a gap in the connection, stored data can look like a message.
         """
-        self.synchronous: bool = line.synchronous(message.offset)
+        self.synchronous: bool = coverage.synchronous(message.offset)
         """Whether it starts at a trusted message boundary, so that encoding errors are the sender's fault."""
         self.whole: bool = len(message.header) >= preamble.header_length
         """Whether the whole header was captured, including all entry headers."""
@@ -69,25 +71,25 @@ class Step:
         """Whether the sender has actually reached `term`. False for pre-votes and their responses."""
         self.layouts: frozenset[str] = sender.labels
         """The sender's possible wire formats, judging by its messages so far; empty if unknown."""
-        self.asked: Asked | None = None
+        self.vote_request: VoteRequest | None = None
         """In RequestVote: the parsed request, if enough of it is known."""
-        self.answer: VoteAnswer | None = None
+        self.vote_response: VoteResponse | None = None
         """In RequestVoteResult: the parsed response, if enough of it is known."""
         self.consistent: bool = True
         """In AppendEntries: whether terms never decrease from prev_log_term through the entries to `term`."""
-        self.reign: ShownReign | None = None
+        self.leadership: LeaderTerm | None = None
         """The leader's state before this message. The leader is the sender or, for a response, the receiver."""
-        self.sent: Sent | None = None
+        self.sent: SentState | None = None
         """What that leader sent to this follower before this message."""
         self.idle = False
         """In RequestVote: whether the sender is a non-voter, which cannot win, so that its term is ignored."""
         self._runs: list[tuple[int, int, int]] | None = None
         if self.type == table.REQUEST_VOTE:
             self.real = not fields.get("pre_vote") and ("pre_vote" in fields or self.whole)
-            self.asked = asked_by(self)
+            self.vote_request = parse_request(self)
         elif self.type == table.REQUEST_VOTE_RESULT:
             self.real = "pre_vote" in fields and not fields["pre_vote"]
-            self.answer = answer_of(self)
+            self.vote_response = parse_response(self)
         elif self.type == table.APPEND_ENTRIES:
             self.commit = fields.get("leader_commit", -1)
             if "n_entries" in fields:
@@ -99,7 +101,7 @@ class Step:
         """Whether the ids of both servers are known."""
         return self.sender is not None and self.receiver is not None
 
-    def stand_idle(self) -> None:
+    def mark_non_voter(self) -> None:
         """Mark this vote request as coming from a non-voter."""
         self.idle, self.real = True, False
 

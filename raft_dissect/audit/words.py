@@ -13,12 +13,12 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ServerName
 
 
-def sender_of(line: Coverage) -> str:
-    return server(str(line.stream.source) if line.sender is None else line.sender)
+def sender_of(coverage: Coverage) -> str:
+    return server(str(coverage.stream.source) if coverage.sender is None else coverage.sender)
 
 
-def receiver_of(line: Coverage) -> str:
-    return server(str(line.stream.destination) if line.receiver is None else line.receiver)
+def receiver_of(coverage: Coverage) -> str:
+    return server(str(coverage.stream.destination) if coverage.receiver is None else coverage.receiver)
 
 
 def id_of(name: ServerName) -> int | None:

@@ -42,11 +42,11 @@ def add(commands: Commands) -> None:
         "note, or never (default: error)",
     )
     command.add_argument("--require-raft", action="store_true", help="exit with 1 if the capture has no Raft messages")
-    asking = command.add_argument_group("rule selection", "RULE is a rule id such as EL-02, or a group such as EL.")
+    selection = command.add_argument_group("rule selection", "RULE is a rule id such as EL-02, or a group such as EL.")
     for option, text in (("--only", "check only these rules"), ("--off", "skip these rules")):
-        asking.add_argument(option, action="append", default=[], metavar="RULE[,RULE]", help=f"{text}; repeatable")
-    asking.add_argument("--rules", action="store_true", help="list all rules; needs no FILE")
-    asking.add_argument("--explain", metavar="RULE", help="describe one rule; needs no FILE")
+        selection.add_argument(option, action="append", default=[], metavar="RULE[,RULE]", help=f"{text}; repeatable")
+    selection.add_argument("--rules", action="store_true", help="list all rules; needs no FILE")
+    selection.add_argument("--explain", metavar="RULE", help="describe one rule; needs no FILE")
     writing = command.add_argument_group(
         "output files", 'With "-" as FILE, the output replaces the text on standard output.'
     )
@@ -77,7 +77,7 @@ def run(options: argparse.Namespace) -> int:
 
     def print_now(finding: AuditFinding) -> None:
         run.names.learn_from(builder.present())
-        printer.told(finding)
+        printer.print_finding(finding)
 
     builder = AuditBuilder(off, print_now if options.follow else None)
     with _state_trace(options, run) as trace:
@@ -108,17 +108,17 @@ def _print_rules(options: argparse.Namespace) -> int:
     from raft_dissect.report.audit.catalogue import rule_text, rules_text
     from raft_dissect.report.audit.records import rule_record
 
-    asked = RULES if options.explain is None else _rules_called(options.explain)
-    if options.explain is not None and [rule.id for rule in asked] != [options.explain.upper()]:
-        usage(f"--explain {options.explain}: that is a group; choose one of {', '.join(rule.id for rule in asked)}")
+    selected = RULES if options.explain is None else _select_rules(options.explain)
+    if options.explain is not None and [rule.id for rule in selected] != [options.explain.upper()]:
+        usage(f"--explain {options.explain}: that is a group; choose one of {', '.join(rule.id for rule in selected)}")
     style, width = screen()
     lines: Iterator[str]
     if options.json:
-        lines = (json.dumps(rule_record(rule, known_defects(rule.id))) for rule in asked)
+        lines = (json.dumps(rule_record(rule, known_defects(rule.id))) for rule in selected)
     elif options.explain is None:
-        lines = rules_text(asked, style, width)
+        lines = rules_text(selected, style, width)
     else:
-        lines = rule_text(asked[0], style, width)
+        lines = rule_text(selected[0], style, width)
     for line in lines:
         print(line)
     return FINE
@@ -127,25 +127,25 @@ def _print_rules(options: argparse.Namespace) -> int:
 def _rules_off(options: argparse.Namespace) -> frozenset[str]:
     from raft_dissect.audit import RULES
 
-    only = {rule.id for text in options.only for rule in _rules_called(text)}
-    off = {rule.id for text in options.off for rule in _rules_called(text)}
-    asked = (only or {rule.id for rule in RULES}) - off
-    if not asked:
+    only = {rule.id for text in options.only for rule in _select_rules(text)}
+    off = {rule.id for text in options.off for rule in _select_rules(text)}
+    selected = (only or {rule.id for rule in RULES}) - off
+    if not selected:
         usage("--only and --off leave no rule to check")
-    return frozenset(rule.id for rule in RULES if rule.id not in asked)
+    return frozenset(rule.id for rule in RULES if rule.id not in selected)
 
 
-def _rules_called(text: str) -> list[Rule]:
+def _select_rules(text: str) -> list[Rule]:
     """Return the rules selected by a comma-separated list of ids and groups."""
     from raft_dissect.audit import RULES
     from raft_dissect.report.audit.words import group
 
     found: list[Rule] = []
     for name in text.split(","):
-        called = [rule for rule in RULES if name.strip().upper() in (rule.id, group(rule.id))]
-        if not called:
+        matching = [rule for rule in RULES if name.strip().upper() in (rule.id, group(rule.id))]
+        if not matching:
             usage(f"unknown rule {name.strip()!r}; raft-dissect audit --rules lists all rules")
-        found += called
+        found += matching
     return found
 
 
@@ -207,7 +207,7 @@ class _AuditPrinter:
         self._records = AuditRecords(run.files, run.clock)
         self._text = FindingText(run.clock, run.style, run.width, len(run.files) > 1, run.names)
 
-    def told(self, finding: AuditFinding) -> None:
+    def print_finding(self, finding: AuditFinding) -> None:
         if self._printed and self._json:
             print(self._json_line(finding), flush=True)
         elif self._printed:

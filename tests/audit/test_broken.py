@@ -44,7 +44,7 @@ FAULTS = (
 @pytest.mark.parametrize("fault", FAULTS, ids=[fault.capture for fault in FAULTS])
 def test_a_broken_cluster_is_reported(fault: Fault) -> None:
     found = [said(finding) for finding in audit(BROKEN / f"{fault.capture}.pcap.xz").findings]
-    accusations = [each for each in found if each.verdict != "observation"]
+    accusations = [finding for finding in found if finding.verdict != "observation"]
     severity = "error" if fault.verdict != "observation" else "warning"
     expected = Said(fault.rule, fault.verdict, severity, fault.frame)
     if severity == "error":

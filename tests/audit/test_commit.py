@@ -65,9 +65,9 @@ at 1200ms  1 -> 2,3  AppendEntries term=1 prev=9/1 commit=9
 """,
         release,
     )
-    finding = next(each for each in findings(packets) if each.rule.id == "CM-01")
+    finding = next(finding for finding in findings(packets) if finding.rule.id == "CM-01")
     assert (finding.verdict, finding.server, finding.term, finding.log_index) == ("violation", 1, 1, 9)
-    assert {each.rule.id for each in findings(packets) if each.verdict != "observation"} == {"CM-01"}
+    assert {finding.rule.id for finding in findings(packets) if finding.verdict != "observation"} == {"CM-01"}
 
 
 def test_a_sole_voter_can_commit_entries_that_it_has_not_sent() -> None:
@@ -115,7 +115,7 @@ def test_without_a_configuration_the_recipients_of_vote_requests_count_as_voters
     talk = transcript("s1-canon-0.18.1.pcap")
     answer = talk.find("AppendEntriesResult", 30, receiver=3)
     freeze(talk, answer.time_ns + 1, 700 * MILLISECOND, 3)
-    assert {(one.rule, one.verdict) for one in accused(talk)} == {("CM-02", "suspect")}
+    assert {(accusation.rule, accusation.verdict) for accusation in accused(talk)} == {("CM-02", "suspect")}
 
 
 def test_one_of_two_followers_is_a_majority_with_the_leader() -> None:

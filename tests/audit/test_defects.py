@@ -44,7 +44,7 @@ def test_defect_entries_are_complete() -> None:
 @pytest.mark.parametrize("defect", DEFECTS, ids=lambda defect: defect.id)
 def test_release_text_agrees_with_the_layouts(defect: object) -> None:
     """A lineage is in the text if and only if one of its layouts is affected; c-0.18.0 belongs to all three."""
-    entry = next(one for one in DEFECTS if one is defect)
+    entry = next(entry for entry in DEFECTS if entry is defect)
     labels = entry.layouts | entry.perhaps
     assert ("cowsql" in entry.releases) == any(label.startswith("w-") for label in labels)
     assert ("canonical" in entry.releases) == bool(labels & {"c-0.9.0", "c-0.9.15", "c-0.9.21", "c-0.11.3"})

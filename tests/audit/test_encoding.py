@@ -73,9 +73,9 @@ def test_a_wrong_payload_length_is_reported_at_the_next_boundary(more: int) -> N
     talk = transcript("s2-cowsql-0.22.1.pcap", 0.5)
     message = talk.find(entries=1, where=lambda each: len(each.payload) == 64)
     following = talk.find(sender=message.sender, receiver=message.receiver, after=message)
-    for each in talk.all(entries=1, where=lambda each: each.entries[0] == message.entries[0]):
-        if each.fields["prev_log_index"] == message.fields["prev_log_index"]:
-            each.patch(16 + 40 + 12, (64 + more).to_bytes(4, "little"))
+    for utterance in talk.all(entries=1, where=lambda other: other.entries[0] == message.entries[0]):
+        if utterance.fields["prev_log_index"] == message.fields["prev_log_index"]:
+            utterance.patch(16 + 40 + 12, (64 + more).to_bytes(4, "little"))
     at = talk.frame(following if more > 0 else message)
     accused = errors(talk.packets())
     assert ("ENC-05", "violation", at, message.sender) in accused
@@ -120,7 +120,7 @@ def test_unusual_but_readable_messages_are_a_warning(rule: str, mutate: Callable
     assert found(talk.packets(), rule) == []
     message = mutate(talk)
     assert errors(talk.packets()) == []
-    warned = {(one.severity, one.place.frame, one.server) for one in found(talk.packets(), rule)}
+    warned = {(finding.severity, finding.place.frame, finding.server) for finding in found(talk.packets(), rule)}
     assert ("warning", talk.frame(message), message.sender) in warned
 
 

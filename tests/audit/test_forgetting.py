@@ -8,7 +8,7 @@ import pytest
 
 from raft_dissect.api import audit
 from raft_dissect.audit.auditor import ClusterAudit
-from raft_dissect.audit.knowledge import coverage, reigns
+from raft_dissect.audit.knowledge import coverage, leader_terms
 from raft_dissect.streams import engine
 from raft_dissect.util import bounded
 from raft_dissect.values import CaptureProblem
@@ -257,7 +257,7 @@ at 3702ms  3 -> 2  AppendEntriesResult term=3 last=5
 at 3800ms..9000ms every 100ms  2 -> 3  AppendEntries term=3 prev=7/3 commit=5
 """
     assert not skipped(packets(text), "MON-05")
-    monkeypatch.setattr(reigns, "_RECENT", 1)
+    monkeypatch.setattr(leader_terms, "_RECENT", 1)
     assert not findings(packets(text), "MON-05")
     assert skipped(packets(text), "MON-05") == {"forgotten"}
 
@@ -281,7 +281,7 @@ def test_unidentified_connections_that_never_close_are_evicted_too(monkeypatch: 
     finish = ClusterAudit.finish
 
     def finishing(self: ClusterAudit, end_ns: int) -> None:
-        held.append(len(self.knowledge.lines.of(1)))
+        held.append(len(self.knowledge.connections.of(1)))
         finish(self, end_ns)
 
     monkeypatch.setattr(ClusterAudit, "finish", finishing)

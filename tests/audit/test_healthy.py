@@ -48,7 +48,12 @@ NOTHING = ("MON-04", "MON-05", "LT-01", "LT-02", "LT-03", "LT-04", "LT-05")
 def test_real_captures_show_known_defects_and_no_other_violation(file: str) -> None:
     findings = of_file(file).findings
     found = [
-        Known(file, finding.rule.id, finding.place.frame, ", ".join(one.defect.id for one in finding.defects) or None)
+        Known(
+            file,
+            finding.rule.id,
+            finding.place.frame,
+            ", ".join(explanation.defect.id for explanation in finding.defects) or None,
+        )
         for finding in findings
         if finding.verdict != "observation"
     ]
@@ -95,7 +100,7 @@ def test_a_degraded_capture_causes_no_violation(file: str, name: str, tmp_path: 
 @thorough
 @pytest.mark.parametrize("file", variants.FILES)
 def test_no_degradation_of_any_capture_causes_a_violation(file: str, tmp_path: Path) -> None:
-    known = {each.rule for each in KNOWN if each.file == file}
+    known = {case.rule for case in KNOWN if case.file == file}
     path = tmp_path / "worse.pcap"
     for name, make in variants.variants(file):
         path.write_bytes(pcap(*make()))

@@ -34,8 +34,8 @@ def test_messages_are_checked_by_host() -> None:
     talk = transcript(CAPTURE)
     takes_back(talk)
     found = midway(talk)
-    assert [(one.rule, one.verdict) for one in accusations(found)] == [("MON-02", "suspect")]
-    (finding,) = [one for one in found.findings if one.rule.id == "MON-02"]
+    assert [(accusation.rule, accusation.verdict) for accusation in accusations(found)] == [("MON-02", "suspect")]
+    (finding,) = [finding for finding in found.findings if finding.rule.id == "MON-02"]
     assert (finding.server, finding.peer) == (None, None)
     assert "Leader 10.77.77.3 sent commit index" in finding.message
 
@@ -53,7 +53,7 @@ def test_identified_servers_are_checked_although_others_are_not() -> None:
     answer = talk.find("AppendEntriesResult", 30, sender=2, receiver=1)
     answer.set(last_log_index=answer.fields["last_log_index"] - 5)
     found = audit(begun_midway(talk.packets()))
-    assert [(one.rule, one.verdict) for one in accusations(found)] == [("MON-05", "suspect")]
+    assert [(accusation.rule, accusation.verdict) for accusation in accusations(found)] == [("MON-05", "suspect")]
 
 
 def test_servers_that_share_a_host_are_not_checked_by_host() -> None:

@@ -9,10 +9,10 @@ import pytest
 
 from raft_dissect.audit.catalogue import RULES
 from raft_dissect.audit.judge import Judge
-from raft_dissect.audit.knowledge.committed import Committed, LastCommitted
+from raft_dissect.audit.knowledge.committed import CommittedEntry, LastCommitted
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
-from raft_dissect.audit.knowledge.named import Named
 from raft_dissect.audit.knowledge.runs import Runs
+from raft_dissect.audit.knowledge.sightings import SeenIndex
 from raft_dissect.util.bounded import MOST_TERMS, put_highest
 from raft_dissect.values import Place
 from tests.support.build.packets import START
@@ -23,7 +23,7 @@ def test_last_committed_entry_before_each_term(seed: int) -> None:
     chance, last = Random(seed), LastCommitted()
     said = [(chance.randrange(1, 9), chance.randrange(1, 30)) for _ in range(12)]
     for term, index in said:
-        last.put(Committed(index, 1, 1, term, Place(START, 1)))
+        last.put(CommittedEntry(index, 1, 1, term, Place(START, 1)))
     for term in range(10):
         found = last.before(term)
         known = max((index for before, index in said if before < term), default=None)
@@ -37,7 +37,7 @@ def test_the_lowest_terms_are_evicted_regardless_of_arrival_order(seed: int) -> 
     known: dict[int, int] = {}
     forgotten = [put_highest(known, term, -term) for term in terms]
     assert list(known.items()) == [(term, -term) for term in range(9, MOST_TERMS + 9)]
-    assert sorted(each for each in forgotten if each is not None) == list(range(9))
+    assert sorted(evicted for evicted in forgotten if evicted is not None) == list(range(9))
 
 
 @pytest.mark.parametrize("seed", range(20))
@@ -58,12 +58,12 @@ def test_runs_count_missing_and_conflicting_entries(seed: int) -> None:
 def test_an_index_keeps_its_first_place_and_the_least_recent_is_evicted() -> None:
     indexes, places = Indexes(), [Place(START, frame) for frame in range(1030)]
     for index in (3, 5, 4):
-        indexes.put(Named(index, places[index]))
-    indexes.put(Named(3, places[9]))
-    indexes.put(Named(4, places[1]))
+        indexes.put(SeenIndex(index, places[index]))
+    indexes.put(SeenIndex(3, places[9]))
+    indexes.put(SeenIndex(4, places[1]))
     assert [indexes.place(index) for index in (3, 4, 5, 6)] == [places[3], places[1], places[5], None]
     for index in range(6, 6 + 1022):
-        indexes.put(Named(index, places[index]))
+        indexes.put(SeenIndex(index, places[index]))
     assert indexes.forgets
     assert [indexes.place(index) for index in (3, 4, 5)] == [places[3], places[1], None]
 
@@ -71,7 +71,7 @@ def test_an_index_keeps_its_first_place_and_the_least_recent_is_evicted() -> Non
 def test_huge_indexes_are_stored_exactly() -> None:
     largest, place = 2**64 - 1, Place(START, 1)
     indexes, ends = Indexes(), Ends()
-    indexes.put(Named(largest, place))
+    indexes.put(SeenIndex(largest, place))
     ends.put(2 * largest, place)
     assert indexes.place(largest) == ends.reached(2 * largest) == place
 

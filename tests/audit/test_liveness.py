@@ -90,7 +90,7 @@ def test_a_capture_of_one_server_does_not_prove_a_leaderless_period() -> None:
 def test_connection_attempts_show_that_more_than_one_server_was_captured() -> None:
     """All messages involve the former leader 1. It and server 2 are down, and server 3 tries to connect to both."""
     findings = audit(str(SITUATIONS / "quorum-lost-known-voters.pcap")).findings
-    (finding,) = [one for one in findings if one.rule.id == "LIVE-02"]
+    (finding,) = [finding for finding in findings if finding.rule.id == "LIVE-02"]
     assert "servers 1 and 2 are down. A quorum needs 2 of the 3 voters" in finding.message
 
 
@@ -280,11 +280,13 @@ def test_a_busy_leader_must_not_starve_one_follower() -> None:
 
 def test_a_follower_that_hangs_and_recovers_is_reported() -> None:
     """Server 2 was stopped for 8 s."""
-    (finding,) = [one for one in audit(SITUATIONS / "hung-follower.pcap").findings if one.rule.id == "LIVE-08"]
+    (finding,) = [
+        finding for finding in audit(SITUATIONS / "hung-follower.pcap").findings if finding.rule.id == "LIVE-08"
+    ]
     assert (finding.server, finding.peer) == (2, 1)
     assert "7.9 s" in finding.message
 
 
 @pytest.mark.parametrize("situation", ["healthy-restart", "paused-machine", "firewall-one-way"])
 def test_a_follower_that_gets_no_requests_is_not_reported_as_silent(situation: str) -> None:
-    assert "LIVE-08" not in {one.rule.id for one in audit(SITUATIONS / f"{situation}.pcap").findings}
+    assert "LIVE-08" not in {finding.rule.id for finding in audit(SITUATIONS / f"{situation}.pcap").findings}

@@ -53,7 +53,7 @@ def the_biggest(talk: Transcript) -> tuple[Utterance, int]:
     last = max(talk.all("AppendEntries"), key=lambda each: max((len(e.data) for e in each.entries), default=0))
     size = max(len(entry.data) for entry in last.entries)
     found = talk.all("AppendEntries", where=lambda each: any(len(entry.data) == size for entry in each.entries))
-    assert len({each.receiver for each in found}) > 1
+    assert len({finding.receiver for finding in found}) > 1
     return found[-1], next(n for n, entry in enumerate(found[-1].entries) if len(entry.data) == size)
 
 

@@ -26,7 +26,7 @@ SEVERITY = {rule.id: rule.severity for rule in RULES}
 
 @pytest.mark.parametrize(
     ("file", "mutant"),
-    [pytest.param(each.capture, each, id=each.id) for each in sorted(MUTANTS, key=lambda each: each.capture)],
+    [pytest.param(case.capture, case, id=case.id) for case in sorted(MUTANTS, key=lambda case: case.capture)],
 )
 def test_one_rule_finds_the_fault(file: str, mutant: Mutant, tmp_path: Path) -> None:
     """The seconds around the fault are enough. With every variant enabled, the whole capture is used."""
@@ -46,12 +46,14 @@ def test_one_rule_finds_the_fault(file: str, mutant: Mutant, tmp_path: Path) -> 
     verdicts = audit(str(path))
 
     least = SEVERITIES.index(SEVERITY[mutant.rule])
-    new = (each for each in verdicts.findings if each.rule.id == mutant.rule and each.message not in known)
-    first = next(each for each in new if SEVERITIES.index(each.severity) <= least)
+    new = (finding for finding in verdicts.findings if finding.rule.id == mutant.rule and finding.message not in known)
+    first = next(finding for finding in new if SEVERITIES.index(finding.severity) <= least)
     assert first.place.frame == frames[utterance]
     assert first.server is None or {first.server, first.peer} & {utterance.sender, utterance.receiver}
     if first.severity == "error":
-        assert {(each.rule, each.verdict) for each in accusations(verdicts)} == {(mutant.rule, "violation")}
+        assert {(accusation.rule, accusation.verdict) for accusation in accusations(verdicts)} == {
+            (mutant.rule, "violation")
+        }
     else:
         assert accusations(verdicts) == []
 

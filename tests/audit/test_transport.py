@@ -60,7 +60,7 @@ def test_a_server_may_move_right_after_it_has_connected() -> None:
     talk = transcript(MEMBERS)
     for message in changes(talk, 172):
         servers = wire.decode_configuration(message.entries[0].data)
-        put(message, [each._replace(address=each.address.replace("77.5:9001", "77.5:9002")) for each in servers])
+        put(message, [member._replace(address=member.address.replace("77.5:9001", "77.5:9002")) for member in servers])
     assert found(talk.packets(), "HS-03") == []
 
 

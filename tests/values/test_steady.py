@@ -121,7 +121,7 @@ def rules_about(name: str, declared: frozenset[str] | None) -> type[Group]:
     """Test rules that read one field, with a declaration of the fields that may vary."""
 
     class OwnRules(Group):
-        going_on = declared
+        steady_fields = declared
 
         def message(self, step: Step) -> None:
             if name in step.fields and not self.judge.holds(RULE, not step.fields[name]):

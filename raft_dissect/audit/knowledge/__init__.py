@@ -13,19 +13,19 @@ from raft_dissect.audit.knowledge.configurations import Configurations
 from raft_dissect.audit.knowledge.coverage import ClusterCoverage
 from raft_dissect.audit.knowledge.durable import Durable
 from raft_dissect.audit.knowledge.holes import Holes
+from raft_dissect.audit.knowledge.leader_terms import LeaderTerms
 from raft_dissect.audit.knowledge.log import LARGEST, ClusterLog, LogEntry
 from raft_dissect.audit.knowledge.log_ends import LogEnds
 from raft_dissect.audit.knowledge.order import Order
 from raft_dissect.audit.knowledge.pairs import Pairs
-from raft_dissect.audit.knowledge.reigns import Reigns
 from raft_dissect.audit.knowledge.snapshots import Snapshots
-from raft_dissect.audit.knowledge.terms import ShownTerms
+from raft_dissect.audit.knowledge.terms import ServerTerms
 from raft_dissect.audit.knowledge.timers import Timers
 from raft_dissect.audit.knowledge.votes import Votes
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.reigns import ShownReign
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.step import Step
     from raft_dissect.cluster.servers.registry import Servers
     from raft_dissect.values import Place
@@ -35,7 +35,7 @@ MOST_COMMITTED = 65_536
 """The most entries that one message can mark as committed; older ones are not retained anyway."""
 
 
-_LIFE_NS = 3_000_000_000
+_RECREATION_NS = 3_000_000_000
 """Removing and recreating a server takes longer than this."""
 _SHORT_LOG = 8
 """The maximum length of a newly created log."""
@@ -46,25 +46,25 @@ _MAX_LATE = 16
 class Knowledge:
     """The facts from all messages so far. Rules check each message before it is added."""
 
-    def __init__(self, servers: Servers, lines: ClusterCoverage | None = None) -> None:
+    def __init__(self, servers: Servers, connections: ClusterCoverage | None = None) -> None:
         """Pass `connections` to keep existing connections when the rest of the model is reset."""
-        self.lines = ClusterCoverage() if lines is None else lines
+        self.connections = ClusterCoverage() if connections is None else connections
         self.holes = Holes()
-        self.order = Order(self.lines)
-        self.terms = ShownTerms()
-        self.reigns = Reigns()
+        self.order = Order(self.connections)
+        self.terms = ServerTerms()
+        self.leader_terms = LeaderTerms()
         self.pairs = Pairs()
         self.log = ClusterLog()
         self.configurations = Configurations()
         self.snapshots = Snapshots()
         self.timers = Timers()
-        self.votes = Votes(self.lines, self.order)
-        self.log_ends = LogEnds(self.reigns, self.pairs, self.votes, self.order)
+        self.votes = Votes(self.connections, self.order)
+        self.log_ends = LogEnds(self.leader_terms, self.pairs, self.votes, self.order)
         self.durable = Durable(self.log)
         self.restarts = servers.restarts
         self._late: deque[Step] = deque()
 
-    def is_of_another_life(self, step: Step) -> bool:
+    def shows_recreation(self, step: Step) -> bool:
         """Whether a message shows that the cluster was recreated with the same ids.
 
         The sender is back in a lower term with a nearly empty log, on a connection opened long after it reached the
@@ -75,7 +75,7 @@ class Knowledge:
             return False
         reached = self.terms.first(step.sender, self.terms.current(step.sender))
         end = step.ends if step.type == table.APPEND_ENTRIES else step.fields.get("last_log_index")
-        if reached is None or end is None or step.line.first.time_ns - reached.time_ns < _LIFE_NS:
+        if reached is None or end is None or step.coverage.first.time_ns - reached.time_ns < _RECREATION_NS:
             return False
         return end <= _SHORT_LOG < self.log.highest_committed
 
@@ -99,20 +99,20 @@ class Knowledge:
     def recall(self, step: Step) -> None:
         """Attach what is known about the sender to `step`, before the rules check it."""
         if step.type not in _VOTES:
-            self.reigns.recall(step)
-        elif step.asked is not None and self.configurations.latest is not None:
-            voters = self.voters(step.asked.last)
+            self.leader_terms.recall(step)
+        elif step.vote_request is not None and self.configurations.latest is not None:
+            voters = self.voters(step.vote_request.last)
             if voters and step.sender not in voters:
-                step.stand_idle()
+                step.mark_non_voter()
 
     def learn(self, step: Step) -> None:
         type_, sender, term = step.type, step.sender, step.term
         is_vote = type_ in _VOTES
         if type_ == table.APPEND_ENTRIES:
-            self._before_line(step)
-        if type_ == table.APPEND_ENTRIES_RESULT or (term is not None and term < step.line.highest_term):
+            self._before_coverage(step)
+        if type_ == table.APPEND_ENTRIES_RESULT or (term is not None and term < step.coverage.highest_term):
             self.durable.message(step)
-        self.lines.said(step.line, step)
+        self.connections.record(step.coverage, step)
         if is_vote:
             self.votes.message(step)
         else:
@@ -126,15 +126,15 @@ class Knowledge:
 
     def _of_server(self, step: Step, server: int, term: int, is_vote: bool) -> None:
         if step.real:
-            self.terms.shown(server, term, step.place)
+            self.terms.seen(server, term, step.place)
         if not is_vote:
             self._of_leaders(step, server, term)
         elif step.real and step.type == table.REQUEST_VOTE:
-            self.terms.stands(server, term)
+            self.terms.add_candidacy(server, term)
         if self.snapshots.any or step.type == table.INSTALL_SNAPSHOT:
             self.snapshots.message(step)
 
-    def _before_line(self, step: Step) -> None:
+    def _before_coverage(self, step: Step) -> None:
         """Process the parts of AppendEntries that need the connection's previous state."""
         if not self.log_ends.is_known(step):
             step.commit = -1  # checked by CM-01, and otherwise not trusted
@@ -142,10 +142,10 @@ class Knowledge:
 
     def _of_leaders(self, step: Step, server: int, term: int) -> None:
         """Process leader messages and the responses to them."""
-        self.reigns.message(step)
+        self.leader_terms.message(step)
         if step.type == table.APPEND_ENTRIES:
             if term > self.configurations.elected_term:
-                self._leads(server, term)
+                self._record_election(server, term)
             if step.entries:
                 self.configurations.entries(step)
             if step.whole:
@@ -156,62 +156,62 @@ class Knowledge:
     def _wait(self, step: Step) -> None:
         """Queue a message until its receiver is identified. A message with an unknown sender counts as lost."""
         if step.sender is None:
-            self.lines.unheard(step.line, step.place)
+            self.connections.mark_missed(step.coverage, step.place)
             return
         self._late.append(step)
         if len(self._late) > _MAX_LATE:
             forgotten = self._late.popleft()
-            self.lines.unheard(forgotten.line, forgotten.place)
+            self.connections.mark_missed(forgotten.coverage, forgotten.place)
 
-    def _leads(self, leader: int, term: int) -> None:
+    def _record_election(self, leader: int, term: int) -> None:
         round_ = self.votes.round(leader, term)
         if round_ is not None and round_.last is not None:
             self.configurations.elected(leader, term, round_.last[1])
 
     def _learn_late(self) -> None:
         """Process queued messages whose receiver has since been identified."""
-        for step in [step for step in self._late if step.line.receiver is not None]:
+        for step in [step for step in self._late if step.coverage.receiver is not None]:
             self._late.remove(step)
-            step.receiver = step.line.receiver
+            step.receiver = step.coverage.receiver
             self.votes.message_late(step)
             self.pairs.message(step)
-            self.reigns.recall(step)
-            self.reigns.message(step)
+            self.leader_terms.recall(step)
+            self.leader_terms.message(step)
             if step.type == table.APPEND_ENTRIES and step.whole and step.sender is not None and step.term is not None:
                 self._entries(step, step.sender, step.term)
 
     def _entries(self, step: Step, leader: int, term: int) -> None:
-        reign = self.reigns.of(leader, term)
-        if reign is None or not step.consistent:
+        leadership = self.leader_terms.of(leader, term)
+        if leadership is None or not step.consistent:
             return
         previous, before = step.fields["prev_log_index"], step.fields["prev_log_term"]
-        known = reign.terms.get(previous)
+        known = leadership.terms.get(previous)
         if previous and known in (None, before):
             if self.log.term(previous) != before:
                 self.log.learn(LogEntry(previous, before, None, None, None, leader, term, step.place))
             if known is None:
-                self._has(reign, previous, previous, before, step.place)
+                self._has(leadership, previous, previous, before, step.place)
         for first, last, of_term in step.runs if step.entries else ():
-            for begin, end in reign.terms.fitting(first, last, of_term):
+            for begin, end in leadership.terms.fitting(first, last, of_term):
                 if end < LARGEST and term < LARGEST:
                     self.log.learn_run(begin, step.entries_between(begin, end), leader, term, step.place)
-                self._has(reign, begin, end, of_term, step.place)
-        if reign.commit > reign.committed:
-            self._commit(reign, step.place)
+                self._has(leadership, begin, end, of_term, step.place)
+        if leadership.commit > leadership.committed:
+            self._commit(leadership, step.place)
 
-    def _has(self, reign: ShownReign, first: int, last: int, term: int, place: Place) -> None:
+    def _has(self, leadership: LeaderTerm, first: int, last: int, term: int, place: Place) -> None:
         """Add entries `first` to `last` to the leader's log, and mark those under its commit index as committed."""
-        reign.has(first, last, term)
-        if first <= reign.committed:
-            self._commit_run(reign, first, min(last, reign.committed), term, place)
+        leadership.has(first, last, term)
+        if first <= leadership.committed:
+            self._commit_run(leadership, first, min(last, leadership.committed), term, place)
 
-    def _commit(self, reign: ShownReign, place: Place) -> None:
+    def _commit(self, leadership: LeaderTerm, place: Place) -> None:
         """Mark the leader's known entries up to its commit index as committed."""
-        first = max(reign.committed + 1, reign.commit - MOST_COMMITTED)
-        for begin, end, term in reign.terms.between(first, reign.commit):
-            self._commit_run(reign, begin, end, term, place)
-        reign.committed = reign.commit
+        first = max(leadership.committed + 1, leadership.commit - MOST_COMMITTED)
+        for begin, end, term in leadership.terms.between(first, leadership.commit):
+            self._commit_run(leadership, begin, end, term, place)
+        leadership.committed = leadership.commit
 
-    def _commit_run(self, reign: ShownReign, first: int, last: int, term: int, place: Place) -> None:
-        if last < LARGEST and term < LARGEST and reign.term < LARGEST:
-            self.log.commit_run(first, last, term, reign.leader, reign.term, place)
+    def _commit_run(self, leadership: LeaderTerm, first: int, last: int, term: int, place: Place) -> None:
+        if last < LARGEST and term < LARGEST and leadership.term < LARGEST:
+            self.log.commit_run(first, last, term, leadership.leader, leadership.term, place)

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 
-class Committed(NamedTuple):
+class CommittedEntry(NamedTuple):
     """An entry that is known to be committed."""
 
     log_index: int
@@ -33,9 +33,9 @@ class LastCommitted:
 
     def __init__(self) -> None:
         self._terms: list[int] = []
-        self._last: list[Committed] = []
+        self._last: list[CommittedEntry] = []
 
-    def put(self, committed: Committed) -> None:
+    def put(self, committed: CommittedEntry) -> None:
         terms, last, index = self._terms, self._last, committed.log_index
         begin = end = bisect_right(terms, committed.leader_term)
         if begin and last[begin - 1].log_index >= index:
@@ -48,7 +48,7 @@ class LastCommitted:
         if len(terms) > MOST_TERMS:
             del terms[0], last[0]
 
-    def before(self, term: int) -> Committed | None:
+    def before(self, term: int) -> CommittedEntry | None:
         """Return the last entry committed by leaders of lower terms; None if none is known."""
         at = bisect_left(self._terms, term)
         return self._last[at - 1] if at else None

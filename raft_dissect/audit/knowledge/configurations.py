@@ -20,7 +20,7 @@ _MAX_CONFIGURATIONS = 256
 """Configurations retained; the oldest are evicted first."""
 
 
-class Configured(NamedTuple):
+class Configuration(NamedTuple):
     """A configuration from a log entry or a snapshot."""
 
     conf_index: int
@@ -47,16 +47,16 @@ class Configured(NamedTuple):
 
 class Configurations:
     def __init__(self) -> None:
-        self._seen: dict[tuple[int, int | None, tuple[wire.ConfigurationServer, ...]], Configured] = {}
-        self._entries: dict[tuple[int, int], Configured] = {}  # by index and term
+        self._seen: dict[tuple[int, int | None, tuple[wire.ConfigurationServer, ...]], Configuration] = {}
+        self._entries: dict[tuple[int, int], Configuration] = {}  # by index and term
         self._voters = Voters()
         self._since = Voters()  # only the log since the last election, starting with the leader as sole voter
         self.elected_term = -1
         """The term of the last election passed to `elected`."""
-        self.latest: Configured | None = None
+        self.latest: Configuration | None = None
         """The known configuration with the highest index."""
 
-    def __iter__(self) -> Iterator[Configured]:
+    def __iter__(self) -> Iterator[Configuration]:
         return iter(self._seen.values())
 
     def snapshot(self, step: Step) -> None:
@@ -65,9 +65,9 @@ class Configurations:
         if servers:
             index, last = step.fields["conf_index"], step.fields["last_index"]
             self._voters.snapshot(index, last, servers)
-            self._add(Configured(index, None, servers, step.sender, step.term, step.place, True))
+            self._add(Configuration(index, None, servers, step.sender, step.term, step.place, True))
 
-    def passed(self, index: int, end: int, term: int) -> None:
+    def bypassed(self, index: int, end: int, term: int) -> None:
         """Record entries `index` + 1 to `end` from the fast path, none of which is a membership change."""
         for voters in (self._voters, self._since):
             voters.entries(index, ((term, table.COMMAND, 0),) * (end - index))
@@ -85,16 +85,16 @@ class Configurations:
             at = index + 1 + number
             for voters in (self._voters, self._since):
                 voters.change(at, term, index + len(step.entries), servers)
-            self._add(Configured(at, term, servers, step.sender, step.term, step.place, False))
+            self._add(Configuration(at, term, servers, step.sender, step.term, step.place, False))
 
-    def _add(self, configured: Configured) -> None:
-        key = configured.conf_index, configured.term, configured.servers
-        put(self._seen, key, self._seen.get(key, configured), _MAX_CONFIGURATIONS)
-        if configured.term is not None:
-            entry = configured.conf_index, configured.term
-            put(self._entries, entry, self._entries.get(entry, configured), _MAX_CONFIGURATIONS)
-        if self.latest is None or configured.conf_index > self.latest.conf_index:
-            self.latest = configured
+    def _add(self, configuration: Configuration) -> None:
+        key = configuration.conf_index, configuration.term, configuration.servers
+        put(self._seen, key, self._seen.get(key, configuration), _MAX_CONFIGURATIONS)
+        if configuration.term is not None:
+            entry = configuration.conf_index, configuration.term
+            put(self._entries, entry, self._entries.get(entry, configuration), _MAX_CONFIGURATIONS)
+        if self.latest is None or configuration.conf_index > self.latest.conf_index:
+            self.latest = configuration
 
     def voters(self, end: int) -> frozenset[int]:
         """Return the voters of a leader whose log ends at index `end`; empty if unknown."""
@@ -110,10 +110,10 @@ class Configurations:
         """Whether the leader's log is known from its election up to `end`, and has no membership change there."""
         return self.elected_term == term and self._since.at(end) == {leader}
 
-    def entry(self, index: int, term: int) -> Configured | None:
+    def entry(self, index: int, term: int) -> Configuration | None:
         return self._entries.get((index, term))
 
-    def before(self, index: int) -> Configured | None:
+    def before(self, index: int) -> Configuration | None:
         """Return the latest known configuration before `index`. A later one may not have been captured."""
         before = (seen for seen in self._seen.values() if seen.conf_index < index)
         return max(before, default=None, key=attrgetter("conf_index"))

@@ -9,7 +9,7 @@ from raft_dissect.wire import table
 from raft_dissect.wire.releases import COWSQL, Versions, layouts_of
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.committed import Committed
+    from raft_dissect.audit.knowledge.committed import CommittedEntry
     from raft_dissect.audit.knowledge.log import ClusterLog
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
@@ -18,7 +18,7 @@ VERIFYING = layouts_of(Versions(COWSQL, "v0.20.0"))
 """Layouts of the releases that acknowledge only entries that the leader has sent."""
 
 
-class Acknowledged(NamedTuple):
+class Acknowledgement(NamedTuple):
     """The highest index that a server acknowledged in one term."""
 
     log_index: int
@@ -36,7 +36,7 @@ class Durable:
 
     def __init__(self, log: ClusterLog) -> None:
         self._log = log
-        self._acknowledged: dict[int, dict[int, Acknowledged]] = {}  # by server and term
+        self._acknowledged: dict[int, dict[int, Acknowledgement]] = {}  # by server and term
         self._fallen: dict[int, None] = {}  # servers whose term has decreased
 
     def message(self, step: Step) -> None:
@@ -46,40 +46,40 @@ class Durable:
         acknowledgements in one term proves that the entries came from this leader.
         """
         fields = step.fields
-        if step.real and step.sender is not None and step.term is not None and step.term < step.line.highest_term:
+        if step.real and step.sender is not None and step.term is not None and step.term < step.coverage.highest_term:
             put(self._fallen, step.sender, None)
             self._acknowledged.pop(step.sender, None)
         if step.sender in self._fallen:
             return
         if step.type != table.APPEND_ENTRIES_RESULT or fields.get("rejected") != 0 or "last_log_index" not in fields:
             return
-        sent, last, line = step.sent, fields["last_log_index"], step.line
+        sent, last, coverage = step.sent, fields["last_log_index"], step.coverage
         if sent is None or step.sender is None or step.term is None or last > sent.highest:
             return
         if not (step.layouts and step.layouts <= VERIFYING) and not (
-            line.matched.term == step.term and line.matched.index < last
+            coverage.matched.term == step.term and coverage.matched.index < last
         ):
             return
-        self._accepts(step.sender, step.term, Acknowledged(last, step.place, step.sure))
+        self._accepts(step.sender, step.term, Acknowledgement(last, step.place, step.sure))
 
-    def passed(self, step: Step, last: int, place: Place) -> None:
+    def bypassed(self, step: Step, last: int, place: Place) -> None:
         """Record that responses on the fast path acknowledged up to index `last`."""
         if step.sender is not None and step.term is not None and step.sender not in self._fallen:
-            self._accepts(step.sender, step.term, Acknowledged(last, place, step.sure))
+            self._accepts(step.sender, step.term, Acknowledgement(last, place, step.sure))
 
-    def _accepts(self, server: int, term: int, acknowledged: Acknowledged) -> None:
+    def _accepts(self, server: int, term: int, acknowledged: Acknowledgement) -> None:
         terms = self._acknowledged.setdefault(server, {})
         known = terms.get(term)
         if known is None or acknowledged.log_index > known.log_index:
             put_highest(terms, term, acknowledged)
 
-    def acknowledged(self, server: int, term: int) -> Acknowledged | None:
+    def acknowledged(self, server: int, term: int) -> Acknowledgement | None:
         """Return the server's highest acknowledgement in `term`, if known."""
         return self._acknowledged.get(server, {}).get(term)
 
-    def has(self, server: int, term: int) -> tuple[Committed, Acknowledged] | None:
+    def has(self, server: int, term: int) -> tuple[CommittedEntry, Acknowledgement] | None:
         """Return the last committed entry that the server had before `term`, and its acknowledgement, if known."""
-        best: tuple[Committed, Acknowledged] | None = None
+        best: tuple[CommittedEntry, Acknowledgement] | None = None
         for reached, acknowledged in reversed(self._acknowledged.get(server, {}).items()):
             if reached >= term:
                 continue

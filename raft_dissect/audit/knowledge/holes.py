@@ -22,7 +22,7 @@ class Holes:
         self._too_many = False
         self._longest_ns = 0
 
-    def add(self, line: Coverage, diagnostic: Diagnostic) -> None:
+    def add(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
         """Record a diagnostic if it means that messages were lost."""
         if not loses_messages(diagnostic) and diagnostic.kind != "unfinished":
             return
@@ -30,18 +30,18 @@ class Holes:
             self._too_many = True
             return
         begin = diagnostic.place if diagnostic.gap is None else diagnostic.gap.before
-        insort(self._holes, (begin.time_ns, diagnostic.place.time_ns, line), key=_end_of)
+        insort(self._holes, (begin.time_ns, diagnostic.place.time_ns, coverage), key=_end_of)
         self._longest_ns = max(self._longest_ns, diagnostic.place.time_ns - begin.time_ns)
 
-    def hide(self, first_ns: int, last_ns: int, line: Coverage | None = None) -> bool:
+    def overlap(self, first_ns: int, last_ns: int, coverage: Coverage | None = None) -> bool:
         """Whether messages are missing in this period, on the given connection or on any."""
-        return self._too_many or any(line in (None, of) for of in self._between(first_ns, last_ns))
+        return self._too_many or any(coverage in (None, of) for of in self._between(first_ns, last_ns))
 
-    def hide_of(self, first_ns: int, last_ns: int, sender: int | None) -> bool:
+    def overlap_sender(self, first_ns: int, last_ns: int, sender: int | None) -> bool:
         """Whether messages that `sender` may have sent are missing in this period."""
         return self._too_many or any(of.sender in (None, sender) for of in self._between(first_ns, last_ns))
 
     def _between(self, first_ns: int, last_ns: int) -> list[Coverage]:
         first = bisect_left(self._holes, first_ns, key=_end_of)
         last = bisect_right(self._holes, last_ns + self._longest_ns, key=_end_of)
-        return [line for begin, _, line in self._holes[first:last] if begin <= last_ns]
+        return [coverage for begin, _, coverage in self._holes[first:last] if begin <= last_ns]

@@ -2,7 +2,7 @@
 
 import cython
 
-from raft_dissect.audit.knowledge.named cimport Named
+from raft_dissect.audit.knowledge.sightings cimport SeenIndex
 
 cdef int _MAX_INDEXES
 
@@ -13,11 +13,11 @@ cdef class Indexes:
     cdef list _runs
     cdef readonly bint forgets
 
-    @cython.locals(known=Named)
-    cpdef put(self, Named named)
+    @cython.locals(known=SeenIndex)
+    cpdef put(self, SeenIndex named)
 
-    @cython.locals(named=list, at=Py_ssize_t, known=Named)
-    cdef Named _take(self, unsigned long long index)
+    @cython.locals(named=list, at=Py_ssize_t, known=SeenIndex)
+    cdef SeenIndex _take(self, unsigned long long index)
 
 
 cdef class Ends:

@@ -4,11 +4,11 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.audit.knowledge.named import Span
+from raft_dissect.audit.knowledge.sightings import Span
 from raft_dissect.util.bounded import put_last
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.named import Named
+    from raft_dissect.audit.knowledge.sightings import SeenIndex
     from raft_dissect.values import Place
 
 _MAX_INDEXES = 1024
@@ -24,14 +24,14 @@ class Indexes:
     __slots__ = ("_highest", "_named", "_runs", "forgets")
 
     def __init__(self) -> None:
-        self._named: list[Named] = []
+        self._named: list[SeenIndex] = []
         self._highest = 0
         """Higher indexes are certainly new, and need no search."""
         self._runs = _NO_RUNS
         self.forgets = False
         """Whether any index has been evicted."""
 
-    def put(self, named: Named) -> None:
+    def put(self, named: SeenIndex) -> None:
         if named.log_index > self._highest:
             self._highest = named.log_index
         else:
@@ -43,7 +43,7 @@ class Indexes:
             del self._named[0]
             self.forgets = True
 
-    def _take(self, index: int) -> Named | None:
+    def _take(self, index: int) -> SeenIndex | None:
         """Remove and return an index, if present. The search starts at the end, where it usually is."""
         named = self._named
         for at in range(len(named) - 1, -1, -1):

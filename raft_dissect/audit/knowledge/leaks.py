@@ -42,7 +42,7 @@ class Leaks:
             self._addresses = self._addresses or looks_like_pointer(data)
 
     @property
-    def telling(self) -> bool:
+    def looks_sensitive(self) -> bool:
         """Whether the bytes look like text or pointers, and so could be sensitive."""
         return self._text or self._addresses
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from array import array
 from typing import TYPE_CHECKING, NamedTuple, cast
 
-from raft_dissect.audit.knowledge.committed import Committed, LastCommitted
+from raft_dissect.audit.knowledge.committed import CommittedEntry, LastCommitted
 from raft_dissect.values import Place
 
 if TYPE_CHECKING:
@@ -115,19 +115,19 @@ class ClusterLog:
         slot = index % self._sent.room
         return self._sent.term[slot] if self._sent.index[slot] == index else None
 
-    def committed(self, index: int) -> Committed | None:
+    def committed(self, index: int) -> CommittedEntry | None:
         ring, slot = self._committed, index % self._committed.room
         if ring.index[slot] != index:
             return None
         place = Place(ring.time_ns[slot], ring.frame[slot], ring.file[slot])
-        return Committed(index, ring.term[slot], ring.leader[slot], ring.leader_term[slot], place)
+        return CommittedEntry(index, ring.term[slot], ring.leader[slot], ring.leader_term[slot], place)
 
     def committed_term(self, index: int) -> int | None:
         """Return the term of the committed entry at `index`; None if unknown."""
         ring, slot = self._committed, index % self._committed.room
         return ring.term[slot] if ring.index[slot] == index else None
 
-    def committed_before(self, term: int) -> Committed | None:
+    def committed_before(self, term: int) -> CommittedEntry | None:
         """Return the last entry committed by leaders of lower terms; None if none is known."""
         return self._last.before(term)
 
@@ -279,7 +279,7 @@ class ClusterLog:
         """Mark entries `first` to `last`, all of one term, as committed."""
         index = self.mark(first, last - 1, term, leader, leader_term, place[0], place[1], place[2])
         while index <= last:
-            self.commit(Committed(index, term, leader, leader_term, place))
+            self.commit(CommittedEntry(index, term, leader, leader_term, place))
             index += 1
 
     def mark(
@@ -306,7 +306,7 @@ class ClusterLog:
             index += 1
         return index
 
-    def commit(self, committed: Committed) -> None:
+    def commit(self, committed: CommittedEntry) -> None:
         """Mark an entry as committed. The earliest leader term that commits it is kept."""
         index = committed.log_index
         if index >= LARGEST or committed.term >= LARGEST or committed.leader_term >= LARGEST:

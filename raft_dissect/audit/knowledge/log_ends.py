@@ -8,9 +8,9 @@ from raft_dissect.audit.knowledge.durable import VERIFYING
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerms
     from raft_dissect.audit.knowledge.order import Order
     from raft_dissect.audit.knowledge.pairs import Pairs
-    from raft_dissect.audit.knowledge.reigns import Reigns
     from raft_dissect.audit.knowledge.votes import Votes
     from raft_dissect.audit.step import Step
 
@@ -19,25 +19,25 @@ WINDOW = 32
 
 
 class LogEnds:
-    def __init__(self, reigns: Reigns, pairs: Pairs, votes: Votes, order: Order) -> None:
-        self._reigns = reigns
+    def __init__(self, leader_terms: LeaderTerms, pairs: Pairs, votes: Votes, order: Order) -> None:
+        self._by_term = leader_terms
         self._votes = votes
         self._pairs = pairs
         self._order = order
 
     def known(self, leader: int, term: int) -> int:
         """Return the leader's highest known index in `term`, from its requests as leader or as candidate."""
-        reign, round_ = self._reigns.of(leader, term), self._votes.round(leader, term)
+        leadership, round_ = self._by_term.of(leader, term), self._votes.round(leader, term)
         last = None if round_ is None else round_.last
-        return max(-1 if reign is None else reign.end, -1 if last is None else last[1])
+        return max(-1 if leadership is None else leadership.end, -1 if last is None else last[1])
 
     def end(self, step: Step) -> int | None:
         """Return the leader's last index when it sent this AppendEntries; None if the request may stop short of it."""
         ends = step.ends
         if ends is None or step.type != table.APPEND_ENTRIES or step.sender is None or step.term is None:
             return None
-        reign = self._reigns.of(step.sender, step.term)
-        if reign is not None and any(ends < sent.end for sent in reign.sent.values()):
+        leadership = self._by_term.of(step.sender, step.term)
+        if leadership is not None and any(ends < sent.end for sent in leadership.sent.values()):
             return None
         return ends if self._sends_all(step) or self._fits(step, ends) else None
 
@@ -63,12 +63,17 @@ class LogEnds:
         Those are the ones captured before its previous message on this connection. Heartbeats prove nothing, because a
         leader sends them without entries while a follower is unreachable.
         """
-        line = step.line
-        if not step.fields["n_entries"] or step.sender is None or step.receiver is None or line.ends.term != step.term:
+        coverage = step.coverage
+        if (
+            not step.fields["n_entries"]
+            or step.sender is None
+            or step.receiver is None
+            or coverage.ends.term != step.term
+        ):
             return False
         pair = self._pairs.of(step.sender, step.receiver)
-        until_ns = self._order.known_ns(line.appended_ns, step.sender, step.receiver)
+        until_ns = self._order.known_ns(coverage.appended_ns, step.sender, step.receiver)
         if pair is None or until_ns is None:
             return False
-        read = (each.log_index for each in pair.acked_last if each.term == step.term and each.time_ns <= until_ns)
+        read = (ack.log_index for ack in pair.acked_last if ack.term == step.term and ack.time_ns <= until_ns)
         return ends - max(read, default=-WINDOW) < WINDOW

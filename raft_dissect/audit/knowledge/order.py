@@ -21,40 +21,42 @@ class Order:
     first, wherever that point is. The two directions may be captured with different clocks, so a margin is added.
     """
 
-    def __init__(self, lines: ClusterCoverage) -> None:
-        self._lines = lines
+    def __init__(self, connections: ClusterCoverage) -> None:
+        self._connections = connections
 
-    def latest_ns(self, said: Place, speaker: int, other: int, slack_ns: int = SLACK_NS) -> int | None:
+    def latest_ns(self, sent_at: Place, sender: int, other: int, slack_ns: int = SLACK_NS) -> int | None:
         """Return the latest capture time of a message from `other` that `sender` may have had when it sent `sent_at`.
 
         In nanoseconds since the epoch; None if unknown.
         """
-        margin_ns = self._margin_ns(speaker, other)
-        return None if margin_ns is None else said.time_ns + margin_ns + slack_ns
+        margin_ns = self._margin_ns(sender, other)
+        return None if margin_ns is None else sent_at.time_ns + margin_ns + slack_ns
 
-    def known_ns(self, said_ns: int, speaker: int, other: int) -> int | None:
+    def known_ns(self, sent_ns: int, sender: int, other: int) -> int | None:
         """Return the latest capture time of a message from `other` that `sender` certainly had at `sent_ns`."""
-        margin_ns = self._margin_ns(speaker, other)
-        return None if margin_ns is None else said_ns - margin_ns
+        margin_ns = self._margin_ns(sender, other)
+        return None if margin_ns is None else sent_ns - margin_ns
 
-    def is_too_late(self, heard: Place, said: Place, speaker: int, other: int, slack_ns: int = SLACK_NS) -> bool:
+    def is_too_late(
+        self, received_at: Place, sent_at: Place, sender: int, other: int, slack_ns: int = SLACK_NS
+    ) -> bool:
         """Whether `sender` certainly sent the message at `sent_at` before receiving the one at `received_at`."""
-        latest_ns = self.latest_ns(said, speaker, other, slack_ns)
-        return latest_ns is not None and heard.time_ns > latest_ns
+        latest_ns = self.latest_ns(sent_at, sender, other, slack_ns)
+        return latest_ns is not None and received_at.time_ns > latest_ns
 
-    def _margin_ns(self, speaker: int, other: int) -> int | None:
+    def _margin_ns(self, sender: int, other: int) -> int | None:
         """Return the minimum delay that proves that a message in the reverse direction came later; None if unknown.
 
         A clock offset between the two directions shows up in the TCP round-trip time. Packets that were captured late
         show up as decreasing timestamps.
         """
         spreads = [
-            line.stream.round_trips.spread()
-            for line in self._lines.between(speaker, other)
-            if line.stream.round_trips is not None
+            coverage.stream.round_trips.spread()
+            for coverage in self._connections.between(sender, other)
+            if coverage.stream.round_trips is not None
         ]
         trips = [spread.min for spread in spreads if spread is not None]
         if not trips:
             return None
-        unordered_ns = self._lines.unordered_ns
+        unordered_ns = self._connections.unordered_ns
         return max(int(min(trips)), max(_LATE_NS, 2 * unordered_ns) if unordered_ns else 0)

@@ -5,13 +5,13 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.knowledge.indexes import Indexes
-from raft_dissect.audit.knowledge.named import Acknowledged, Named, Told
 from raft_dissect.audit.knowledge.order import SLACK_NS
+from raft_dissect.audit.knowledge.sightings import AckedIndex, SeenIndex, TermIndex
 from raft_dissect.util.bounded import kept, put_highest, put_last
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.named import Span
+    from raft_dissect.audit.knowledge.sightings import Span
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
@@ -32,23 +32,23 @@ class Pair:
     __slots__ = (
         "acked_last",
         "acks",
-        "asked",
-        "brought",
         "commits",
+        "empty_prefix_term",
+        "entry_prev_indexes",
         "forgotten_acks",
-        "from_nothing",
         "lowest_term",
+        "prev_indexes",
         "refusals",
-        "vague_answer",
-        "vague_request",
+        "truncated_request",
+        "truncated_response",
     )
 
     def __init__(self) -> None:
-        self.asked = Indexes()
+        self.prev_indexes = Indexes()
         """Recent values of prev_log_index, and of last_index in snapshots."""
-        self.brought = Indexes()
+        self.entry_prev_indexes = Indexes()
         """Recent values of prev_log_index in requests with entries."""
-        self.from_nothing: int | None = None
+        self.empty_prefix_term: int | None = None
         """The lowest term with a prev_log_index of 0, whose rejection looks like an acknowledgement."""
         self.lowest_term: int | None = None
         """The lowest term of any request."""
@@ -56,42 +56,42 @@ class Pair:
         """The highest acknowledged index, by term."""
         self.forgotten_acks = -1
         """The highest term evicted from `acks`."""
-        self.acked_last: list[Acknowledged] = []
-        self.commits: list[Told] = []
+        self.acked_last: list[AckedIndex] = []
+        self.commits: list[TermIndex] = []
         """Recent increases of the commit index."""
         self.refusals: dict[int, MissingEntry] = {}
         """The rejection with the lowest index, by term."""
-        self.vague_request: Place | None = None
+        self.truncated_request: Place | None = None
         """The last request with truncated fields."""
-        self.vague_answer: Place | None = None
+        self.truncated_response: Place | None = None
 
     def acked(self, term: int) -> int:
         """Return the highest index acknowledged in `term`; -1 if none."""
         return self.acks.get(term, -1)
 
-    def asks_run(self, previous: Span, *, brings: bool) -> None:
+    def add_request_run(self, previous: Span, *, brings: bool) -> None:
         """Record a run of AppendEntries with these values of prev_log_index."""
-        self.asked.put_run(previous)
+        self.prev_indexes.put_run(previous)
         if brings:
-            self.brought.put_run(previous)
+            self.entry_prev_indexes.put_run(previous)
 
     @property
     def forgotten(self) -> bool:
         """Whether any request has been evicted."""
-        return self.asked.forgets or self.brought.forgets
+        return self.prev_indexes.forgets or self.entry_prev_indexes.forgets
 
-    def commits_run(self, term: int, commit: int, place: Place) -> None:
+    def add_commit(self, term: int, commit: int, place: Place) -> None:
         """Record the commit index of a message, or of the last one in a run."""
         last = self.commits[-1] if self.commits else None
         if last is None or (term, commit) > (last.term, last.log_index):
-            put_last(self.commits, Told(term, commit, place), _MAX_RECENT)
+            put_last(self.commits, TermIndex(term, commit, place), _MAX_RECENT)
 
     def accepts(self, term: int, last: int, place: Place) -> None:
         """Record a run of acknowledgements from the fast path, ending with index `last`."""
         since_ns = self.acked_last[-1].time_ns if self.acked_last else place.time_ns
-        self._accepts(Acknowledged(term, last, place, since_ns))
+        self._accepts(AckedIndex(term, last, place, since_ns))
 
-    def _accepts(self, acknowledged: Acknowledged) -> None:
+    def _accepts(self, acknowledged: AckedIndex) -> None:
         put_last(self.acked_last, acknowledged, _MAX_RECENT)
         term, last = acknowledged.term, acknowledged.log_index
         if last > self.acks.get(term, -1):
@@ -103,38 +103,40 @@ class Pair:
         fields, place = step.fields, step.place
         index = fields.get("prev_log_index" if step.type == table.APPEND_ENTRIES else "last_index")
         if index is None or step.term is None or (step.type == table.APPEND_ENTRIES and "n_entries" not in fields):
-            self.vague_request = place if self.vague_request is None else max(self.vague_request, place)
+            self.truncated_request = place if self.truncated_request is None else max(self.truncated_request, place)
             return
-        named = Named(index, place)
-        self.asked.put(named)
+        named = SeenIndex(index, place)
+        self.prev_indexes.put(named)
         if fields.get("n_entries"):
-            self.brought.put(named)
-        if not index and (self.from_nothing is None or step.term < self.from_nothing):
-            self.from_nothing = step.term
+            self.entry_prev_indexes.put(named)
+        if not index and (self.empty_prefix_term is None or step.term < self.empty_prefix_term):
+            self.empty_prefix_term = step.term
         if self.lowest_term is None or step.term < self.lowest_term:
             self.lowest_term = step.term
         if step.commit >= 0:
-            self.commits_run(step.term, step.commit, place)
+            self.add_commit(step.term, step.commit, place)
 
-    def answer(self, step: Step) -> None:
+    def response(self, step: Step) -> None:
         fields, place = step.fields, step.place
         last = fields.get("last_log_index")
         if last is None or step.term is None or "rejected" not in fields:
-            self.vague_answer = place if self.vague_answer is None else max(self.vague_answer, place)
+            self.truncated_response = place if self.truncated_response is None else max(self.truncated_response, place)
             return
         if fields["rejected"]:
             self._refuses(step.term, fields["rejected"], place)
         else:
-            self._accepts(Acknowledged(step.term, last, place, place.time_ns))
+            self._accepts(AckedIndex(step.term, last, place, place.time_ns))
 
     def _refuses(self, term: int, index: int, place: Place) -> None:
         known = self.refusals.get(term)
         if known is None or index <= known.log_index:
             put_highest(self.refusals, term, MissingEntry(index, place))
 
-    def told(self, term: int, index: int) -> Place | None:
+    def first_commit(self, term: int, index: int) -> Place | None:
         """Return the first retained request whose commit index covers `index`."""
-        return next((each.place for each in self.commits if each.term == term and each.log_index >= index), None)
+        return next(
+            (commit.place for commit in self.commits if commit.term == term and commit.log_index >= index), None
+        )
 
     def acked_by(self, term: int, index: int, until_ns: int | None) -> bool:
         """Whether the follower may have acknowledged `index` by `until_ns`, or at any time if that is None.
@@ -142,19 +144,19 @@ class Pair:
         It cannot have if it acknowledged a lower index after that time, or `index` more than `SLACK_NS` later.
         """
         acked = self.acked_last
-        first = next((each for each in acked if each.term == term and each.log_index >= index), None)
+        first = next((ack for ack in acked if ack.term == term and ack.log_index >= index), None)
         if until_ns is None or first is None or (first is acked[0] and len(acked) == _MAX_RECENT):
             return self.acked(term) >= index
         return first.since_ns <= until_ns + SLACK_NS and not self.lacked(term, index, until_ns)
 
     def lacked(self, term: int, index: int, since_ns: int) -> bool:
         """Whether the follower acknowledged a lower index after `since_ns`, without having acknowledged `index`."""
-        for each in self.acked_last:
-            if each.term != term or not each.log_index:
+        for ack in self.acked_last:
+            if ack.term != term or not ack.log_index:
                 continue  # 0 is the response to a snapshot that the follower already has
-            if each.log_index >= index:
+            if ack.log_index >= index:
                 return False
-            if each.time_ns > since_ns:
+            if ack.time_ns > since_ns:
                 return True
         return False
 
@@ -170,8 +172,8 @@ class Pairs:
         if step.sender is None or step.receiver is None:
             return
         if step.type in (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT):
-            asks = step.sender, step.receiver
-            (self._pairs.get(asks) or kept(self._pairs, asks, Pair)).request(step)
+            key = step.sender, step.receiver
+            (self._pairs.get(key) or kept(self._pairs, key, Pair)).request(step)
         elif step.type == table.APPEND_ENTRIES_RESULT:
-            asked = step.receiver, step.sender
-            (self._pairs.get(asked) or kept(self._pairs, asked, Pair)).answer(step)
+            key = step.receiver, step.sender
+            (self._pairs.get(key) or kept(self._pairs, key, Pair)).response(step)

@@ -101,7 +101,7 @@ class Reconnects:
         if pair.storm is not None:
             pair.storm.add(attempt)
             return None
-        begun = min(one.place.time_ns for one in pair.latest)
+        begun = min(recent.place.time_ns for recent in pair.latest)
         if len(pair.latest) < MOST or attempt.place.time_ns - begun > WITHIN_NS:
             return None
         pair.storm = Storm(pair.latest)

@@ -33,14 +33,14 @@ class SentSnapshot:
         """The packet that completed it."""
         self.whole = step.message.missing == 0
         """Whether it was captured in full, so that its completion time is known."""
-        self.line: Coverage = step.line
+        self.coverage: Coverage = step.coverage
         self.appends: Place | None = None
         """The leader's next AppendEntries on the same connection."""
         self.answered: Place | None = None
         self.answer: Answer | None = None
         """`installed` also covers a follower that already had the snapshot."""
-        self.answer_line: Coverage | None = None
-        self.asked_votes: Place | None = None
+        self.response_coverage: Coverage | None = None
+        self.campaigned: Place | None = None
         """The follower's first vote request before its response."""
 
     @property
@@ -82,7 +82,7 @@ class Snapshots:
         if step.type == table.INSTALL_SNAPSHOT:
             self._install(step, step.sender, step.receiver)
         else:
-            self._behind(step, step.sender, step.receiver)
+            self._other_message(step, step.sender, step.receiver)
 
     def _install(self, step: Step, leader: int, follower: int) -> None:
         self.any = True
@@ -101,23 +101,23 @@ class Snapshots:
         self._unfollowed.pop(pair, None)
         self._leaders[pair[1]].discard(pair[0])
 
-    def _behind(self, step: Step, sender: int, receiver: int) -> None:
+    def _other_message(self, step: Step, sender: int, receiver: int) -> None:
         if step.type == table.APPEND_ENTRIES:
             for transfer in self._unfollowed.pop((sender, receiver), ()):
-                if transfer.line is step.line:
+                if transfer.coverage is step.coverage:
                     transfer.appends = step.place
         elif step.type == table.APPEND_ENTRIES_RESULT:
             self._result(step, self._pending.get((receiver, sender), []))
         elif step.type == table.REQUEST_VOTE:
             for leader in self._leaders.get(sender, ()):
                 for transfer in self.pending(leader, sender):
-                    transfer.asked_votes = transfer.asked_votes or step.place
+                    transfer.campaigned = transfer.campaigned or step.place
 
     def _result(self, step: Step, waiting: list[SentSnapshot]) -> None:
         for transfer in list(waiting):
             answer = answers(step, transfer)
             if answer is not None:
-                transfer.answer, transfer.answered, transfer.answer_line = answer, step.place, step.line
+                transfer.answer, transfer.answered, transfer.response_coverage = answer, step.place, step.coverage
                 waiting.remove(transfer)
 
 

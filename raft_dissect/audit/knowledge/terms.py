@@ -10,20 +10,20 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 
-class ShownTerms:
+class ServerTerms:
     def __init__(self) -> None:
-        self._shown: dict[int, dict[int, Place]] = {}
-        self._stood: dict[int, dict[int, None]] = {}
+        self._seen: dict[int, dict[int, Place]] = {}
+        self._candidacies: dict[int, dict[int, None]] = {}
         self._forgotten: dict[int, int] = {}  # by server: the highest evicted term
         self._lowest: dict[int, int] = {}
         self._highest: dict[int, int] = {}
         self.highest = 0
         """The highest term of any server; 0 if none is known."""
 
-    def shown(self, server: int, term: int, place: Place) -> None:
-        terms = self._shown.get(server)
+    def seen(self, server: int, term: int, place: Place) -> None:
+        terms = self._seen.get(server)
         if terms is None:
-            terms = self._shown[server] = {}
+            terms = self._seen[server] = {}
         known = terms.get(term)
         if known is not None and place >= known:
             return
@@ -36,17 +36,17 @@ class ShownTerms:
             self._highest[server] = term
             self.highest = max(self.highest, term)
 
-    def stands(self, server: int, term: int) -> None:
+    def add_candidacy(self, server: int, term: int) -> None:
         """Record that a server requested real votes in a term."""
-        put_highest(self._stood.setdefault(server, {}), term, None)
+        put_highest(self._candidacies.setdefault(server, {}), term, None)
 
-    def stood(self, server: int, term: int) -> bool:
-        return term in self._stood.get(server, ())
+    def was_candidate(self, server: int, term: int) -> bool:
+        return term in self._candidacies.get(server, ())
 
     def first(self, server: int, term: int) -> Place | None:
         """Return the first packet in which the server sent this term or a higher one."""
-        shown = self._shown.get(server, {})
-        return min((place for known, place in shown.items() if known >= term), default=None)
+        seen = self._seen.get(server, {})
+        return min((place for known, place in seen.items() if known >= term), default=None)
 
     def forgotten(self, server: int, term: int) -> bool:
         """Whether the server's first packet in this term may have been evicted."""
@@ -61,4 +61,4 @@ class ShownTerms:
 
         It did if it was seen in a lower term, or as a candidate in this one.
         """
-        return self.stood(server, term) or self._lowest.get(server, term) < term
+        return self.was_candidate(server, term) or self._lowest.get(server, term) < term

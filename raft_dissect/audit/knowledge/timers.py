@@ -16,7 +16,7 @@ SHORTEST_NS = 1_000_000
 """AppendEntries closer together than this are not heartbeats: they were queued, or follow a rejection."""
 _MAX_LEADERS = 1024
 
-TIMEOUT_TOLD = (
+TIMEOUT_NOTE = (
     "The election timeout is assumed to be ten heartbeat intervals, which no release exceeds by default. If the "
     "interval is unknown, the timeout is estimated from how long followers waited before campaigning."
 )
@@ -77,10 +77,10 @@ class Timers:
 
     def message(self, step: Step) -> None:
         """Record the interval before an AppendEntries. Call this before the connection's state is updated."""
-        line, entries = step.line, step.fields.get("n_entries")
-        if step.sender is None or entries is None or line.commit.term != step.term or step.sender in self._shared:
+        coverage, entries = step.coverage, step.fields.get("n_entries")
+        if step.sender is None or entries is None or coverage.commit.term != step.term or step.sender in self._shared:
             return
-        elapsed = step.place.time_ns - line.appended_ns
+        elapsed = step.place.time_ns - coverage.appended_ns
         if elapsed < SHORTEST_NS:
             return
         known = self.of(step.sender)

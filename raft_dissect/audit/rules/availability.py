@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.timers import TIMEOUT_TOLD
+from raft_dissect.audit.knowledge.timers import TIMEOUT_NOTE
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of, servers_by_id
 from raft_dissect.cluster.leadership.storms import AUDIT_ROUNDS, STORM_TIMEOUTS, failed_rounds
@@ -44,7 +44,7 @@ LEADER = Rule(
     "The cluster is leaderless for at most one election timeout, or two at the end of the capture.",
     "Raft 5.2",
     "Messages from leaders and followers, and an estimate of the election timeout.",
-    TIMEOUT_TOLD + " Skipped if packets are missing, or if a leader would not be visible in the capture.",
+    TIMEOUT_NOTE + " Skipped if packets are missing, or if a leader would not be visible in the capture.",
     "No leader for 1.5 s: server 2, leader of term 2, lost its connections. Server 3 then led term 4.",
     "Writes are unavailable. Writes that were not yet confirmed to the client can be lost.",
     fault="Cluster had no leader",
@@ -56,7 +56,7 @@ STORM = Rule(
     "Fewer than three rounds of votes or pre-votes fail within ten election timeouts.",
     "Raft 5.2",
     "Vote requests, their responses, and an estimate of the election timeout.",
-    TIMEOUT_TOLD,
+    TIMEOUT_NOTE,
     "7 rounds of votes by server 2 elected no leader in 4.4 s (terms 7 to 13). Most refusals came from server 3: "
     "the voter has a leader.",
     "Writes are unavailable until a leader is elected.",
@@ -112,7 +112,7 @@ SILENT = Rule(
     "Raft 5.3",
     "AppendEntries with TCP ACKs, and another follower's responses to the same leader.",
     "A follower that stops responding is detected after 2 s. One that never responds is reported only if the capture "
-    "has the responses of another follower. " + TIMEOUT_TOLD,
+    "has the responses of another follower. " + TIMEOUT_NOTE,
     "Server 3 responded to none of 40 requests from leader 1 in 4 s.",
     "New entries have one replica fewer. Commits stop if a majority is unresponsive.",
     ("REPL-08",),
@@ -125,7 +125,7 @@ FLAPPING = Rule(
     "Leadership changes fewer than three times within sixty election timeouts, not counting transfers.",
     "Raft 5.6",
     "Messages from leaders, and an estimate of the election timeout.",
-    TIMEOUT_TOLD,
+    TIMEOUT_NOTE,
     "Leadership changed 3 times in 13 s, to servers 1, 2 and 3, without a transfer.",
     "No data loss. At each change, clients stall and must reconnect to the new leader.",
     fault="Frequent leader changes",
@@ -138,7 +138,7 @@ QUORUM = Rule(
     "the first timeout.",
     "Raft 5.2",
     "The configuration, and a leaderless period with vote or pre-vote requests that lasts until the capture ends.",
-    TIMEOUT_TOLD,
+    TIMEOUT_NOTE,
     "Only 1 of 3 voters sent messages in the last 8 s, so no leader can be elected. Missing: servers 2 and 3.",
     "Writes are unavailable. Data is lost if the missing servers have lost their disks.",
     fault="Quorum lost",
@@ -179,7 +179,7 @@ _HEARTBEAT_BYTES = 64
 
 
 class AvailabilityRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def end(self, facts: ClusterFacts) -> None:
         _, timeout = facts.election_timeout_bounds
@@ -188,7 +188,7 @@ class AvailabilityRules(Group):
         self._split(facts)
         for pair in facts.replication:
             self._lags(pair)
-            self._answers(facts, pair, timeout)
+            self._responses(facts, pair, timeout)
         for silence in facts.silences:
             self._silence(facts, silence, timeout)
         self._snapshots(facts)
@@ -207,25 +207,25 @@ class AvailabilityRules(Group):
             self.judge.hold_times(LEADER, len(facts.leaders))
         for unknown in facts.leader_unknown:
             self.judge.skip(LEADER, "begun_midway" if unknown.cause == "begun_midway" else "other_direction")
-        found, of_one = [], _of_one(facts)
+        found, one_sided = [], _is_one_sided(facts)
         for interval in facts.leaderless:
             allowed = 2 * timeout if interval.ended_by == "capture_end" else timeout
             if seconds_between(interval.first, interval.last) <= allowed:
                 self.judge.hold(LEADER)
-            elif of_one:
+            elif one_sided:
                 self.judge.skip(LEADER, "other_direction")
-            elif self.knowledge.holes.hide(interval.first.time_ns, interval.last.time_ns):
+            elif self.knowledge.holes.overlap(interval.first.time_ns, interval.last.time_ns):
                 self.judge.skip(LEADER, "gap")
             else:
                 found.append(interval)
-        reigns = {reign.last: reign for reign in facts.leaders} if found else {}
+        leader_terms = {leadership.last: leadership for leadership in facts.leaders} if found else {}
         for interval in found[:_MANY]:
-            self._without(facts, interval, reigns.get(interval.first))
-        self._again_and_again(found[_MANY:])
+            self._leaderless(facts, interval, leader_terms.get(interval.first))
+        self._fold_remaining(found[_MANY:])
 
-    def _again_and_again(self, times: Sequence[Leaderless]) -> None:
+    def _fold_remaining(self, times: Sequence[Leaderless]) -> None:
         """Fold the remaining leaderless periods into one repeated finding."""
-        longest = max((one.seconds for one in times), default=0.0)
+        longest = max((period.seconds for period in times), default=0.0)
         text = f"The cluster had no leader {counted(len(times), 'more time')}, for up to {duration(longest)} each."
         for interval in times:
             self.judge.find(
@@ -237,7 +237,7 @@ class AvailabilityRules(Group):
                 about="more",
             )
 
-    def _without(self, facts: ClusterFacts, interval: Leaderless, before: Leadership | None) -> None:
+    def _leaderless(self, facts: ClusterFacts, interval: Leaderless, before: Leadership | None) -> None:
         """Report a leaderless period; `before` is the preceding leadership, if known."""
         place = interval.last if interval.last.frame else interval.first
         self.judge.find(
@@ -259,16 +259,16 @@ class AvailabilityRules(Group):
             storm = list(_stormy(rounds, timeout))
             if not storm:
                 self.judge.hold(STORM)
-            elif _of_one(facts):
+            elif _is_one_sided(facts):
                 self.judge.skip(STORM, "other_direction")
             else:
                 self._storm(storm)
 
     def _storm(self, rounds: Sequence[Election]) -> None:
-        terms = [one.term for one in rounds]
-        names = [name for name, _ in Counter(one.candidate for one in rounds).most_common()]
-        refused = Counter((refusal.voter, refusal.reason) for one in rounds for refusal in one.refused)
-        kinds = {"pre-votes" if one.pre_vote else "votes" for one in rounds}
+        terms = [election.term for election in rounds]
+        names = [name for name, _ in Counter(election.candidate for election in rounds).most_common()]
+        refused = Counter((refusal.voter, refusal.reason) for election in rounds for refusal in election.refused)
+        kinds = {"pre-votes" if election.pre_vote else "votes" for election in rounds}
         what = " and ".join(sorted(kinds, reverse=True))
         which = f"term {terms[0]}" if min(terms) == max(terms) else f"terms {min(terms)} to {max(terms)}"
         why = ""
@@ -281,7 +281,7 @@ class AvailabilityRules(Group):
             f"{len(rounds)} rounds of {what} by {servers(names)} elected no leader in "
             f"{duration(seconds_between(rounds[0].place, rounds[-1].place))} ({which}){why}.",
             Subject(id_of(names[0]), None, max(terms)),
-            evidence=tuple(one.place for one in rounds[:10]),
+            evidence=tuple(election.place for election in rounds[:10]),
             about=rounds[0].place,
         )
 
@@ -305,7 +305,7 @@ class AvailabilityRules(Group):
                 elections[0].place,
                 f"The votes of term {term} were split among {servers(names)}.",
                 Subject(None, None, term),
-                evidence=tuple(one.place for one in elections[:10]),
+                evidence=tuple(election.place for election in elections[:10]),
                 about=term,
             )
 
@@ -329,7 +329,7 @@ class AvailabilityRules(Group):
         )
 
     def _snapshots(self, facts: ClusterFacts) -> None:
-        last = {(one.leader, one.follower): one for one in facts.snapshots}
+        last = {(transfer.leader, transfer.follower): transfer for transfer in facts.snapshots}
         for snapshot in last.values():
             if snapshot.outcome == "cut":
                 self._cut(facts, snapshot)
@@ -337,30 +337,32 @@ class AvailabilityRules(Group):
     def _cut(self, facts: ClusterFacts, snapshot: Snapshot) -> None:
         """Check that replication resumes when a follower reconnects after an interrupted snapshot."""
         pair = snapshot.leader, snapshot.follower
-        path = next((one for one in facts.paths if (one.sender, one.receiver) == pair), None)
-        sent = next((one for one in facts.replication if (one.leader, one.follower) == pair), None)
-        opened = [] if path is None else [one for one in path.events if one.kind == "opened"]
-        back = next((one.place for one in opened if one.place > snapshot.started), None)
-        reign = next((one for one in facts.leaders if (one.leader, one.term) == (pair[0], snapshot.term)), None)
+        path = next((link for link in facts.paths if (link.sender, link.receiver) == pair), None)
+        sent = next((progress for progress in facts.replication if (progress.leader, progress.follower) == pair), None)
+        opened = [] if path is None else [event for event in path.events if event.kind == "opened"]
+        back = next((event.place for event in opened if event.place > snapshot.started), None)
+        leadership = next(
+            (tenure for tenure in facts.leaders if (tenure.leader, tenure.term) == (pair[0], snapshot.term)), None
+        )
         _, timeout = facts.election_timeout_bounds
-        if back is None or reign is None or (sent is not None and sent.last > back):
+        if back is None or leadership is None or (sent is not None and sent.last > back):
             return
-        if timeout is None or seconds_between(back, reign.last) <= timeout:
+        if timeout is None or seconds_between(back, leadership.last) <= timeout:
             self.judge.skip(LAG, "unknown_timers" if timeout is None else "capture_end")
             return
         self.judge.find(
             LAG,
             snapshot.started,
             f"{capital(server(pair[1]))} cannot catch up: its snapshot from leader {pair[0]} was interrupted, and "
-            f"nothing was sent in the {duration(seconds_between(back, reign.last))} after it reconnected (frame "
+            f"nothing was sent in the {duration(seconds_between(back, leadership.last))} after it reconnected (frame "
             f"{back.frame}).",
             Subject(id_of(pair[1]), id_of(pair[0]), snapshot.term, snapshot.last_index),
             evidence=(back,),
             about="snapshot",
         )
 
-    def _answers(self, facts: ClusterFacts, pair: ReplicationFact, timeout: float | None) -> None:
-        if any((one.leader, one.follower) == (pair.leader, pair.follower) for one in facts.silences):
+    def _responses(self, facts: ClusterFacts, pair: ReplicationFact, timeout: float | None) -> None:
+        if any((silence.leader, silence.follower) == (pair.leader, pair.follower) for silence in facts.silences):
             return  # each silence has its own verdict
         if pair.answered:
             self.judge.hold(SILENT)
@@ -368,7 +370,7 @@ class AvailabilityRules(Group):
             self.judge.skip(SILENT, "unknown_timers")
         elif not is_silent(facts, pair):
             self.judge.skip(SILENT, "other_direction")
-        elif self.knowledge.holes.hide_of(pair.place.time_ns, pair.last.time_ns, id_of(pair.follower)):
+        elif self.knowledge.holes.overlap_sender(pair.place.time_ns, pair.last.time_ns, id_of(pair.follower)):
             self.judge.skip(SILENT, "gap")
         elif pair.requests < _FEW_REQUESTS or seconds_between(pair.place, pair.last) <= timeout:
             self.judge.skip(SILENT, "capture_end")
@@ -390,7 +392,7 @@ class AvailabilityRules(Group):
             self.judge.hold(SILENT)
         elif not _was_acknowledged(facts, silence):
             self.judge.skip(SILENT, "other_direction")
-        elif self.knowledge.holes.hide_of(*_span(facts, silence), id_of(silence.follower)):
+        elif self.knowledge.holes.overlap_sender(*_span(facts, silence), id_of(silence.follower)):
             self.judge.skip(SILENT, "gap")
         else:
             self.judge.find(
@@ -433,8 +435,8 @@ class AvailabilityRules(Group):
         if reason is not None or timeout is None:
             self.judge.skip(FLAPPING, reason or "unknown_timers")
             return
-        asked = {one.term for one in facts.elections if one.cause == "transfer"}
-        begins = [one for one in facts.leaders[1:] if one.term not in asked]
+        transfers = {election.term for election in facts.elections if election.cause == "transfer"}
+        begins = [tenure for tenure in facts.leaders[1:] if tenure.term not in transfers]
         window = _FLAPPING_TIMEOUTS * timeout
         found = {
             number
@@ -445,11 +447,11 @@ class AvailabilityRules(Group):
         if not found:
             self.judge.hold_times(FLAPPING, max(1, len(facts.leaders)))
             return
-        if _of_one(facts):
+        if _is_one_sided(facts):
             self.judge.skip(FLAPPING, "other_direction")
             return
         changes = [begins[number] for number in sorted(found)]
-        names = list(dict.fromkeys(one.leader for one in changes))
+        names = list(dict.fromkeys(change.leader for change in changes))
         self.judge.find(
             FLAPPING,
             changes[-1].first,
@@ -457,7 +459,7 @@ class AvailabilityRules(Group):
             f"{duration(seconds_between(changes[0].first, changes[-1].first))}, to {servers(names)}, without a "
             "transfer.",
             Subject(None, None, changes[-1].term),
-            evidence=tuple(one.first for one in changes[:10]),
+            evidence=tuple(change.first for change in changes[:10]),
         )
 
     def _quorum(self, facts: ClusterFacts, timeout: float | None) -> None:
@@ -471,23 +473,23 @@ class AvailabilityRules(Group):
             last is None
             or last.ended_by != "capture_end"
             or seconds_between(last.first, last.last) <= 2 * timeout
-            or all(one.place < last.first for one in facts.elections)
+            or all(election.place < last.first for election in facts.elections)
         ):
             self.judge.hold(QUORUM)
-        elif _of_one(facts):
+        elif _is_one_sided(facts):
             self.judge.skip(QUORUM, "other_direction")
-        elif self.knowledge.holes.hide(last.first.time_ns, last.last.time_ns):
+        elif self.knowledge.holes.overlap(last.first.time_ns, last.last.time_ns):
             self.judge.skip(QUORUM, "gap")
         else:
             self._missing(facts, last, timeout)
 
     def _missing(self, facts: ClusterFacts, interval: Leaderless, timeout: float) -> None:
         configuration = facts.configurations[-1]
-        voters = [one.id for one in configuration.servers if one.role == table.VOTER]
+        voters = [member.id for member in configuration.servers if member.role == table.VOTER]
         alive = {
-            one.name
-            for one in facts.servers
-            if one.last_seen is not None and seconds_between(interval.first, one.last_seen) > timeout
+            known.name
+            for known in facts.servers
+            if known.last_seen is not None and seconds_between(interval.first, known.last_seen) > timeout
         }
         here = [id_ for id_ in voters if id_ in alive]
         if self.judge.holds(QUORUM, len(here) >= majority(len(voters))):
@@ -523,7 +525,7 @@ class AvailabilityRules(Group):
             self.judge.skip(EVEN, "unknown_voters")
             return
         last = facts.configurations[-1]
-        voters = sum(one.role == table.VOTER for one in last.servers)
+        voters = sum(member.role == table.VOTER for member in last.servers)
         if self.judge.holds(EVEN, voters % 2 == 1):
             return
         self.judge.find(
@@ -548,15 +550,15 @@ def _unseen(facts: ClusterFacts, timeout: float | None) -> Reason | None:
 
 def _rivals(elections: Sequence[Election]) -> list[ServerName]:
     """Return the candidates that split a term's votes: those that refused each other, or else all of them."""
-    candidates = dict.fromkeys(one.candidate for one in elections)
-    split = [one for one in elections if one.outcome == "split"]
-    taken = {refusal.voter for one in split for refusal in one.refused if refusal.reason == "already_voted"}
-    rivals = {one.candidate for one in split} | taken
+    candidates = dict.fromkeys(election.candidate for election in elections)
+    split = [election for election in elections if election.outcome == "split"]
+    taken = {refusal.voter for election in split for refusal in election.refused if refusal.reason == "already_voted"}
+    rivals = {election.candidate for election in split} | taken
     found = [candidate for candidate in candidates if candidate in rivals]
     return found if len(found) > 1 else list(candidates)
 
 
-def _of_one(facts: ClusterFacts) -> bool:
+def _is_one_sided(facts: ClusterFacts) -> bool:
     """Whether the capture shows only one server's traffic out of three or more, and so may miss a leader."""
     return len(facts.servers) > 2 and bool(ends_of_all((*facts.traffic, *facts.paths)))
 
@@ -567,14 +569,18 @@ def _was_acknowledged(facts: ClusterFacts, silence: Silence) -> bool:
     if not any((path.sender, path.receiver) == pair and path.round_trip_seconds for path in facts.paths):
         return False
     first_ns, last_ns = _span(facts, silence)
-    failures = (one for one in facts.unreached if one.receiver == silence.follower and one.kind != "untaken")
-    return not any(one.place.time_ns <= last_ns and first_ns <= one.last.time_ns for one in failures)
+    failures = (
+        failure for failure in facts.unreached if failure.receiver == silence.follower and failure.kind != "untaken"
+    )
+    return not any(failure.place.time_ns <= last_ns and first_ns <= failure.last.time_ns for failure in failures)
 
 
 def _span(facts: ClusterFacts, silence: Silence) -> tuple[int, int]:
     """Return the start and the end of a silence, in nanoseconds since the epoch."""
     requests = (
-        one.last for one in facts.replication if (one.leader, one.follower) == (silence.leader, silence.follower)
+        progress.last
+        for progress in facts.replication
+        if (progress.leader, progress.follower) == (silence.leader, silence.follower)
     )
     last_ns = (silence.ended or max(requests, default=silence.place)).time_ns
     return last_ns - round(silence.seconds * SECOND_NS), last_ns
@@ -585,8 +591,8 @@ def _stormy(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
     window = STORM_TIMEOUTS * timeout
     close: list[Election] = []
     storm: dict[int, Election] = {}
-    for one in rounds:
-        close = [*(other for other in close if seconds_between(other.place, one.place) <= window), one]
+    for election in rounds:
+        close = [*(other for other in close if seconds_between(other.place, election.place) <= window), election]
         terms = {other.term for other in close if not other.pre_vote}
         pre_votes = Counter(other.candidate for other in close if other.pre_vote)
         if len(terms) >= AUDIT_ROUNDS or max(pre_votes.values(), default=0) >= AUDIT_ROUNDS:

@@ -15,8 +15,8 @@ from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.reigns import ShownReign
-    from raft_dissect.audit.knowledge.votes import Asked
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
+    from raft_dissect.audit.knowledge.votes import VoteRequest
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
     from raft_dissect.values import Place
@@ -79,178 +79,187 @@ VOTERS = Rule(
 )
 _DIRECT = layouts_of(Versions(CANONICAL, "v0.11.3"), Versions(DQLITE), Versions(COWSQL))
 """Layouts of the releases that skip the pre-vote after TimeoutNow."""
-_MAX_TOLD = 64
+_MAX_TIMEOUTS = 64
 """TimeoutNow messages retained per receiver."""
 
 
 class CandidateRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._told: dict[int, deque[tuple[int, Place]]] = {}  # TimeoutNow terms, by receiver
+        self._timeouts: dict[int, deque[tuple[int, Place]]] = {}  # TimeoutNow terms, by receiver
 
     def timeout_now(self, step: Step) -> None:
         if step.known and step.term is not None:
-            told = kept(self._told, step.receiver or 0, partial(deque, maxlen=_MAX_TOLD))
-            told.append((step.term, step.place))
+            timeouts = kept(self._timeouts, step.receiver or 0, partial(deque, maxlen=_MAX_TIMEOUTS))
+            timeouts.append((step.term, step.place))
 
     def request_vote(self, step: Step) -> None:
-        asked = step.asked
-        if asked is None:
+        request = step.vote_request
+        if request is None:
             reason: Reason = "unknown_server" if step.sender is None else "cut_short"
             self.judge.skip_all(reason, SAME_REQUESTS, DISRUPTS, VOTERS)
             return
-        if asked.disrupt and not step.idle:
-            self.judge.later(partial(self._disrupts, asked, step.layouts), asked.place, 2 * GRACE_NS)
-        self.judge.later(partial(self._asks_as_voter, asked), asked.place)
+        if request.disrupt and not step.idle:
+            self.judge.later(partial(self._disrupts, request, step.layouts), request.place, 2 * GRACE_NS)
+        self.judge.later(partial(self._check_voters, request), request.place)
         if not step.real:
             return
-        round_ = self.knowledge.votes.round(asked.candidate, asked.term)
+        round_ = self.knowledge.votes.round(request.candidate, request.term)
         if round_ is not None:
-            self._same(asked, next(iter(round_.asked.values())))
-        elif not self.knowledge.votes.forgotten(asked.term):
-            self.judge.later(partial(self._stands, asked), asked.place, 2 * GRACE_NS)
+            self._same(request, next(iter(round_.requests.values())))
+        elif not self.knowledge.votes.forgotten(request.term):
+            self.judge.later(partial(self._check_candidacy, request), request.place, 2 * GRACE_NS)
 
-    def _same(self, asked: Asked, other: Asked) -> None:
-        if asked.last is None or other.last is None:
+    def _same(self, request: VoteRequest, other: VoteRequest) -> None:
+        if request.last is None or other.last is None:
             self.judge.skip(SAME_REQUESTS, "cut_short")
-        elif (asked.last, asked.disrupt) == (other.last, other.disrupt):
+        elif (request.last, request.disrupt) == (other.last, other.disrupt):
             self.judge.hold(SAME_REQUESTS)
         else:
             self.judge.find(
                 SAME_REQUESTS,
-                asked.place,
-                f"Server {asked.candidate} reported different last entries in term {asked.term}: {_entry(asked)} to "
-                f"server {asked.voter}, but {_entry(other)} to server {other.voter} (frame {other.place.frame}).",
-                Subject(asked.candidate, asked.voter, asked.term),
+                request.place,
+                f"Server {request.candidate} reported different last entries in term {request.term}: "
+                f"{_entry(request)} to server {request.voter}, but {_entry(other)} to server {other.voter} (frame "
+                f"{other.place.frame}).",
+                Subject(request.candidate, request.voter, request.term),
                 evidence=(other.place,),
-                about=asked.term,
+                about=request.term,
             )
 
-    def _stands(self, asked: Asked) -> None:
+    def _check_candidacy(self, request: VoteRequest) -> None:
         """Deferred check of a real vote request, once its pre-votes have been captured."""
-        if not asked.disrupt and self.knowledge.votes.any_pre_votes:
-            self._pre_vote_first(asked)
+        if not request.disrupt and self.knowledge.votes.any_pre_votes:
+            self._pre_vote_first(request)
 
-    def _pre_vote_first(self, asked: Asked) -> None:
-        candidate, term = asked.candidate, asked.term
+    def _pre_vote_first(self, request: VoteRequest) -> None:
+        candidate, term = request.candidate, request.term
         if self._followed(candidate, term - 1) is None:
             return
-        if any(self._skips_pre_vote(real) for real in self.knowledge.votes.asked_in(candidate, term)):
-            self._may_not_ask(PRE_VOTE_FIRST, asked, " without a pre-vote")
+        if any(self._skips_pre_vote(real) for real in self.knowledge.votes.requests_in(candidate, term)):
+            self._report(PRE_VOTE_FIRST, request, " without a pre-vote")
             return
-        voters = self.knowledge.configurations.voters(-1 if asked.last is None else asked.last[1])
+        voters = self.knowledge.configurations.voters(-1 if request.last is None else request.last[1])
         if not voters:
             self.judge.skip(PRE_VOTE_FIRST, "unknown_voters")
             return
-        missing = [voter for voter in voters if voter != candidate and not self._pre_granted(voter, asked)]
+        missing = [voter for voter in voters if voter != candidate and not self._pre_granted(voter, request)]
         granted = len(voters) - len(missing)
         if self.judge.holds(PRE_VOTE_FIRST, granted >= majority(len(voters))):
             return
         pre = self.knowledge.votes.round(candidate, term, pre_vote=True)
-        since = asked.place if pre is None else min(pre.first, asked.place)
-        if self.judge.skips(PRE_VOTE_FIRST, self.knowledge.lines.misses_any(missing, candidate, since, asked.place)):
+        since = request.place if pre is None else min(pre.first, request.place)
+        if self.judge.skips(
+            PRE_VOTE_FIRST, self.knowledge.connections.missing_from_any(missing, candidate, since, request.place)
+        ):
             return
         why = f", although only {granted} of {len(voters)} voters (itself included) granted its pre-vote"
-        self._may_not_ask(PRE_VOTE_FIRST, asked, why)
+        self._report(PRE_VOTE_FIRST, request, why)
 
-    def _skips_pre_vote(self, real: Asked) -> bool:
+    def _skips_pre_vote(self, real: VoteRequest) -> bool:
         """Whether the candidate certainly sent this voter no pre-vote since last responding to its leader.
 
         A round goes to all voters, so one voter is enough. The connection to it must have been open throughout.
         """
         candidate, voter, term = real.candidate, real.voter, real.term
-        if voter is None or self.knowledge.votes.asked(candidate, voter, term, pre_vote=True) is not None:
+        if voter is None or self.knowledge.votes.request_to(candidate, voter, term, pre_vote=True) is not None:
             return False
-        reign = self._followed(candidate, term - 1)
-        heard = None if reign is None else reign.sent[candidate].heard
-        if heard is None or real.line.first >= heard:
+        leadership = self._followed(candidate, term - 1)
+        last_response = None if leadership is None else leadership.sent[candidate].last_response
+        if last_response is None or real.coverage.first >= last_response:
             return False
         until = real.place._replace(time_ns=real.place.time_ns - 1)
-        return self.knowledge.lines.hides_since(candidate, voter, heard, until) is None
+        return self.knowledge.connections.missing_since(candidate, voter, last_response, until) is None
 
-    def _may_not_ask(self, rule: Rule, asked: Asked, why: str, *, sure: bool = True) -> None:
-        text = f"Server {asked.candidate} requested votes in term {asked.term}{why}."
-        subject = Subject(asked.candidate, None, asked.term)
-        self.judge.find(rule, asked.place, text, subject, sure=sure and asked.sure, about=asked.term)
+    def _report(self, rule: Rule, request: VoteRequest, why: str, *, sure: bool = True) -> None:
+        text = f"Server {request.candidate} requested votes in term {request.term}{why}."
+        subject = Subject(request.candidate, None, request.term)
+        self.judge.find(rule, request.place, text, subject, sure=sure and request.sure, about=request.term)
 
-    def _pre_granted(self, voter: int, asked: Asked) -> bool:
+    def _pre_granted(self, voter: int, request: VoteRequest) -> bool:
         """Whether the voter may have granted a pre-vote before this request."""
         votes = self.knowledge.votes
-        if votes.pre_granted(voter, asked.candidate, asked.term):
+        if votes.pre_granted(voter, request.candidate, request.term):
             return True
-        pre = votes.asked(asked.candidate, voter, asked.term, pre_vote=True)
+        pre = votes.request_to(request.candidate, voter, request.term, pre_vote=True)
         # A response without the pre-vote flag is ambiguous, so assume that it was a grant.
-        return pre is not None and votes.unflagged(voter, asked.candidate)
+        return pre is not None and votes.unflagged(voter, request.candidate)
 
-    def _followed(self, server: int, term: int) -> ShownReign | None:
+    def _followed(self, server: int, term: int) -> LeaderTerm | None:
         """Return the leadership of `term` if the server responded to that leader, else None."""
-        reign = self.knowledge.reigns.first(term)
-        sent = None if reign is None else reign.sent.get(server)
-        return reign if sent is not None and sent.heard is not None else None
+        leadership = self.knowledge.leader_terms.first(term)
+        sent = None if leadership is None else leadership.sent.get(server)
+        return leadership if sent is not None and sent.last_response is not None else None
 
-    def _disrupts(self, asked: Asked, layouts: frozenset[str]) -> None:
-        if asked.pre_vote:
+    def _disrupts(self, request: VoteRequest, layouts: frozenset[str]) -> None:
+        if request.pre_vote:
             known = bool(layouts) and layouts <= _DIRECT
             self.judge.find(
                 DISRUPTS,
-                asked.place,
-                f"Server {asked.candidate} requested pre-votes in term {asked.term} with disrupt_leader. A heartbeat "
-                "from the leader can abort the transfer.",
-                Subject(asked.candidate, None, asked.term),
-                sure=asked.sure,
+                request.place,
+                f"Server {request.candidate} requested pre-votes in term {request.term} with disrupt_leader. A "
+                "heartbeat from the leader can abort the transfer.",
+                Subject(request.candidate, None, request.term),
+                sure=request.sure,
                 severity="error" if known else "warning",
-                about=("pre-vote", asked.term),
+                about=("pre-vote", request.term),
             )
             return
-        if self.judge.holds(DISRUPTS, any(term < asked.term for term, _ in self._told.get(asked.candidate, ()))):
+        if self.judge.holds(
+            DISRUPTS, any(term < request.term for term, _ in self._timeouts.get(request.candidate, ()))
+        ):
             return
-        reign = self._followed(asked.candidate, asked.term - 1)
-        if reign is None:
+        leadership = self._followed(request.candidate, request.term - 1)
+        if leadership is None:
             self.judge.skip(DISRUPTS, "begun_midway")
             return
-        sent = reign.sent[asked.candidate]
-        reason = self.knowledge.lines.misses(reign.leader, asked.candidate, sent.first.time_ns, asked.place)
+        sent = leadership.sent[request.candidate]
+        reason = self.knowledge.connections.missing_between(
+            leadership.leader, request.candidate, sent.first.time_ns, request.place
+        )
         if self.judge.skips(DISRUPTS, reason):
             return
-        why = f" with disrupt_leader, although leader {reign.leader} of term {reign.term} sent it no TimeoutNow"
-        self._may_not_ask(DISRUPTS, asked, why, sure=reign.sure)
+        why = (
+            f" with disrupt_leader, although leader {leadership.leader} of term {leadership.term} sent it no TimeoutNow"
+        )
+        self._report(DISRUPTS, request, why, sure=leadership.sure)
 
-    def _asks_as_voter(self, asked: Asked) -> None:
-        if asked.last is None:
+    def _check_voters(self, request: VoteRequest) -> None:
+        if request.last is None:
             self.judge.skip(VOTERS, "cut_short")
             return
-        known = self.knowledge.configurations.voters(asked.last[1])
+        known = self.knowledge.configurations.voters(request.last[1])
         if not known:
             self.judge.skip(VOTERS, "unknown_voters")
             return
-        voters = self.knowledge.voters(asked.last)
-        if asked.voter is not None and asked.candidate in voters and asked.voter not in voters:
+        voters = self.knowledge.voters(request.last)
+        if request.voter is not None and request.candidate in voters and request.voter not in voters:
             self.judge.find(
                 VOTERS,
-                asked.place,
-                f"Server {asked.candidate} requested a vote in term {asked.term} from server {asked.voter}, which is "
-                "not a voter in the candidate's configuration.",
-                Subject(asked.candidate, asked.voter, asked.term),
-                sure=asked.sure,
-                about=("asked", asked.term),
+                request.place,
+                f"Server {request.candidate} requested a vote in term {request.term} from server {request.voter}, "
+                "which is not a voter in the candidate's configuration.",
+                Subject(request.candidate, request.voter, request.term),
+                sure=request.sure,
+                about=("asked", request.term),
             )
-        elif asked.candidate in known:
+        elif request.candidate in known:
             self.judge.hold(VOTERS)
         elif not voters:
             self.judge.skip(VOTERS, "unknown_voters")
         else:
             self.judge.find(
                 VOTERS,
-                asked.place,
-                f"Server {asked.candidate} requested votes in term {asked.term}, but is not a voter in its own "
+                request.place,
+                f"Server {request.candidate} requested votes in term {request.term}, but is not a voter in its own "
                 "configuration.",
-                Subject(asked.candidate, None, asked.term),
+                Subject(request.candidate, None, request.term),
                 severity="warning",
                 about="candidate",
             )
 
 
-def _entry(asked: Asked) -> str:
-    last = asked.last or (0, 0)
-    return f"entry {last[1]} of term {last[0]}" + (" with disrupt_leader" if asked.disrupt else "")
+def _entry(request: VoteRequest) -> str:
+    last = request.last or (0, 0)
+    return f"entry {last[1]} of term {last[0]}" + (" with disrupt_leader" if request.disrupt else "")

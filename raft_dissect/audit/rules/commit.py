@@ -16,7 +16,7 @@ from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.reigns import ShownReign
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
     from raft_dissect.values import Place
@@ -132,7 +132,7 @@ class _Commit(NamedTuple):
 
 
 class CommitRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._claimed: dict[int, _Commit] = {}  # by stream: the last commit index beyond the known log
@@ -141,8 +141,8 @@ class CommitRules(Group):
         self._highest: tuple[int, int, int, Place] | None = None  # commit index, leader, term
         self._behind: tuple[int, int] = -1, -1  # the latest leader and term that began with a lower commit index
 
-    def patience_ns(self, step: Step) -> int | None:
-        return None if step.line.number in self._claimed else NEVER_NS
+    def max_bypass_ns(self, step: Step) -> int | None:
+        return None if step.coverage.number in self._claimed else NEVER_NS
 
     def append_entries_result(self, step: Step) -> None:
         fields, server = step.fields, step.sender
@@ -163,7 +163,7 @@ class CommitRules(Group):
         if leader is None or step.receiver is None:
             self.judge.skip(IN_LOG, "unknown_server")
             return
-        reign = step.reign
+        leadership = step.leadership
         commit = _Commit(leader, step.receiver, term, index, step.place, step.sure)
         if index > ends and self.knowledge.log_ends.is_beyond(step):
             message = (
@@ -174,20 +174,20 @@ class CommitRules(Group):
             return
         self._refute(step, leader, term)
         if not self.judge.holds(IN_LOG, index <= ends or self.knowledge.log_ends.is_known(step)):
-            stream = step.line.number
+            stream = step.coverage.number
             put(self._claimed, stream, commit)
             self.judge.later(partial(self._beyond, commit, stream), commit.place)
             return
         if index > ends:
-            self._exposed(step, commit, reign, ends)
+            self._exposed(step, commit, leadership, ends)
         else:
             self.judge.hold(EXPOSED)
-        if reign is None:
-            self._new_reign(commit)
-        elif index > reign.commit:
+        if leadership is None:
+            self._new_leader(commit)
+        elif index > leadership.commit:
             self._advance(commit, final=False)
-        elif reign.low is not None and index < reign.low == reign.commit:
-            self._advance(commit._replace(log_index=reign.commit), final=False, low=(index, step.place))
+        elif leadership.low is not None and index < leadership.low == leadership.commit:
+            self._advance(commit._replace(log_index=leadership.commit), final=False, low=(index, step.place))
         if self._highest is None or index > self._highest[0]:
             self._highest = index, leader, term, step.place
 
@@ -204,11 +204,11 @@ class CommitRules(Group):
 
     def _refute(self, step: Step, leader: int, term: int) -> None:
         """Check whether this request ends the leader's log below a commit index sent earlier on the connection."""
-        claimed = self._claimed.get(step.line.number)
+        claimed = self._claimed.get(step.coverage.number)
         end = None if claimed is None or claimed.term != term else self.knowledge.log_ends.end(step)
         if claimed is None or end is None:
             return
-        del self._claimed[step.line.number]
+        del self._claimed[step.coverage.number]
         if end < claimed.log_index:
             message = (
                 f"Leader {leader} sent commit index {claimed.log_index} in term {term}, but a later request shows "
@@ -220,14 +220,14 @@ class CommitRules(Group):
         """Deferred check of a commit index that was beyond the leader's known log."""
         if self._claimed.get(stream) is commit:
             del self._claimed[stream]
-        reign = self.knowledge.reigns.of(commit.leader, commit.term)
-        if reign is None:
+        leadership = self.knowledge.leader_terms.of(commit.leader, commit.term)
+        if leadership is None:
             self.judge.skip(IN_LOG, "forgotten")
             return
         end = self.knowledge.log_ends.known(commit.leader, commit.term)
         if self.judge.holds(IN_LOG, commit.log_index <= end):
             return
-        voters = self.knowledge.configurations.voters(reign.end)
+        voters = self.knowledge.configurations.voters(leadership.end)
         if not voters:
             self.judge.skip(IN_LOG, "unknown_voters")
             return
@@ -235,20 +235,20 @@ class CommitRules(Group):
         if self.judge.holds(IN_LOG, not others):
             return
         for other in sorted(others):
-            if self.judge.skips(IN_LOG, self._hides_requests(commit, other)):
+            if self.judge.skips(IN_LOG, self._missing_requests(commit, other)):
                 return
         message = (
             f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term}, but its log ends at "
             f"index {end}."
         )
-        self._find(IN_LOG, commit, message, reign.end_place, sure=commit.sure and reign.sure)
+        self._find(IN_LOG, commit, message, leadership.end_place, sure=commit.sure and leadership.sure)
 
-    def _hides_requests(self, commit: _Commit, follower: int) -> Reason | None:
+    def _missing_requests(self, commit: _Commit, follower: int) -> Reason | None:
         pair = self.knowledge.pairs.of(commit.leader, follower)
-        if pair is not None and pair.vague_request is not None:
+        if pair is not None and pair.truncated_request is not None:
             return "cut_short"
-        lines, terms = self.knowledge.lines, self.knowledge.terms
-        return lines.hides(terms, commit.leader, follower, commit.term, commit.place)
+        connections, terms = self.knowledge.connections, self.knowledge.terms
+        return connections.missing_in_term(terms, commit.leader, follower, commit.term, commit.place)
 
     def _find(
         self, rule: Rule, commit: _Commit, message: str, evidence: Place | None, *, sure: bool, note: bool = False
@@ -269,29 +269,29 @@ class CommitRules(Group):
 
     def _advance(self, commit: _Commit, *, final: bool, low: tuple[int, Place] | None = None) -> None:
         """Check an increase of the commit index. `final` means that the check was already deferred once."""
-        reign = self.knowledge.reigns.of(commit.leader, commit.term)
-        if reign is None:
+        leadership = self.knowledge.leader_terms.of(commit.leader, commit.term)
+        if leadership is None:
             if final:
                 self.judge.skip(OWN_TERM, "forgotten")
             return
-        term = reign.terms.get(commit.log_index)
-        lowest, place = low or (reign.low, reign.low_place)
+        term = leadership.terms.get(commit.log_index)
+        lowest, place = low or (leadership.low, leadership.low_place)
         inherited = lowest is None or lowest >= commit.log_index
         if term == commit.term:
             if not inherited:
                 self.judge.hold(OWN_TERM)
                 self.judge.hold(BARRIER)
-            self._majority(commit, reign, final=final)
+            self._majority(commit, leadership, final=final)
         elif term is not None:
             if not inherited:
                 message = f"{_raises(commit, lowest)}, but entry {commit.log_index} is from term {term}."
-                self._find(OWN_TERM, commit, message, place, sure=commit.sure and reign.sure)
-        elif commit.log_index <= reign.old:
+                self._find(OWN_TERM, commit, message, place, sure=commit.sure and leadership.sure)
+        elif commit.log_index <= leadership.old:
             if not inherited:
                 message = (
-                    f"{_raises(commit, lowest)}, but its log has entries of earlier terms up to index {reign.old}."
+                    f"{_raises(commit, lowest)}, but its log has entries of earlier terms up to index {leadership.old}."
                 )
-                sure = commit.sure and reign.sure
+                sure = commit.sure and leadership.sure
                 old = not self._is_modern(commit.leader)
                 self._find(BARRIER, commit, message, place, sure=sure, note=old)
         elif final:
@@ -299,30 +299,30 @@ class CommitRules(Group):
         else:
             self.judge.later(lambda: self._advance(commit, final=True), commit.place)
 
-    def _majority(self, commit: _Commit, reign: ShownReign, *, final: bool) -> None:
+    def _majority(self, commit: _Commit, leadership: LeaderTerm, *, final: bool) -> None:
         """Check that a majority acknowledged a committed entry of the leader's own term."""
-        voters = self._voters(commit.log_index, reign)
+        voters = self._voters(commit.log_index, leadership)
         if not voters:
-            self._majority_of_asked(commit, reign, final=final)
+            self._majority_of_electorate(commit, leadership, final=final)
             return
         if not final and any(self._has_majority(commit, ids) for ids in voters):
             self.judge.hold(MAJORITY)
         elif not final:
             self.judge.later(lambda: self._advance_later(commit), commit.place)
         else:
-            self._minority(commit, reign, voters)
+            self._minority(commit, leadership, voters)
 
     def _advance_later(self, commit: _Commit) -> None:
-        reign = self.knowledge.reigns.of(commit.leader, commit.term)
-        if reign is None:
+        leadership = self.knowledge.leader_terms.of(commit.leader, commit.term)
+        if leadership is None:
             self.judge.skip(MAJORITY, "forgotten")
         else:
-            self._majority(commit, reign, final=True)
+            self._majority(commit, leadership, final=True)
 
-    def _voters(self, index: int, reign: ShownReign) -> list[frozenset[int]]:
+    def _voters(self, index: int, leadership: LeaderTerm) -> list[frozenset[int]]:
         """Return each set of voters that the leader may have used to commit `index`; empty if unknown."""
         configurations = self.knowledge.configurations
-        first, last = configurations.voters(index), configurations.voters(reign.end)
+        first, last = configurations.voters(index), configurations.voters(leadership.end)
         if not first or not last:
             return []
         if first == last and (configurations.latest is None or configurations.latest.conf_index <= index):
@@ -330,32 +330,32 @@ class CommitRules(Group):
         between = (seen.voters for seen in configurations if index < seen.conf_index)
         return [*dict.fromkeys((first, last, *between))]
 
-    def _majority_of_asked(self, commit: _Commit, reign: ShownReign, *, final: bool) -> None:
+    def _majority_of_electorate(self, commit: _Commit, leadership: LeaderTerm, *, final: bool) -> None:
         """Check the majority without a configuration, using the recipients of the leader's vote requests.
 
         There may be more voters than those, so every server that has the entry is counted.
         """
-        asked = self.knowledge.votes.electorate(commit.leader, commit.term)
-        if not asked or not self.knowledge.configurations.unchanged(commit.leader, commit.term, reign.end):
+        polled = self.knowledge.votes.electorate(commit.leader, commit.term)
+        if not polled or not self.knowledge.configurations.unchanged(commit.leader, commit.term, leadership.end):
             self.judge.skip(MAJORITY, "unknown_voters")
             return
-        others = asked | reign.sent.keys()
+        others = polled | leadership.sent.keys()
         has = self._acked_in_time if final else self._acked
         have = frozenset(id_ for id_ in others if has(commit, id_))
-        if self.judge.holds(MAJORITY, len(have) >= majority(len(asked))):
+        if self.judge.holds(MAJORITY, len(have) >= majority(len(polled))):
             return
         if not final:
             self.judge.later(lambda: self._advance_later(commit), commit.place)
             return
-        hidden = (self._hides_answers(commit, id_) for id_ in sorted(others - have))
+        hidden = (self._missing_ack(commit, id_) for id_ in sorted(others - have))
         if self.judge.skips(MAJORITY, next((reason for reason in hidden if reason is not None), None)):
             return
         message = (
             f"Leader {commit.leader} sent commit index {commit.log_index} in term {commit.term} without a majority. "
-            f"Its vote requests show that the voters include {servers_by_id(asked)}; only {servers_by_id(have)} can "
+            f"Its vote requests show that the voters include {servers_by_id(polled)}; only {servers_by_id(have)} can "
             "have the entry."
         )
-        self._find(MAJORITY, commit, message, reign.end_place, sure=False)
+        self._find(MAJORITY, commit, message, leadership.end_place, sure=False)
 
     def _acked(self, commit: _Commit, voter: int) -> bool:
         pair = self.knowledge.pairs.of(commit.leader, voter)
@@ -365,20 +365,20 @@ class CommitRules(Group):
         pair = self.knowledge.pairs.of(commit.leader, voter)
         if pair is None or voter == commit.leader:
             return voter == commit.leader
-        told = pair.told(commit.term, commit.log_index)
-        until_ns = None if told is None else self.knowledge.order.latest_ns(told, commit.leader, voter, 0)
+        announced = pair.first_commit(commit.term, commit.log_index)
+        until_ns = None if announced is None else self.knowledge.order.latest_ns(announced, commit.leader, voter, 0)
         return pair.acked_by(commit.term, commit.log_index, until_ns)
 
     def _has_majority(self, commit: _Commit, ids: frozenset[int]) -> bool:
         return sum(self._acked(commit, id_) for id_ in ids) >= majority(len(ids))
 
-    def _minority(self, commit: _Commit, reign: ShownReign, voters: list[frozenset[int]]) -> None:
+    def _minority(self, commit: _Commit, leadership: LeaderTerm, voters: list[frozenset[int]]) -> None:
         """Deferred check of an entry that had no known majority when it was committed."""
         have: frozenset[int] = frozenset()
         hidden: list[Reason] = []
         for ids in voters:
             have = frozenset(id_ for id_ in ids if self._acked_in_time(commit, id_))
-            reasons = [self._hides_answers(commit, id_) for id_ in sorted(ids - have)]
+            reasons = [self._missing_ack(commit, id_) for id_ in sorted(ids - have)]
             missing = [reason for reason in reasons if reason is not None]
             if self.judge.holds(MAJORITY, len(have) >= majority(len(ids))):
                 return
@@ -394,46 +394,46 @@ class CommitRules(Group):
             f"The voters are {servers_by_id(ids)}; {holders} can "
             "have the entry."
         )
-        known = all(self._hides_term(commit, id_) is None for id_ in ids - have)
-        self._find(MAJORITY, commit, message, reign.end_place, sure=commit.sure and reign.sure and known)
+        known = all(self._missing_responses(commit, id_) is None for id_ in ids - have)
+        self._find(MAJORITY, commit, message, leadership.end_place, sure=commit.sure and leadership.sure and known)
 
-    def _hides_answers(self, commit: _Commit, voter: int) -> Reason | None:
+    def _missing_ack(self, commit: _Commit, voter: int) -> Reason | None:
         """Return why the voter's acknowledgement of this entry may be missing from the capture, or None."""
-        reason = self._hides_term(commit, voter)
-        sent = None if reason is None else self.knowledge.reigns.sent(commit.leader, voter, commit.term)
+        reason = self._missing_responses(commit, voter)
+        sent = None if reason is None else self.knowledge.leader_terms.sent(commit.leader, voter, commit.term)
         first = None if sent is None else sent.ends.reached(commit.log_index)
         if sent is None or first is None or not sent.ends.before(commit.log_index):
             return reason
-        return self.knowledge.lines.hides_since(voter, commit.leader, first, commit.place)
+        return self.knowledge.connections.missing_since(voter, commit.leader, first, commit.place)
 
-    def _hides_term(self, commit: _Commit, voter: int) -> Reason | None:
+    def _missing_responses(self, commit: _Commit, voter: int) -> Reason | None:
         """Return why some of the voter's responses in this term may be missing from the capture, or None."""
         pair = self.knowledge.pairs.of(commit.leader, voter)
-        if pair is not None and pair.vague_answer is not None:
+        if pair is not None and pair.truncated_response is not None:
             return "cut_short"
         if pair is not None and commit.term <= pair.forgotten_acks:
             return "forgotten"
-        lines, terms = self.knowledge.lines, self.knowledge.terms
-        reason = lines.hides_answers(terms, voter, commit.leader, commit.term, commit.place)
+        connections, terms = self.knowledge.connections, self.knowledge.terms
+        reason = connections.missing_responses(terms, voter, commit.leader, commit.term, commit.place)
         refusal = None if pair is None else pair.refusals.get(commit.term)
         if reason is not None and refusal is not None and refusal.log_index <= commit.log_index:
-            return lines.hides_since(voter, commit.leader, refusal.place, commit.place)
+            return connections.missing_since(voter, commit.leader, refusal.place, commit.place)
         return reason
 
     # CM-05
 
-    def _exposed(self, step: Step, commit: _Commit, reign: ShownReign | None, ends: int) -> None:
+    def _exposed(self, step: Step, commit: _Commit, leadership: LeaderTerm | None, ends: int) -> None:
         tail = self._tails.get(commit.follower)
-        if tail is None or reign is None:
+        if tail is None or leadership is None:
             self.judge.skip(EXPOSED, "begun_midway")
             return
         leader, term, last, place = tail
         if term >= commit.term or last <= ends or self._is_capped(commit.follower):
             self.judge.hold(EXPOSED)
             return
-        before = self.knowledge.reigns.of(leader, term)
+        before = self.knowledge.leader_terms.of(leader, term)
         terms = Runs() if before is None else before.terms
-        previous, there, here = step.fields["prev_log_index"], terms.get(ends + 1), reign.terms.get(ends + 1)
+        previous, there, here = step.fields["prev_log_index"], terms.get(ends + 1), leadership.terms.get(ends + 1)
         if there is None or here is None or terms.get(previous) != step.fields["prev_log_term"] or there == here:
             self.judge.hold(EXPOSED)
             return
@@ -446,7 +446,7 @@ class CommitRules(Group):
 
     # CM-06
 
-    def _new_reign(self, commit: _Commit) -> None:
+    def _new_leader(self, commit: _Commit) -> None:
         highest = self._highest
         if highest is None or highest[2] >= commit.term:
             return
@@ -458,14 +458,14 @@ class CommitRules(Group):
 
     def _still_behind(self, commit: _Commit, highest: tuple[int, int, int, Place]) -> None:
         index, leader, term, place = highest
-        reign = self.knowledge.reigns.of(commit.leader, commit.term)
-        if reign is None or reign.last.time_ns - commit.place.time_ns < GRACE_NS:
+        leadership = self.knowledge.leader_terms.of(commit.leader, commit.term)
+        if leadership is None or leadership.last.time_ns - commit.place.time_ns < GRACE_NS:
             self.judge.skip(FORWARD, "capture_end")
-        elif reign.commit >= index:
+        elif leadership.commit >= index:
             self.judge.hold(FORWARD)
         else:
             message = (
-                f"Leader {commit.leader} of term {commit.term} had commit index {reign.commit} after "
+                f"Leader {commit.leader} of term {commit.term} had commit index {leadership.commit} after "
                 f"{GRACE_NS // 10**9} s, but leader {leader} of term {term} had reached {index} (frame {place.frame})."
             )
             self._find(FORWARD, commit, message, place, sure=True)

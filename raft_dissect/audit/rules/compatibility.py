@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.named import Seen
+from raft_dissect.audit.knowledge.sightings import Sighting
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
 from raft_dissect.values.steady import GOING_ON
@@ -34,24 +34,24 @@ _CONSEQUENCES = {"refused": "it closes the connection", "read_beyond_end": "it r
 
 
 class CompatibilityRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._firsts: dict[tuple[int, ServerName, ServerName], Seen] = {}  # by type, writer and reader
+        self._firsts: dict[tuple[int, ServerName, ServerName], Sighting] = {}  # by type, writer and reader
 
     def message(self, step: Step) -> None:
         if step.sender is not None and step.receiver is not None:
             key = step.type, step.sender, step.receiver
             if key not in self._firsts:
-                self._firsts[key] = Seen(step.place)
+                self._firsts[key] = Sighting(step.place)
 
     def end(self, facts: ClusterFacts) -> None:
-        told = {server.name for server in facts.servers if server.releases}
+        identified = {server.name for server in facts.servers if server.releases}
         broken = {(pair.writer, pair.reader) for pair in facts.incompatible}
         for flow in facts.traffic:
             if (flow.sender, flow.receiver) in broken:
                 continue
-            if flow.sender in told and flow.receiver in told:
+            if flow.sender in identified and flow.receiver in identified:
                 self.judge.hold(READABLE)
             else:
                 self.judge.skip(READABLE, "unknown_release")

@@ -205,15 +205,15 @@ _RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
 
 
 class EncodingRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._shapes: dict[wire.Preamble, int] = {}  # valid preambles, each with its mask of invalid header bits
         self._carriers: dict[int, tuple[Place, int, int]] = {}  # by stream: its last message, if that had a payload
         self._doubtful: set[int] = set()  # streams whose last message is invalid, so its end is uncertain
 
-    def patience_ns(self, step: Step) -> int | None:
-        return NEVER_NS if step.line.is_framed else None
+    def max_bypass_ns(self, step: Step) -> int | None:
+        return NEVER_NS if step.coverage.is_framed else None
 
     # Hooks
 
@@ -222,11 +222,11 @@ class EncodingRules(Group):
         if self._doubtful:
             self._doubtful.discard(message.stream.number)
         if message.payload_length:
-            self._carriers[step.line.number] = step.place, step.type, message.payload_length
+            self._carriers[step.coverage.number] = step.place, step.type, message.payload_length
         elif self._carriers:
-            self._carriers.pop(step.line.number, None)
+            self._carriers.pop(step.coverage.number, None)
         if not step.synchronous:
-            self.judge.skip_all("begun_midway" if step.line.lost is None else "gap", TYPE, LENGTH, VERSION)
+            self.judge.skip_all("begun_midway" if step.coverage.lost is None else "gap", TYPE, LENGTH, VERSION)
             return
         above = self._shapes.get(message.preamble)
         if above is None:
@@ -238,21 +238,21 @@ class EncodingRules(Group):
         elif step.type == table.INSTALL_SNAPSHOT:
             self._snapshot(step)
         elif not above or not step.whole or int.from_bytes(message.header, "little") & above:
-            self._words(step)
+            self._flags(step)
         else:
             self.judge.hold(FLAGS)
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
-        self._carriers.pop(line.number, None)
-        self._doubtful.discard(line.number)
+    def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
+        self._carriers.pop(coverage.number, None)
+        self._doubtful.discard(coverage.number)
 
-    def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
+    def diagnostic(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
         malformed, message = diagnostic.malformed, diagnostic.message
         if malformed is not None and malformed.preamble is not None and malformed.part != "configuration":
-            self._malformed(line, diagnostic, malformed, malformed.preamble)
-        elif diagnostic.kind == "unfinished" and message is not None and line.synchronous(message.offset):
-            self._too_long(line, message.preamble, message.first)
-            self._too_much(line, message.name, message.payload_length or 0, message.first)
+            self._malformed(coverage, diagnostic, malformed, malformed.preamble)
+        elif diagnostic.kind == "unfinished" and message is not None and coverage.synchronous(message.offset):
+            self._too_long(coverage, message.preamble, message.first)
+            self._too_much(coverage, message.name, message.payload_length or 0, message.first)
 
     # The preamble
 
@@ -278,7 +278,7 @@ class EncodingRules(Group):
 
     def _length(self, step: Step, type_: int, version: int, length: int) -> bool:
         if _is_length(type_, length):
-            if self._too_long(step.line, step.message.preamble, step.place):
+            if self._too_long(step.coverage, step.message.preamble, step.place):
                 return False
             self.judge.hold(LENGTH)
             return True
@@ -292,19 +292,21 @@ class EncodingRules(Group):
         )
         return False
 
-    def _too_long(self, line: Coverage, preamble: wire.Preamble, place: Place) -> bool:
+    def _too_long(self, coverage: Coverage, preamble: wire.Preamble, place: Place) -> bool:
         if preamble.header_length <= table.MOST_HEADER:
             return False
-        what = f"a header of {preamble.header_length} bytes to {receiver_of(line)}"
-        self._too_large(LENGTH, line, place, what, table.MOST_HEADER)
+        what = f"a header of {preamble.header_length} bytes to {receiver_of(coverage)}"
+        self._too_large(LENGTH, coverage, place, what, table.MOST_HEADER)
         return True
 
-    def _too_large(self, rule: Rule, line: Coverage, place: Place, what: str, most: int) -> None:
+    def _too_large(self, rule: Rule, coverage: Coverage, place: Place, what: str, most: int) -> None:
         text = (
-            f"{capital(sender_of(line))} sent {what}. dqlite after v1.17.3 and v1.18.6 closes the connection above "
+            f"{capital(sender_of(coverage))} sent {what}. dqlite after v1.17.3 and v1.18.6 closes the connection above "
             f"{most} bytes."
         )
-        self.judge.find(rule, place, text, Subject(line.sender, line.receiver), severity="warning", about="long")
+        self.judge.find(
+            rule, place, text, Subject(coverage.sender, coverage.receiver), severity="warning", about="long"
+        )
 
     def _version(self, step: Step, type_: int, version: int, length: int) -> bool:
         lengths = {size for number, known, size in _LIMITED if (number, known) == (type_, version)}
@@ -315,33 +317,35 @@ class EncodingRules(Group):
         if version not in table.VERSIONS:
             self._find(VERSION, step, what, "; no known release writes that version", severity="note")
         elif lengths:
-            self._find(VERSION, step, what, f"; that version has {_words(lengths)} bytes")
+            self._find(VERSION, step, what, f"; that version has {_alternatives(lengths)} bytes")
         else:
             self._find(VERSION, step, what, "; all releases use version 0 for this message")
         return False
 
-    def _malformed(self, line: Coverage, diagnostic: Diagnostic, malformed: Malformed, preamble: wire.Preamble) -> None:
+    def _malformed(
+        self, coverage: Coverage, diagnostic: Diagnostic, malformed: Malformed, preamble: wire.Preamble
+    ) -> None:
         rule = _broken_rule(malformed, preamble)
-        if not line.synchronous(diagnostic.offset) or line.number in self._doubtful:
-            self.judge.skip(rule, "begun_midway" if line.lost is None else "gap")
+        if not coverage.synchronous(diagnostic.offset) or coverage.number in self._doubtful:
+            self.judge.skip(rule, "begun_midway" if coverage.lost is None else "gap")
             return
-        carrier = self._carriers.get(line.number)
+        carrier = self._carriers.get(coverage.number)
         detail = diagnostic.detail.removeprefix("no message: ")
-        text = f"{capital(sender_of(line))} sent an invalid message to {receiver_of(line)}: {detail}."
+        text = f"{capital(sender_of(coverage))} sent an invalid message to {receiver_of(coverage)}: {detail}."
         evidence: tuple[Place, ...] = ()
         if rule is TYPE and carrier is not None and not _is_sane(preamble):
             place, type_, size = carrier
             rule, evidence = PAYLOAD, (place,)
             text = (
-                f"{capital(sender_of(line))} sent {table.MESSAGE_NAMES[type_]} with a payload of {size} bytes to "
-                f"{receiver_of(line)} (frame {place.frame}), but no valid message follows it."
+                f"{capital(sender_of(coverage))} sent {table.MESSAGE_NAMES[type_]} with a payload of {size} bytes to "
+                f"{receiver_of(coverage)} (frame {place.frame}), but no valid message follows it."
             )
         self.judge.find(
             rule,
             diagnostic.place,
             text,
-            Subject(line.sender, line.receiver),
-            sure=line.unbroken,
+            Subject(coverage.sender, coverage.receiver),
+            sure=coverage.unbroken,
             severity="note" if rule is TYPE and preamble.version not in table.VERSIONS and _is_sane(preamble) else None,
             evidence=evidence,
         )
@@ -421,7 +425,7 @@ class EncodingRules(Group):
         size = step.message.payload_length
         if size is None:
             self.judge.skip(PAYLOAD, "cut_short")
-        elif self._too_much(step.line, what, size, step.place):
+        elif self._too_much(step.coverage, what, size, step.place):
             pass
         elif not size and step.type == table.APPEND_ENTRIES:
             after = ", all of them empty. Most releases then free an uninitialized pointer"
@@ -429,10 +433,12 @@ class EncodingRules(Group):
         else:
             self.judge.hold(PAYLOAD)
 
-    def _too_much(self, line: Coverage, what: str, size: int, place: Place) -> bool:
+    def _too_much(self, coverage: Coverage, what: str, size: int, place: Place) -> bool:
         if size <= table.MOST_PAYLOAD:
             return False
-        self._too_large(PAYLOAD, line, place, f"{what} of {size} bytes to {receiver_of(line)}", table.MOST_PAYLOAD)
+        self._too_large(
+            PAYLOAD, coverage, place, f"{what} of {size} bytes to {receiver_of(coverage)}", table.MOST_PAYLOAD
+        )
         return True
 
     def _barrier(self, step: Step, index: int, size: int) -> None:
@@ -496,7 +502,7 @@ class EncodingRules(Group):
 
     # Other message types
 
-    def _words(self, step: Step) -> None:
+    def _flags(self, step: Step) -> None:
         preamble = step.message.preamble
         limited = _LIMITED.get(preamble[:3])
         if limited is None:
@@ -532,7 +538,7 @@ class EncodingRules(Group):
         self.judge.find(
             rule,
             step.place,
-            f"{capital(sender_of(step.line))} sent {what} to {receiver_of(step.line)}{after}.",
+            f"{capital(sender_of(step.coverage))} sent {what} to {receiver_of(step.coverage)}{after}.",
             step.subject(),
             sure=step.sure,
             severity=severity,
@@ -558,10 +564,10 @@ def _lengths(type_: int) -> str:
         return "48 plus 16 per entry"
     if type_ == table.INSTALL_SNAPSHOT:
         return "48 or 56 plus the configuration"
-    return _words({size for number, _, size in _LIMITED if number == type_})
+    return _alternatives({size for number, _, size in _LIMITED if number == type_})
 
 
-def _words(numbers: set[int]) -> str:
+def _alternatives(numbers: set[int]) -> str:
     return " or ".join(map(str, sorted(numbers)))
 
 

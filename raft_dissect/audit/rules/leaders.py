@@ -13,7 +13,7 @@ from raft_dissect.util.quorum import majority
 from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.votes import VoteAnswer
+    from raft_dissect.audit.knowledge.votes import VoteResponse
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
@@ -77,35 +77,35 @@ _SERVERS = 16
 
 
 class LeaderRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._leaders: dict[int, int] = {}  # by term
-        self._shown: dict[int, tuple[int, Place]] = {}  # by server: its highest term, and where it first appeared
+        self._seen: dict[int, tuple[int, Place]] = {}  # by server: its highest term, and where it first appeared
         self._highest = 0
 
     def message(self, step: Step) -> None:
         server, term = step.sender, step.term
         if server is None or term is None or not step.real:
             return
-        shown = self._shown.get(server)
-        if shown is not None and term <= shown[0]:
+        seen = self._seen.get(server)
+        if seen is not None and term <= seen[0]:
             return
         if term > self._highest:
-            self._steps(step, shown, term)
+            self._steps(step, seen, term)
             self._highest = term
-        put(self._shown, server, (term, step.place))
+        put(self._seen, server, (term, step.place))
 
-    def _steps(self, step: Step, shown: tuple[int, Place] | None, term: int) -> None:
+    def _steps(self, step: Step, seen: tuple[int, Place] | None, term: int) -> None:
         if self.judge.holds(STEPS, term <= self._highest + 1 and self._highest > 0):
             return
         heartbeat = self.knowledge.timers.shortest_ns()
-        elapsed = 0 if shown is None else step.place.time_ns - shown[1].time_ns
-        if shown is None or not heartbeat or elapsed < 0:
+        elapsed = 0 if seen is None else step.place.time_ns - seen[1].time_ns
+        if seen is None or not heartbeat or elapsed < 0:
             self.judge.skip(STEPS, "begun_midway")
             return
-        before, place = shown
-        if self.judge.holds(STEPS, term - before <= (elapsed // heartbeat + 2) * (len(self._shown) + _SERVERS)):
+        before, place = seen
+        if self.judge.holds(STEPS, term - before <= (elapsed // heartbeat + 2) * (len(self._seen) + _SERVERS)):
             return
         self.judge.find(
             STEPS,
@@ -129,7 +129,7 @@ class LeaderRules(Group):
         if first is None or first == leader:
             self.judge.hold(ONE_LEADER)
             return
-        other = self.knowledge.reigns.of(first, term)
+        other = self.knowledge.leader_terms.of(first, term)
         is_alone = step.ends is not None and self.knowledge.configurations.voters(step.ends) == {leader}
         where = "" if other is None else f" (frame {other.first.frame})"
         self.judge.find(
@@ -152,26 +152,28 @@ class LeaderRules(Group):
         if round_ is None or last is None:
             self.judge.skip_all("begun_midway" if round_ is None else "cut_short", MAJORITY, COMPLETE)
         else:
-            reign = self.knowledge.reigns.of(leader, term)
-            sure = round_.sure and reign is not None and reign.sure
+            leadership = self.knowledge.leader_terms.of(leader, term)
+            sure = round_.sure and leadership is not None and leadership.sure
             self._majority(leader, term, place, last[1], round_.first, sure)
             self._complete(leader, term, place, last, round_.first, sure)
 
-    def _majority(self, leader: int, term: int, place: Place, end: int, asked: Place, sure: bool) -> None:
+    def _majority(self, leader: int, term: int, place: Place, end: int, requested_at: Place, sure: bool) -> None:
         known = self.knowledge.configurations.voters(end)
         voters = known or self.knowledge.votes.electorate(leader, term)
         if not voters:
             self.judge.skip(MAJORITY, "unknown_voters")
             return
-        votes, lines = self.knowledge.votes, self.knowledge.lines
+        votes, connections = self.knowledge.votes, self.knowledge.connections
         grants = [(voter, votes.grants(leader, voter, term)) for voter in voters]
         silent = [voter for voter, grant in grants if grant is None and voter != leader]
         late = [grant for _, grant in grants if grant is not None and self._is_late(grant)]
         granted = len(voters) - len(silent) - len(late)
         if self.judge.holds(MAJORITY, granted >= majority(len(voters))):
             return
-        since = min(asked, place)
-        unseen = lines.misses_any([id_ for id_ in silent if not lines.apart(leader, id_, since)], leader, since, place)
+        since = min(requested_at, place)
+        unseen = connections.missing_from_any(
+            [id_ for id_ in silent if not connections.apart(leader, id_, since)], leader, since, place
+        )
         if self.judge.skips(MAJORITY, "forgotten" if votes.forgotten(term) else unseen):
             return
         self.judge.find(
@@ -181,19 +183,21 @@ class LeaderRules(Group):
             "included).",
             Subject(leader, None, term),
             sure=sure and bool(known),
-            evidence=(asked,),
+            evidence=(requested_at,),
             about=term,
         )
 
-    def _is_late(self, grant: VoteAnswer) -> bool:
+    def _is_late(self, grant: VoteResponse) -> bool:
         """Whether the vote was granted only after the leader's first message to that voter."""
         leader, voter = grant.candidate, grant.voter
-        sent = self.knowledge.reigns.sent(leader, voter, grant.term)
+        sent = self.knowledge.leader_terms.sent(leader, voter, grant.term)
         if sent is None or grant.place <= sent.first:
             return False
         return self.knowledge.order.is_too_late(grant.place, sent.first, leader, voter)
 
-    def _complete(self, leader: int, term: int, place: Place, last: tuple[int, int], asked: Place, sure: bool) -> None:
+    def _complete(
+        self, leader: int, term: int, place: Place, last: tuple[int, int], requested_at: Place, sure: bool
+    ) -> None:
         committed = self.knowledge.log.committed_before(term)
         if committed is None:
             return
@@ -210,6 +214,6 @@ class LeaderRules(Group):
             f"(frame {committed.place.frame}).",
             Subject(leader, None, term, committed.log_index),
             sure=sure,
-            evidence=(asked, committed.place),
+            evidence=(requested_at, committed.place),
             about=term,
         )

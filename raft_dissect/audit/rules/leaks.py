@@ -39,7 +39,7 @@ UNUSED = Rule(
 
 
 class LeakRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._leaks: dict[int | str, Leaks] = {}
@@ -66,10 +66,10 @@ class LeakRules(Group):
                 padding = wire.configuration_padding(data)
                 self._leaked(step.sender, message.stream, "configuration", padding, step.place)
 
-    def opened(self, line: Coverage, place: Place) -> None:
-        handshake = line.stream.handshake
+    def opened(self, coverage: Coverage, place: Place) -> None:
+        handshake = coverage.stream.handshake
         if handshake is not None and handshake.stale:
-            self._leaked(line.sender, line.stream, "handshake", handshake.stale, place)
+            self._leaked(coverage.sender, coverage.stream, "handshake", handshake.stale, place)
 
     def end(self, facts: ClusterFacts) -> None:  # noqa: ARG002  # the hook's signature
         for server, leaks in self._leaks.items():
@@ -78,7 +78,7 @@ class LeakRules(Group):
                 leaks.first,
                 f"Server {server} leaked {leaks.words}.",
                 Subject(id_of(server)),
-                severity="warning" if leaks.telling else "note",
+                severity="warning" if leaks.looks_sensitive else "note",
                 evidence=(leaks.last,),
             )
         self._leaks.clear()
@@ -92,7 +92,7 @@ class LeakRules(Group):
         if clean:
             self.judge.hold(UNUSED)
 
-    def passed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
+    def bypassed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
         for unused, times in leaked.items():
             data = unused.to_bytes(8, "little")
             self._leaked(step.sender, step.message.stream, kind, data, last, times)

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
-from raft_dissect.audit.knowledge.timers import TIMEOUT_TOLD
+from raft_dissect.audit.knowledge.timers import TIMEOUT_NOTE
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import kept, kept_latest, put
 from raft_dissect.util.quorum import majority
@@ -17,7 +17,7 @@ from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.coverage import Coverage
-    from raft_dissect.audit.knowledge.reigns import ShownReign
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
     from raft_dissect.cluster.facts import ClusterFacts
@@ -51,7 +51,7 @@ STARVED = Rule(
     "Writes are unavailable until a leader is elected.",
     fault="Granted pre-votes were not counted",
 )
-ALONE = Rule(
+NO_QUORUM = Rule(
     "LIVE-09",
     "A leader without a quorum steps down",
     "warning",
@@ -60,7 +60,7 @@ ALONE = Rule(
     "Raft 6; C-Raft's leaders step down after one to two election timeouts",
     "The configuration, the voters' connections to the leader, and the heartbeat interval.",
     "Messages queued during a disconnect are sent in one burst, so the messages must span a whole timeout. "
-    + TIMEOUT_TOLD,
+    + TIMEOUT_NOTE,
     "Leader 1 was still sending AppendEntries in term 3, although no majority had responded for 4.1 s.",
     "Clients wait on a leader that cannot commit.",
     fault="Leader without a quorum did not step down",
@@ -97,7 +97,7 @@ class _Gap(NamedTuple):
     elapsed_ns: int
     place: Place
     """The message that ends the interval."""
-    line: Coverage
+    coverage: Coverage
     term: int
 
 
@@ -116,7 +116,7 @@ class _Gaps:
             self.floor_ns = min(self.longest).elapsed_ns
 
 
-class _Alone:
+class _QuorumWatch:
     """Tracks whether a leader keeps sending after two election timeouts without a responsive majority."""
 
     def __init__(self) -> None:
@@ -142,24 +142,24 @@ class _Ballots:
 
 
 class LivenessRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._gaps: dict[tuple[int, int], _Gaps] = {}
-        self._alone: dict[tuple[int, int], _Alone] = {}  # by leader and term
+        self._watches: dict[tuple[int, int], _QuorumWatch] = {}  # by leader and term
         self._ballots: dict[tuple[int, int], _Ballots] = {}  # by candidate and voter
         self._early: dict[tuple[int, int], tuple[int, int, Place]] = {}  # responses by leader and follower
 
-    def patience_ns(self, step: Step) -> int | None:
+    def max_bypass_ns(self, step: Step) -> int | None:
         if step.type != table.APPEND_ENTRIES:
             return NEVER_NS
         pair = step.sender or 0, step.receiver or 0
-        gaps, alone = self._gaps.get(pair), self._alone.get((pair[0], step.term or 0))
+        gaps, watch = self._gaps.get(pair), self._watches.get((pair[0], step.term or 0))
         early = self._early.get(pair)
-        calm = alone is not None and not alone.silent and (early is None or early[2].file == step.place.file)
+        calm = watch is not None and not watch.silent and (early is None or early[2].file == step.place.file)
         return gaps.floor_ns if gaps is not None and calm else None
 
-    def passed(self, step: Step, times: int) -> None:
+    def bypassed(self, step: Step, times: int) -> None:
         gaps = self._gaps.get((step.sender or 0, step.receiver or 0))
         if step.type == table.APPEND_ENTRIES and gaps is not None:
             gaps.appends += times
@@ -172,75 +172,75 @@ class LivenessRules(Group):
             return
         pair = leader, follower
         gaps = self._gaps.get(pair) or kept(self._gaps, pair, _Gaps, _MAX_KNOWN)
-        if step.line.commit.term == term:
+        if step.coverage.commit.term == term:
             gaps.appends += 1
-            elapsed = step.place.time_ns - step.line.appended_ns
+            elapsed = step.place.time_ns - step.coverage.appended_ns
             if elapsed > gaps.floor_ns:
-                gaps.add(_Gap(elapsed, step.place, step.line, term))
+                gaps.add(_Gap(elapsed, step.place, step.coverage, term))
         self._majority(step, leader, term)
         early = self._early.get(pair)
         if early is not None and step.entries:
             self._late_request(step, early)
 
     def _majority(self, step: Step, leader: int, term: int) -> None:
-        reigns = leader, term
-        alone = self._alone.get(reigns) or kept_latest(self._alone, reigns, _Alone)
+        key = leader, term
+        watch = self._watches.get(key) or kept_latest(self._watches, key, _QuorumWatch)
         now_ns = step.place.time_ns
-        if alone.found or now_ns // _CHECK_NS == alone.checked:
+        if watch.found or now_ns // _CHECK_NS == watch.checked:
             return
-        alone.checked = now_ns // _CHECK_NS
-        reign = self.knowledge.reigns.of(leader, term)
-        if reign is None:
+        watch.checked = now_ns // _CHECK_NS
+        leadership = self.knowledge.leader_terms.of(leader, term)
+        if leadership is None:
             return
-        since_ns = self._majority_heard(reign)
+        since_ns = self._majority_responded_ns(leadership)
         timeout = None if since_ns is None else self.knowledge.timers.election_ns(leader)
-        alone.silent = since_ns is not None and timeout is not None and now_ns - since_ns > timeout
+        watch.silent = since_ns is not None and timeout is not None and now_ns - since_ns > timeout
         if since_ns is None or timeout is None or now_ns - since_ns <= 2 * timeout:
-            alone.first = None
-        elif alone.first is None or alone.since_ns != since_ns:
-            alone.first, alone.since_ns = step.place, since_ns
-        elif now_ns - alone.first.time_ns >= timeout:
-            alone.found = True
-            self.judge.later(partial(self._goes_on, step, reign, since_ns, alone), step.place)
+            watch.first = None
+        elif watch.first is None or watch.since_ns != since_ns:
+            watch.first, watch.since_ns = step.place, since_ns
+        elif now_ns - watch.first.time_ns >= timeout:
+            watch.found = True
+            self.judge.later(partial(self._check_step_down, step, leadership, since_ns, watch), step.place)
 
-    def _majority_heard(self, reign: ShownReign) -> int | None:
+    def _majority_responded_ns(self, leadership: LeaderTerm) -> int | None:
         """Return when a majority of the voters had last responded, in nanoseconds; None if unknown."""
-        voters = self.knowledge.configurations.voters(reign.end)
-        needed = majority(len(voters)) - (reign.leader in voters)
+        voters = self.knowledge.configurations.voters(leadership.end)
+        needed = majority(len(voters)) - (leadership.leader in voters)
         if not voters or needed <= 0:
             return None
-        heard = []
+        last_response = []
         for voter in voters:
-            sent = reign.sent.get(voter)
-            place = None if sent is None else sent.heard
-            heard.append(reign.first.time_ns if place is None else place.time_ns)
-        heard.sort(reverse=True)
-        return heard[needed - 1]
+            sent = leadership.sent.get(voter)
+            place = None if sent is None else sent.last_response
+            last_response.append(leadership.first.time_ns if place is None else place.time_ns)
+        last_response.sort(reverse=True)
+        return last_response[needed - 1]
 
-    def _goes_on(self, step: Step, reign: ShownReign, since_ns: int, alone: _Alone) -> None:
-        if self._majority_heard(reign) != since_ns:
-            alone.found, alone.first = False, None
+    def _check_step_down(self, step: Step, leadership: LeaderTerm, since_ns: int, watch: _QuorumWatch) -> None:
+        if self._majority_responded_ns(leadership) != since_ns:
+            watch.found, watch.first = False, None
             return
-        if self.judge.skips(ALONE, self._unheard(reign, since_ns)):
+        if self.judge.skips(NO_QUORUM, self._missing_responses(leadership, since_ns)):
             return
         self.judge.find(
-            ALONE,
+            NO_QUORUM,
             step.place,
-            f"Leader {reign.leader} was still sending AppendEntries in term {reign.term}, although no majority had "
-            f"responded for {duration((step.place.time_ns - since_ns) / SECOND_NS)}.",
-            Subject(reign.leader, None, reign.term),
-            about=reign.term,
+            f"Leader {leadership.leader} was still sending AppendEntries in term {leadership.term}, although no "
+            f"majority had responded for {duration((step.place.time_ns - since_ns) / SECOND_NS)}.",
+            Subject(leadership.leader, None, leadership.term),
+            about=leadership.term,
         )
 
-    def _unheard(self, reign: ShownReign, since_ns: int) -> Reason | None:
+    def _missing_responses(self, leadership: LeaderTerm, since_ns: int) -> Reason | None:
         """Return why voters' responses after `since_ns` may be missing from the capture, or None."""
-        for voter in self.knowledge.configurations.voters(reign.end) - {reign.leader}:
-            lines = self.knowledge.lines.between(voter, reign.leader)
-            if not lines:
+        for voter in self.knowledge.configurations.voters(leadership.end) - {leadership.leader}:
+            connections = self.knowledge.connections.between(voter, leadership.leader)
+            if not connections:
                 return "other_direction"
-            if self.knowledge.lines.forgets(voter, reign.leader, since_ns):
+            if self.knowledge.connections.forgets(voter, leadership.leader, since_ns):
                 return "forgotten"
-            if any(line.lost is not None and line.lost.time_ns >= since_ns for line in lines):
+            if any(coverage.lost is not None and coverage.lost.time_ns >= since_ns for coverage in connections):
                 return "gap"
         return None
 
@@ -268,8 +268,8 @@ class LivenessRules(Group):
         if place.file == step.place.file or place.time_ns >= step.message.first.time_ns:
             return
         del self._early[step.sender or 0, step.receiver or 0]
-        if step.line.lost is not None or not step.line.from_start:
-            self.judge.skip(CLOCKS, "gap" if step.line.from_start else "begun_midway")
+        if step.coverage.lost is not None or not step.coverage.from_start:
+            self.judge.skip(CLOCKS, "gap" if step.coverage.from_start else "begun_midway")
             return
         self.judge.find(
             CLOCKS,
@@ -329,7 +329,7 @@ class LivenessRules(Group):
 
     def end(self, facts: ClusterFacts) -> None:
         self._regular(facts)
-        self._alone_or_not()
+        self._count_quorum_checks()
 
     def _regular(self, facts: ClusterFacts) -> None:
         for (leader, follower), gaps in self._gaps.items():
@@ -345,33 +345,33 @@ class LivenessRules(Group):
             self.judge.hold_times(HEARTBEATS, gaps.appends - len(long))
             for gap in sorted(long, key=lambda gap: gap.place):
                 begin_ns, end_ns = gap.place.time_ns - gap.elapsed_ns, gap.place.time_ns
-                if self.knowledge.holes.hide(begin_ns, end_ns, gap.line):
+                if self.knowledge.holes.overlap(begin_ns, end_ns, gap.coverage):
                     self.judge.skip(HEARTBEATS, "gap")
                     continue
-                again = _sent_again(facts, leader, follower, begin_ns, end_ns)
+                retransmitted = _has_retransmissions(facts, leader, follower, begin_ns, end_ns)
                 self.judge.find(
                     HEARTBEATS,
                     gap.place,
                     f"Leader {leader} sent nothing to server {follower} for {duration(gap.elapsed_ns / SECOND_NS)} "
-                    f"({every}).{' There were TCP retransmissions in that time.' if again else ''}",
+                    f"({every}).{' There were TCP retransmissions in that time.' if retransmitted else ''}",
                     Subject(leader, follower, gap.term),
                     about=gap.place,
                 )
 
-    def _alone_or_not(self) -> None:
-        for (leader, term), alone in self._alone.items():
-            reign = self.knowledge.reigns.of(leader, term)
-            if alone.found or reign is None:
+    def _count_quorum_checks(self) -> None:
+        for (leader, term), watch in self._watches.items():
+            leadership = self.knowledge.leader_terms.of(leader, term)
+            if watch.found or leadership is None:
                 continue
-            if self._majority_heard(reign) is None:
-                self.judge.skip(ALONE, "unknown_voters")
+            if self._majority_responded_ns(leadership) is None:
+                self.judge.skip(NO_QUORUM, "unknown_voters")
             elif self.knowledge.timers.election_ns(leader) is None:
-                self.judge.skip(ALONE, "unknown_timers")
+                self.judge.skip(NO_QUORUM, "unknown_timers")
             else:
-                self.judge.hold(ALONE)
+                self.judge.hold(NO_QUORUM)
 
 
-def _sent_again(facts: ClusterFacts, leader: int, follower: int, first_ns: int, last_ns: int) -> bool:
+def _has_retransmissions(facts: ClusterFacts, leader: int, follower: int, first_ns: int, last_ns: int) -> bool:
     """Whether there were TCP retransmissions from leader to follower in this period."""
     return any(
         event.kind == "retransmissions" and event.place.time_ns <= last_ns and event.last.time_ns >= first_ns

@@ -13,9 +13,9 @@ from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from raft_dissect import wire
-    from raft_dissect.audit.knowledge.committed import Committed
+    from raft_dissect.audit.knowledge.committed import CommittedEntry
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.knowledge.log import LogEntry
-    from raft_dissect.audit.knowledge.reigns import ShownReign
     from raft_dissect.audit.step import Step
 
 SAME = Rule(
@@ -102,7 +102,7 @@ NOTHING = Rule(
 
 
 class LogMatchingRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def append_entries(self, step: Step) -> None:
         fields, judge = step.fields, self.judge
@@ -124,14 +124,14 @@ class LogMatchingRules(Group):
         if step.sender is None:
             judge.skip(PREVIOUS, "unknown_server")
             return
-        reign = step.reign
+        leadership = step.leadership
         if index:
-            self._previous(step, reign, index, term)
-        if step.entries and step.whole and not self._go_on(step, step.sender, reign):
+            self._previous(step, leadership, index, term)
+        if step.entries and step.whole and not self._pass_all(step, step.sender, leadership):
             digests = step.message.digests
             for position, entry in enumerate(step.entries):
                 digest = None if digests is None else digests[position]
-                self._entry(step, reign, index + 1 + position, entry, digest)
+                self._entry(step, leadership, index + 1 + position, entry, digest)
 
     def _find(self, rule: Rule, step: Step, what: str, index: int, known: LogEntry | None = None) -> None:
         evidence = () if known is None else (known.place,)
@@ -141,8 +141,8 @@ class LogMatchingRules(Group):
         self.judge.find(rule, step.place, f"{who} {what}.", subject, sure=sure, evidence=evidence, about=about)
 
     def _sure(self, leader: int, term: int) -> bool:
-        reign = self.knowledge.reigns.of(leader, term)
-        return reign is not None and reign.sure
+        leadership = self.knowledge.leader_terms.of(leader, term)
+        return leadership is not None and leadership.sure
 
     def _disorder(self, step: Step, index: int, before: int) -> None:
         for number, entry in enumerate(step.entries, index + 1):
@@ -154,23 +154,23 @@ class LogMatchingRules(Group):
         last = index + len(step.entries)
         self._find(ORDER, step, f"sent term {before} for entry {last}, above its own term {step.term}", last)
 
-    def _previous(self, step: Step, reign: ShownReign | None, index: int, term: int) -> None:
+    def _previous(self, step: Step, leadership: LeaderTerm | None, index: int, term: int) -> None:
         assert step.term is not None
-        known = None if reign is None else reign.terms.get(index)
+        known = None if leadership is None else leadership.terms.get(index)
         committed = self.knowledge.log.committed(index) if known is None else None
         if committed is not None and committed.leader_term <= step.term:
             known = committed.term
         if known is None:
             forgotten = index <= max(self.knowledge.log.forgotten, self.knowledge.log.committed_forgotten)
             self.judge.skip(PREVIOUS, "forgotten" if forgotten else "begun_midway")
-            if reign is not None:
-                self._own(step, reign, index, term)
+            if leadership is not None:
+                self._own(step, leadership, index, term)
         elif known == term:
             self.judge.hold(PREVIOUS)
         else:
-            self._another(step, index, term, known, committed)
+            self._report_previous(step, index, term, known, committed)
 
-    def _another(self, step: Step, index: int, term: int, known: int, committed: Committed | None) -> None:
+    def _report_previous(self, step: Step, index: int, term: int, known: int, committed: CommittedEntry | None) -> None:
         """Report a prev_log_term that contradicts an entry sent earlier, or a committed one."""
         where, place, sure = "it sent that entry with term", None, True
         if committed is not None:
@@ -188,23 +188,23 @@ class LogMatchingRules(Group):
             about=index,
         )
 
-    def _own(self, step: Step, reign: ShownReign, index: int, term: int) -> None:
+    def _own(self, step: Step, leadership: LeaderTerm, index: int, term: int) -> None:
         """Check a newly seen index against the rest of the leader's log (LM-05)."""
-        if reign.own is None and reign.old < 0:
+        if leadership.own is None and leadership.old < 0:
             return
-        if term == step.term and index < reign.old:
-            what = f"has an entry of its own term {term} at index {index}, before entry {reign.old} of an earlier term"
+        if term == step.term and index < leadership.old:
+            what = f"has its own term {term} at index {index}, before entry {leadership.old} of an earlier term"
             self._find(OWN, step, what, index)
-        elif term != step.term and reign.own is not None and index > reign.own:
-            what = f"of term {step.term} sent term {term} for entry {index}, after its own entry {reign.own}"
+        elif term != step.term and leadership.own is not None and index > leadership.own:
+            what = f"of term {step.term} sent term {term} for entry {index}, after its own entry {leadership.own}"
             self._find(OWN, step, what, index)
         else:
             self.judge.hold(OWN)
 
-    def _go_on(self, step: Step, leader: int, reign: ShownReign | None) -> bool:
+    def _pass_all(self, step: Step, leader: int, leadership: LeaderTerm | None) -> bool:
         """Pass all entries at once if each is new or unchanged. Return False if they need individual checks."""
         assert step.term is not None
-        new = 0 if reign is None else _new(step, reign)
+        new = 0 if leadership is None else _new(step, leadership)
         if new is None:
             return False
         index, last = step.fields["prev_log_index"] + 1, step.fields["prev_log_index"] + len(step.entries)
@@ -214,22 +214,22 @@ class LogMatchingRules(Group):
         same = self.knowledge.log.same(index, entries, leader, step.term, step.place)
         if same is None:
             return False
-        is_compared = reign is not None and (reign.own is not None or reign.old >= 0)
+        is_compared = leadership is not None and (leadership.own is not None or leadership.old >= 0)
         for rule, times in ((COMMITTED, same[0]), (SAME, same[1]), (OWN, new if is_compared else 0)):
             if times:
                 self.judge.hold_times(rule, times)
         return True
 
     def _entry(
-        self, step: Step, reign: ShownReign | None, index: int, entry: wire.EntryHeader, digest: int | None
+        self, step: Step, leadership: LeaderTerm | None, index: int, entry: wire.EntryHeader, digest: int | None
     ) -> None:
-        known = None if reign is None else reign.terms.get(index)
+        known = None if leadership is None else leadership.terms.get(index)
         if known is not None and known != entry.term:
             return  # reported by MON-03
         if self._replaces(step, index, entry.term):
             return
-        if known is None and reign is not None:
-            self._own(step, reign, index, entry.term)
+        if known is None and leadership is not None:
+            self._own(step, leadership, index, entry.term)
         self._same(step, index, entry, digest)
 
     def _replaces(self, step: Step, index: int, term: int) -> bool:
@@ -266,24 +266,24 @@ class LogMatchingRules(Group):
         what = _difference(known, entry, digest)
         if what is None:
             self.judge.hold(SAME)
-        elif sum(1 for _ in self.knowledge.reigns.in_term(entry.term)) < 2:
+        elif sum(1 for _ in self.knowledge.leader_terms.in_term(entry.term)) < 2:
             there, here = what
             self._find(
                 SAME,
                 step,
-                f"sent entry {index} of term {entry.term} to {receiver_of(step.line)} with {here}, but another copy "
-                f"has {there} (frame {known.place.frame})",
+                f"sent entry {index} of term {entry.term} to {receiver_of(step.coverage)} with {here}, but another "
+                f"copy has {there} (frame {known.place.frame})",
                 index,
                 known,
             )
 
 
-def _new(step: Step, reign: ShownReign) -> int | None:
+def _new(step: Step, leadership: LeaderTerm) -> int | None:
     """Count the entries that the leader has not sent before; None if any contradicts its known log."""
     new = 0
     for first, last, term in step.runs:
-        missing = reign.terms.missing(first, last, term)
-        if missing < 0 or (missing and not reign.allows(first, last, term)):
+        missing = leadership.terms.missing(first, last, term)
+        if missing < 0 or (missing and not leadership.allows(first, last, term)):
             return None
         new += missing
     return new

@@ -21,8 +21,8 @@ from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from raft_dissect import wire
-    from raft_dissect.audit.knowledge.configurations import Configured
-    from raft_dissect.audit.knowledge.reigns import Sent, ShownReign
+    from raft_dissect.audit.knowledge.configurations import Configuration
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
     from raft_dissect.cluster.facts import ClusterFacts
@@ -134,7 +134,7 @@ _LATE_NS = 1_500_000_000
 _TOGETHER_NS = 5_000_000_000
 _ROUND_NS = 50_000_000
 """Vote requests closer together than this are one round, since any election timeout is longer."""
-_GOES_ON = 3
+_TOLERATED_APPENDS = 3
 _ROLES = {table.STANDBY: "standby", table.VOTER: "voter", table.SPARE: "spare"}
 
 
@@ -149,7 +149,7 @@ class _Change(NamedTuple):
     servers: tuple[wire.ConfigurationServer, ...]
 
 
-class _Brought(NamedTuple):
+class _SnapshotAddresses(NamedTuple):
     """A snapshot whose configuration has host-local addresses."""
 
     leader: int
@@ -159,7 +159,7 @@ class _Brought(NamedTuple):
     unreachable: list[wire.ConfigurationServer]
 
 
-class _Left:
+class _FormerVoter:
     """A leader that demoted or removed itself."""
 
     __slots__ = ("change", "counts", "found", "index")
@@ -172,7 +172,7 @@ class _Left:
         self.found = False
 
 
-class _Asked(NamedTuple):
+class _FirstRequest(NamedTuple):
     """The first vote request from a non-voter."""
 
     conf_index: int
@@ -193,13 +193,13 @@ class _Acks:
 
 
 class MembershipRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._left: dict[tuple[int, int], _Left] = {}  # by leader and term
-        self._asked: dict[int, _Asked] = {}
+        self._former: dict[tuple[int, int], _FormerVoter] = {}  # by leader and term
+        self._first_requests: dict[int, _FirstRequest] = {}
         self._acks: dict[tuple[int, int], dict[int, _Acks]] = {}  # by leader and term, and follower
-        self._brought: dict[int, _Brought] = {}  # by conf_index
+        self._snapshots: dict[int, _SnapshotAddresses] = {}  # by conf_index
 
     def install_snapshot(self, step: Step) -> None:
         if step.sender is None or step.receiver is None:
@@ -208,14 +208,14 @@ class MembershipRules(Group):
         if not servers:
             self.judge.skip(REACHABLE, "cut_short")
         elif unreachable := self._cannot_be_reached(step, servers):
-            brought = _Brought(step.sender, step.receiver, step.term, step.place, unreachable)
-            put(self._brought, step.fields["conf_index"], brought, _MAX_KNOWN)
+            record = _SnapshotAddresses(step.sender, step.receiver, step.term, step.place, unreachable)
+            put(self._snapshots, step.fields["conf_index"], record, _MAX_KNOWN)
 
     def append_entries(self, step: Step) -> None:
         if step.sender is None or step.term is None:
             return
-        if self._left:
-            self._goes_on(step, step.sender, step.term)
+        if self._former:
+            self._check_step_down(step, step.sender, step.term)
         if step.message.changes:
             self._changes(step, step.sender, step.term)
 
@@ -225,17 +225,17 @@ class MembershipRules(Group):
 
     def request_vote(self, step: Step) -> None:
         if step.sender is not None and step.term is not None:
-            self._asks(step, step.sender, step.term)
+            self._check_campaign(step, step.sender, step.term)
 
-    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # the hook's signature
-        return None if self._left else NEVER_NS
+    def max_bypass_ns(self, step: Step) -> int | None:  # noqa: ARG002  # the hook's signature
+        return None if self._former else NEVER_NS
 
     # Consecutive configurations
 
     def _changes(self, step: Step, leader: int, term: int) -> None:
         if not step.whole:
             return
-        reign = self.knowledge.reigns.of(leader, term)
+        leadership = self.knowledge.leader_terms.of(leader, term)
         previous = step.fields["prev_log_index"]
         for number, entry in enumerate(step.entries):
             if entry.type != table.CHANGE:
@@ -244,38 +244,38 @@ class MembershipRules(Group):
             index = previous + 1 + number
             if servers is None:
                 self.judge.skip_all("cut_short", COMMITTED_FIRST, ONE_AT_A_TIME, REACHABLE)
-                self._brought.clear()  # the truncated change may have other addresses
+                self._snapshots.clear()  # the truncated change may have other addresses
                 continue
             change = _Change(step, leader, term, index, entry.term, servers)
-            if reign is None or reign.terms.get(index) is None:
+            if leadership is None or leadership.terms.get(index) is None:
                 self._promoted(change)
             self._leaves(change)
-            for one in self._cannot_be_reached(step, servers):
-                self._has_own_address(
-                    one, f"membership change at index {index}", Subject(None, leader, term, index), step.place
+            for member in self._cannot_be_reached(step, servers):
+                self._report_address(
+                    member, f"membership change at index {index}", Subject(None, leader, term, index), step.place
                 )
             if index > 1:
                 self.judge.later(partial(self._follows, change), step.place)
 
     def _follows(self, change: _Change) -> None:
         """Deferred comparison of a change with the previous one, once the log between them is known."""
-        reign = self.knowledge.reigns.of(change.leader, change.leader_term)
-        if reign is None or reign.terms.get(change.log_index) != change.term:
+        leadership = self.knowledge.leader_terms.of(change.leader, change.leader_term)
+        if leadership is None or leadership.terms.get(change.log_index) != change.term:
             self.judge.skip_all("forgotten", COMMITTED_FIRST, ONE_AT_A_TIME)
             return
-        before, reason = self._before(reign, change.log_index)
+        before, reason = self._before(leadership, change.log_index)
         if change.term == change.leader_term:
-            self._is_committed(change.step, reign, change.log_index, before, reason)
+            self._is_committed(change.step, leadership, change.log_index, before, reason)
         if reason is not None:
             self.judge.skip(ONE_AT_A_TIME, reason)
         elif before is not None:
             self._differs(change, before)
 
-    def _before(self, reign: ShownReign, index: int) -> tuple[Configured | None, Reason | None]:
+    def _before(self, leadership: LeaderTerm, index: int) -> tuple[Configuration | None, Reason | None]:
         """Return the configuration before `index` in the leader's log, or the reason why it is unknown."""
         log = self.knowledge.log
         for earlier in range(index - 1, max(index - 1 - _MAX_SEARCHED, 0), -1):
-            term = reign.terms.get(earlier)
+            term = leadership.terms.get(earlier)
             entry = None if term is None else log.entry(earlier, term)
             if entry is None or entry.type is None:
                 return None, "begun_midway"
@@ -285,23 +285,25 @@ class MembershipRules(Group):
         return None, "begun_midway" if index <= _MAX_SEARCHED else "forgotten"
 
     def _is_committed(
-        self, step: Step, reign: ShownReign, index: int, before: Configured | None, reason: Reason | None
+        self, step: Step, leadership: LeaderTerm, index: int, before: Configuration | None, reason: Reason | None
     ) -> None:
         commit = step.fields["leader_commit"]
         if before is None:
             known = (
-                one
-                for one in self.knowledge.configurations
-                if one.conf_index < index and one.term is not None and reign.terms.get(one.conf_index) == one.term
+                config
+                for config in self.knowledge.configurations
+                if config.conf_index < index
+                and config.term is not None
+                and leadership.terms.get(config.conf_index) == config.term
             )
             before = max(known, default=None, key=attrgetter("conf_index"))
         if before is not None and before.conf_index > commit:
             self.judge.find(
                 COMMITTED_FIRST,
                 step.place,
-                f"Leader {step.sender} sent the membership change at index {index} to {receiver_of(step.line)} with "
-                f"commit index {commit}, before the change at index {before.conf_index} (frame {before.place.frame}) "
-                "was committed.",
+                f"Leader {step.sender} sent the membership change at index {index} to {receiver_of(step.coverage)} "
+                f"with commit index {commit}, before the change at index {before.conf_index} (frame "
+                f"{before.place.frame}) was committed.",
                 Subject(step.sender, None, step.term, index),
                 sure=step.sure,
                 evidence=(before.place,),
@@ -312,7 +314,7 @@ class MembershipRules(Group):
         else:
             self.judge.hold(COMMITTED_FIRST)
 
-    def _differs(self, change: _Change, before: Configured) -> None:
+    def _differs(self, change: _Change, before: Configuration) -> None:
         step, servers = change.step, change.servers
         differences = _differences(before.servers, servers)
         added = [server for server in servers if server.id not in before.roles]
@@ -344,33 +346,33 @@ class MembershipRules(Group):
         self, step: Step, servers: tuple[wire.ConfigurationServer, ...]
     ) -> list[wire.ConfigurationServer]:
         """Return the servers whose configured address is host-local in a multi-host cluster."""
-        stream = step.line.stream
+        stream = step.coverage.stream
         on_one_machine = stream.source.host == stream.destination.host or is_loopback(stream.source.host)
         found = [] if on_one_machine else own_alone(servers)
         if not found:
             self.judge.hold(REACHABLE)
         return found
 
-    def _brought_by_snapshot(self) -> None:
+    def _check_snapshot_addresses(self) -> None:
         """Check the last configuration if it came in a snapshot and no later message from the leader is missing."""
         latest = self.knowledge.configurations.latest
-        snapshot = None if latest is None else self._brought.get(latest.conf_index)
+        snapshot = None if latest is None else self._snapshots.get(latest.conf_index)
         if latest is None or snapshot is None:
             return
         leader, follower, term, place, unreachable = snapshot
-        if self.judge.skips(REACHABLE, self.knowledge.lines.hides_since(leader, follower, place, place)):
+        if self.judge.skips(REACHABLE, self.knowledge.connections.missing_since(leader, follower, place, place)):
             return
-        for one in unreachable:
+        for member in unreachable:
             subject = Subject(None, leader, term, latest.conf_index)
-            self._has_own_address(one, f"snapshot's configuration from index {latest.conf_index}", subject, place)
+            self._report_address(member, f"snapshot's configuration from index {latest.conf_index}", subject, place)
 
-    def _has_own_address(self, one: wire.ConfigurationServer, where: str, subject: Subject, place: Place) -> None:
+    def _report_address(self, member: wire.ConfigurationServer, where: str, subject: Subject, place: Place) -> None:
         self.judge.find(
             REACHABLE,
             place,
-            f"The {where} gives server {one.id} the address {one.address}, which other hosts cannot reach.",
-            subject._replace(server=one.id),
-            about=one.address,
+            f"The {where} gives server {member.id} the address {member.address}, which other hosts cannot reach.",
+            subject._replace(server=member.id),
+            about=member.address,
         )
 
     # Promotion.
@@ -386,10 +388,10 @@ class MembershipRules(Group):
                 self._catches_up(change, server.id)
 
     def _catches_up(self, change: _Change, server: int) -> None:
-        sent = self.knowledge.reigns.sent(change.leader, server, change.leader_term)
+        sent = self.knowledge.leader_terms.sent(change.leader, server, change.leader_term)
         timeout = self.knowledge.timers.election_ns(change.leader)
-        reign = self.knowledge.reigns.of(change.leader, change.leader_term)
-        if sent is None or reign is None:
+        leadership = self.knowledge.leader_terms.of(change.leader, change.leader_term)
+        if sent is None or leadership is None:
             self.judge.skip(CAUGHT_UP, "other_direction")
         elif sent.matched >= change.log_index - 1:
             self.judge.hold(CAUGHT_UP)
@@ -398,28 +400,28 @@ class MembershipRules(Group):
         elif timeout is None:
             self.judge.skip(CAUGHT_UP, "unknown_timers")
         else:
-            self._has_little(change, reign, sent, server, timeout)
+            self._has_little(change, leadership, sent, server, timeout)
 
-    def _has_nothing(self, change: _Change, sent: Sent, server: int) -> None:
+    def _has_nothing(self, change: _Change, sent: SentState, server: int) -> None:
         if self.judge.holds(CAUGHT_UP, sent.matched >= 0):
             return
-        reason = self._unheard(server, change.leader)
+        reason = self._missing_responses(server, change.leader)
         if reason is not None:
             self.judge.skip(CAUGHT_UP, reason)
         else:
-            self._told(change, server, "no entries")
+            self._report_promotion(change, server, "no entries")
 
-    def _has_little(self, change: _Change, reign: ShownReign, sent: Sent, server: int, timeout: int) -> None:
-        term = reign.terms.get(sent.matched + 1)
+    def _has_little(self, change: _Change, leadership: LeaderTerm, sent: SentState, server: int, timeout: int) -> None:
+        term = leadership.terms.get(sent.matched + 1)
         entry = None if term is None else self.knowledge.log.entry(sent.matched + 1, term)
         if entry is None:
             self.judge.skip(CAUGHT_UP, "begun_midway")
         elif change.step.message.first.time_ns - entry.place.time_ns <= 3 * timeout + _LATE_NS:
             self.judge.hold(CAUGHT_UP)
         else:
-            self._told(change, server, f"only entries up to {sent.matched}")
+            self._report_promotion(change, server, f"only entries up to {sent.matched}")
 
-    def _told(self, change: _Change, server: int, what: str) -> None:
+    def _report_promotion(self, change: _Change, server: int, what: str) -> None:
         self.judge.find(
             CAUGHT_UP,
             change.step.place,
@@ -429,53 +431,53 @@ class MembershipRules(Group):
             about=change.log_index,
         )
 
-    def _unheard(self, server: int, leader: int) -> Reason | None:
+    def _missing_responses(self, server: int, leader: int) -> Reason | None:
         """Return why some of the server's responses to the leader may be missing from the capture, or None."""
-        lines = self.knowledge.lines.between(server, leader)
-        if not lines:
+        connections = self.knowledge.connections.between(server, leader)
+        if not connections:
             return "other_direction"
-        if self.knowledge.lines.forgets(server, leader):
+        if self.knowledge.connections.forgets(server, leader):
             return "forgotten"
-        if not all(line.from_start for line in lines):
+        if not all(coverage.from_start for coverage in connections):
             return "begun_midway"
-        return "gap" if any(line.lost is not None for line in lines) else None
+        return "gap" if any(coverage.lost is not None for coverage in connections) else None
 
     # Demoted and removed leaders
 
     def _leaves(self, change: _Change) -> None:
         key = change.leader, change.leader_term
-        known = self._left.get(key)
+        known = self._former.get(key)
         if known is not None and change.log_index <= known.index:
             return
         if any(server.id == change.leader and server.role == table.VOTER for server in change.servers):
-            self._left.pop(key, None)
+            self._former.pop(key, None)
         elif change.term == change.leader_term:
-            put(self._left, key, _Left(change.log_index, change.step.place), _MAX_KNOWN)
+            put(self._former, key, _FormerVoter(change.log_index, change.step.place), _MAX_KNOWN)
 
-    def _goes_on(self, step: Step, leader: int, term: int) -> None:
-        left = self._left.get((leader, term))
-        if left is None or left.found or step.fields.get("leader_commit", -1) < left.index:
+    def _check_step_down(self, step: Step, leader: int, term: int) -> None:
+        former = self._former.get((leader, term))
+        if former is None or former.found or step.fields.get("leader_commit", -1) < former.index:
             return
-        number = step.line.number
-        if number not in left.counts and len(left.counts) >= _MAX_KNOWN:
+        number = step.coverage.number
+        if number not in former.counts and len(former.counts) >= _MAX_KNOWN:
             return
-        left.counts[number] = left.counts.get(number, 0) + 1
-        if left.counts[number] < _GOES_ON:
+        former.counts[number] = former.counts.get(number, 0) + 1
+        if former.counts[number] < _TOLERATED_APPENDS:
             return
-        left.found = True
+        former.found = True
         self.judge.find(
             STEPS_DOWN,
             step.place,
-            f"Leader {leader} did not step down in term {term} after its demotion or removal at index {left.index} "
-            f"(frame {left.change.frame}) was committed.",
-            step.subject(left.index),
-            evidence=(left.change,),
-            about=(term, left.index),
+            f"Leader {leader} did not step down in term {term} after its demotion or removal at index {former.index} "
+            f"(frame {former.change.frame}) was committed.",
+            step.subject(former.index),
+            evidence=(former.change,),
+            about=(term, former.index),
         )
 
     # Demoted and removed candidates
 
-    def _asks(self, step: Step, server: int, term: int) -> None:
+    def _check_campaign(self, step: Step, server: int, term: int) -> None:
         configurations = self.knowledge.configurations
         committed = None
         if configurations.latest is not None:
@@ -485,18 +487,23 @@ class MembershipRules(Group):
             self.judge.skip(DISRUPTIVE, "unknown_voters")
             return
         role = committed.roles.get(server)
-        later = (one for one in configurations if one.conf_index > committed.conf_index)
-        if role == table.VOTER or any(one.roles.get(server) == table.VOTER for one in later):
-            self._asked.pop(server, None)
+        later = (config for config in configurations if config.conf_index > committed.conf_index)
+        if role == table.VOTER or any(config.roles.get(server) == table.VOTER for config in later):
+            self._first_requests.pop(server, None)
             self.judge.hold(DISRUPTIVE)
             return
-        if role is None and not any(server in one.roles for one in configurations):
+        if role is None and not any(server in config.roles for config in configurations):
             self.judge.skip(DISRUPTIVE, "unknown_voters")
             return
         pre_vote = step.fields.get("pre_vote", 0)
-        first = self._asked.get(server)
+        first = self._first_requests.get(server)
         if first is None or first.conf_index != committed.conf_index:
-            put(self._asked, server, _Asked(committed.conf_index, term, pre_vote, step.place), _MAX_KNOWN)
+            put(
+                self._first_requests,
+                server,
+                _FirstRequest(committed.conf_index, term, pre_vote, step.place),
+                _MAX_KNOWN,
+            )
             return
         if (first.term, first.pre_vote) == (term, pre_vote) and step.place.time_ns - first.place.time_ns < _ROUND_NS:
             return
@@ -511,57 +518,57 @@ class MembershipRules(Group):
             about=committed.conf_index,
         )
 
-    def _is_known_committed(self, configured: Configured) -> bool:
-        if configured.in_snapshot:
+    def _is_known_committed(self, configuration: Configuration) -> bool:
+        if configuration.in_snapshot:
             return True
-        known = self.knowledge.log.committed(configured.conf_index)
-        return known is not None and known.term == configured.term
+        known = self.knowledge.log.committed(configuration.conf_index)
+        return known is not None and known.term == configuration.term
 
     # Split brain
 
     def _result(self, step: Step, follower: int, term: int) -> None:
         if step.receiver is None or step.fields.get("rejected") != 0:
             return
-        reign = step.receiver, term
-        acks = self._acks.get(reign) or kept_latest(self._acks, reign, dict)
-        one = acks.get(follower)
-        if one is None:
+        leadership = step.receiver, term
+        acks = self._acks.get(leadership) or kept_latest(self._acks, leadership, dict)
+        period = acks.get(follower)
+        if period is None:
             if len(acks) < _MAX_KNOWN:
                 acks[follower] = _Acks(step.place, step.sure)
-        elif step.place.time_ns > one.last_ns:
-            one.last, one.last_ns = step.place, step.place.time_ns
+        elif step.place.time_ns > period.last_ns:
+            period.last, period.last_ns = step.place, step.place.time_ns
 
     def end(self, facts: ClusterFacts) -> None:
         self._stopped(facts)
-        self._brought_by_snapshot()
+        self._check_snapshot_addresses()
         leaders = sorted(self._acks, key=itemgetter(1))  # by term
-        firsts = {one: min(acks.first_ns for acks in self._acks[one].values()) for one in leaders}
-        lasts = {one: max(acks.last_ns for acks in self._acks[one].values()) for one in leaders}
-        for one, other in islice(combinations(leaders, 2), _MAX_PAIRS):
-            begin, end = max(firsts[one], firsts[other]), min(lasts[one], lasts[other])
-            if end - begin >= _TOGETHER_NS and one[0] != other[0] and one[1] != other[1]:
-                self._apart(one, other, begin, end)
+        firsts = {key: min(acks.first_ns for acks in self._acks[key].values()) for key in leaders}
+        lasts = {key: max(acks.last_ns for acks in self._acks[key].values()) for key in leaders}
+        for older, other in islice(combinations(leaders, 2), _MAX_PAIRS):
+            begin, end = max(firsts[older], firsts[other]), min(lasts[older], lasts[other])
+            if end - begin >= _TOGETHER_NS and older[0] != other[0] and older[1] != other[1]:
+                self._apart(older, other, begin, end)
 
     def _stopped(self, facts: ClusterFacts) -> None:
-        for (leader, term), left in self._left.items():
-            reign = self.knowledge.reigns.of(leader, term)
+        for (leader, term), former in self._former.items():
+            leadership = self.knowledge.leader_terms.of(leader, term)
             timeout = self.knowledge.timers.election_ns(leader)
-            if left.found or reign is None or facts.end is None:
+            if former.found or leadership is None or facts.end is None:
                 continue
-            if left.counts or facts.end.time_ns - reign.last.time_ns > (timeout or GRACE_NS):
+            if former.counts or facts.end.time_ns - leadership.last.time_ns > (timeout or GRACE_NS):
                 self.judge.hold(STEPS_DOWN)
             else:
                 self.judge.skip(STEPS_DOWN, "capture_end")
 
-    def _apart(self, one: tuple[int, int], other: tuple[int, int], begin: int, end: int) -> None:
+    def _apart(self, older: tuple[int, int], other: tuple[int, int], begin: int, end: int) -> None:
         """Check two leaders that both had followers from `begin` to `end`, in nanoseconds."""
-        both = self._acks[one], self._acks[other]
+        both = self._acks[older], self._acks[other]
         middle = (begin + end) // 2
         groups = [
             {leader} | {follower for follower, acks in group.items() if acks.first_ns <= middle <= acks.last_ns}
-            for (leader, _), group in zip((one, other), both, strict=True)
+            for (leader, _), group in zip((older, other), both, strict=True)
         ]
-        voters = [self._voters(leader, term) for leader, term in (one, other)]
+        voters = [self._voters(leader, term) for leader, term in (older, other)]
         if not all(voters):
             self.judge.skip(ONE_CLUSTER, "unknown_voters")
             return
@@ -573,25 +580,28 @@ class MembershipRules(Group):
         self.judge.find(
             ONE_CLUSTER,
             last,
-            f"For {duration((end - begin) / 1e9)}, leader {one[0]} (term {one[1]}) had a majority of {words[0]}, "
+            f"For {duration((end - begin) / 1e9)}, leader {older[0]} (term {older[1]}) had a majority of {words[0]}, "
             f"while leader {other[0]} (term {other[1]}) had a majority of {words[1]}.",
-            Subject(other[0], one[0], other[1]),
+            Subject(other[0], older[0], other[1]),
             sure=all(acks.sure for group in both for acks in group.values()),
             evidence=(max(acks.last for acks in both[0].values()),),
         )
 
     def _voters(self, leader: int, term: int) -> frozenset[int]:
         """Return the voters of the last known configuration in the leader's log; empty if there is none."""
-        reign = self.knowledge.reigns.of(leader, term)
-        if reign is None:
+        leadership = self.knowledge.leader_terms.of(leader, term)
+        if leadership is None:
             return frozenset()
         here = leader, term
         own = (
-            one
-            for one in self.knowledge.configurations
-            if (one.leader, one.leader_term) == here or (reign.terms.get(one.conf_index) or -1) == one.term
+            config
+            for config in self.knowledge.configurations
+            if (config.leader, config.leader_term) == here
+            or (leadership.terms.get(config.conf_index) or -1) == config.term
         )
-        last = max(own, default=None, key=lambda one: (one.conf_index, (one.leader, one.leader_term) == here))
+        last = max(
+            own, default=None, key=lambda config: (config.conf_index, (config.leader, config.leader_term) == here)
+        )
         return frozenset() if last is None else last.voters
 
 

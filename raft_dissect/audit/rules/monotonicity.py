@@ -18,7 +18,7 @@ from raft_dissect.values.steady import GOING_ON
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.coverage import Coverage, Peak
-    from raft_dissect.audit.knowledge.votes import Asked
+    from raft_dissect.audit.knowledge.votes import VoteRequest
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
 
@@ -109,21 +109,21 @@ LOSES_LEADERSHIP = Rule(
     ("MON-01",),
     fault="Server acted as leader in a stale term",
 )
-_ON_THEIR_WAY_NS = 1_000_000_000
+_IN_FLIGHT_NS = 1_000_000_000
 """How long responses can still belong to requests from before the capture."""
 _COWSQL = 2
 """The preamble version of responses in cowsql/raft v0.20.0 and later."""
 
 
 class MonotonicityRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._named: dict[int, Step] = {}  # by stream: a TimeoutNow not yet compared with a later request
-        self._stands_empty: dict[int, Place] = {}  # by candidate: its last vote request with at most one entry
-        self._made_anew: dict[int, Place] = {}  # servers that came back in a lower term, with an empty log
+        self._timeouts: dict[int, Step] = {}  # by stream: a TimeoutNow not yet compared with a later request
+        self._empty_candidates: dict[int, Place] = {}  # by candidate: its last vote request with at most one entry
+        self._recreated: dict[int, Place] = {}  # servers that came back in a lower term, with an empty log
 
-    def made_anew(self, step: Step) -> None:
+    def recreated(self, step: Step) -> None:
         server = step.sender or 0
         before = self.knowledge.terms.current(server)
         shown = self.knowledge.terms.first(server, before)
@@ -139,21 +139,21 @@ class MonotonicityRules(Group):
         )
 
     def message(self, step: Step) -> None:
-        line = step.line
-        if step.sender is None or step.term is None or not step.real or not line.messages:
+        coverage = step.coverage
+        if step.sender is None or step.term is None or not step.real or not coverage.messages:
             return
         rule = LOSES_LEADERSHIP if step.type in FROM_LEADERS else TERM
-        if step.term >= line.highest_term:
+        if step.term >= coverage.highest_term:
             self.judge.hold(rule)
             return
         what = f"sent {step.message.name} of term {step.term}" if rule is not TERM else f"sent term {step.term}"
         self.judge.find(
             rule,
             step.place,
-            f"Server {step.sender} {what} after term {line.highest_term} on the same connection.",
+            f"Server {step.sender} {what} after term {coverage.highest_term} on the same connection.",
             step.subject(),
             sure=step.sure,
-            evidence=(line.highest_place,),
+            evidence=(coverage.highest_place,),
         )
 
     def append_entries(self, step: Step) -> None:
@@ -162,7 +162,7 @@ class MonotonicityRules(Group):
         self._commit(step)
         if step.entries:
             self._entries(step)
-        if step.line.number in self._named:
+        if step.coverage.number in self._timeouts:
             self._ends_before(step)
 
     def append_entries_result(self, step: Step) -> None:
@@ -170,81 +170,86 @@ class MonotonicityRules(Group):
             return
         self._accepts(step)
         if step.fields.get("rejected"):
-            self._refuses(step)
+            self._check_rejection(step)
 
     def request_vote(self, step: Step) -> None:
-        asked = step.asked
-        if asked is None or not step.real:
+        request = step.vote_request
+        if request is None or not step.real:
             return
-        if asked.last is not None and asked.last[1] <= 1:
-            put(self._stands_empty, asked.candidate, asked.place)
-        self.judge.later(partial(self._has_log, asked), asked.place)
+        if request.last is not None and request.last[1] <= 1:
+            put(self._empty_candidates, request.candidate, request.place)
+        self.judge.later(partial(self._has_log, request), request.place)
 
     def timeout_now(self, step: Step) -> None:
         if step.sender is not None:
             self._last(step)
 
-    def opened(self, line: Coverage, place: Place) -> None:
-        if line.sender is None:
+    def opened(self, coverage: Coverage, place: Place) -> None:
+        if coverage.sender is None:
             return
-        highest = max(self.knowledge.lines.of(line.sender), default=None, key=attrgetter("highest_term"))
+        highest = max(self.knowledge.connections.of(coverage.sender), default=None, key=attrgetter("highest_term"))
         if highest is not None and highest.highest_term:
-            check = partial(self._restarted, line.sender, place, highest.highest_term, highest.highest_place)
+            check = partial(self._restarted, coverage.sender, place, highest.highest_term, highest.highest_place)
             self.judge.later(check, place)
 
     def _restarted(self, server: int, place: Place, term: int, shown: Place) -> None:
         """Deferred check of a new connection: if the server restarted, its term must not have decreased."""
         if not self.knowledge.restarts.proven(server, place):
             return
-        lines = [line for line in self.knowledge.lines.of(server) if line.from_start and line.first >= place]
-        said = [line for line in lines if line.lowest_term is not None]
-        if not said:
+        connections = [
+            coverage
+            for coverage in self.knowledge.connections.of(server)
+            if coverage.from_start and coverage.first >= place
+        ]
+        with_terms = [coverage for coverage in connections if coverage.lowest_term is not None]
+        if not with_terms:
             self.judge.skip(DURABLE, "capture_end")
             return
-        lowest = min(said, key=attrgetter("lowest_term"))
+        lowest = min(with_terms, key=attrgetter("lowest_term"))
         if self.judge.holds(DURABLE, lowest.lowest_term is None or lowest.lowest_term >= term):
             return
-        empty = self._stands_empty.get(server)
-        anew = empty is not None and empty >= place
-        if anew:
-            put(self._made_anew, server, place)
+        empty = self._empty_candidates.get(server)
+        empty_log = empty is not None and empty >= place
+        if empty_log:
+            put(self._recreated, server, place)
         self.judge.find(
             DURABLE,
             lowest.lowest_place,
-            f"Server {server} sent term {lowest.lowest_term} after a restart{' with an empty log' if anew else ''}, "
-            f"but had reached term {term} before (frame {shown.frame}).",
+            f"Server {server} sent term {lowest.lowest_term} after a "
+            f"restart{' with an empty log' if empty_log else ''}, but had reached term {term} before (frame "
+            f"{shown.frame}).",
             Subject(server, lowest.receiver, lowest.lowest_term),
-            severity="warning" if anew else None,
+            severity="warning" if empty_log else None,
             evidence=(shown, place),
         )
 
-    def _has_log(self, asked: Asked) -> None:
+    def _has_log(self, request: VoteRequest) -> None:
         """Check that a candidate still has the committed entries that it acknowledged."""
-        if asked.last is None:
+        if request.last is None:
             self.judge.skip(DURABLE, "cut_short")
             return
-        known = self.knowledge.durable.has(asked.candidate, asked.term)
-        if known is None or asked.candidate in self._made_anew:
+        known = self.knowledge.durable.has(request.candidate, request.term)
+        if known is None or request.candidate in self._recreated:
             return
         committed, acknowledged = known
-        if self.judge.holds(DURABLE, asked.last >= committed.position):
+        if self.judge.holds(DURABLE, request.last >= committed.position):
             return
         self.judge.find(
             DURABLE,
-            asked.place,
-            f"Server {asked.candidate} requested votes in term {asked.term} with a log that ends at entry "
-            f"{asked.last[1]} of term {asked.last[0]}, but it had acknowledged committed entry {committed.log_index} "
-            f"of term {committed.term} (frame {acknowledged.place.frame}).",
-            Subject(asked.candidate, None, asked.term, committed.log_index),
-            sure=asked.sure and acknowledged.sure,
+            request.place,
+            f"Server {request.candidate} requested votes in term {request.term} with a log that ends at entry "
+            f"{request.last[1]} of term {request.last[0]}, but it had acknowledged committed entry "
+            f"{committed.log_index} of term {committed.term} (frame {acknowledged.place.frame}).",
+            Subject(request.candidate, None, request.term, committed.log_index),
+            sure=request.sure and acknowledged.sure,
             evidence=(acknowledged.place, committed.place),
-            about=asked.term,
+            about=request.term,
         )
 
-    def _refuses(self, step: Step) -> None:
+    def _check_rejection(self, step: Step) -> None:
         """Check that a rejection's last_log_index covers the committed entries acknowledged in this term."""
         rejected, last, term = step.fields["rejected"], step.fields.get("last_log_index"), step.term
-        sent = self.knowledge.reigns.sent(step.receiver, step.sender, term)
+        sent = self.knowledge.leader_terms.sent(step.receiver, step.sender, term)
         if last is None or term is None or step.sender is None or sent is None:
             return
         if sent.snapshot >= 0 or sent.previous.place(rejected) is None:
@@ -259,7 +264,7 @@ class MonotonicityRules(Group):
         index = min(known.log_index, committed.log_index)
         if self.judge.holds(DURABLE, last >= index):
             return
-        if step.line.matched.term != term and step.line.first <= known.place:
+        if step.coverage.matched.term != term and step.coverage.first <= known.place:
             return  # the order of the two responses is uncertain
         self.judge.find(
             DURABLE,
@@ -274,7 +279,7 @@ class MonotonicityRules(Group):
         )
 
     def _accepts(self, step: Step) -> None:
-        matched, last = step.line.matched, step.fields.get("last_log_index")
+        matched, last = step.coverage.matched, step.fields.get("last_log_index")
         if step.fields.get("rejected") != 0 or last is None or step.term != matched.term:
             return
         if last >= matched.index or not last:
@@ -284,7 +289,7 @@ class MonotonicityRules(Group):
 
     def _matches_less(self, step: Step, last: int, matched: int, place: Place) -> None:
         sender, receiver, term = step.sender, step.receiver, step.term
-        sent = self.knowledge.reigns.sent(receiver, sender, term)
+        sent = self.knowledge.leader_terms.sent(receiver, sender, term)
         if sender is None or receiver is None or term is None or sent is None:
             self.judge.skip(MATCHED, "unknown_server" if not step.known else "other_direction")
             return
@@ -294,10 +299,10 @@ class MonotonicityRules(Group):
         if again or early or last <= sent.snapshot or matched > sent.highest:
             self.judge.hold(MATCHED)
             return
-        lines = self.knowledge.lines
-        whole = lines.hides(self.knowledge.terms, receiver, sender, term, step.place) is None
-        reason = None if whole else lines.hides_since(receiver, sender, reached or step.place, step.place)
-        if not whole and place.time_ns - sent.first.time_ns < _ON_THEIR_WAY_NS:
+        connections = self.knowledge.connections
+        whole = connections.missing_in_term(self.knowledge.terms, receiver, sender, term, step.place) is None
+        reason = None if whole else connections.missing_since(receiver, sender, reached or step.place, step.place)
+        if not whole and place.time_ns - sent.first.time_ns < _IN_FLIGHT_NS:
             reason = "begun_midway"  # the request may predate the capture
         if reason is not None or again is None:
             self.judge.skip(MATCHED, reason or "forgotten")
@@ -316,10 +321,10 @@ class MonotonicityRules(Group):
         )
 
     def _commit(self, step: Step) -> None:
-        commit, before = step.fields.get("leader_commit"), step.line.commit
+        commit, before = step.fields.get("leader_commit"), step.coverage.commit
         if self._falls(COMMIT, step, commit, before):
             what = (
-                f"sent commit index {commit} to {receiver_of(step.line)} in term {step.term}, after commit index "
+                f"sent commit index {commit} to {receiver_of(step.coverage)} in term {step.term}, after commit index "
                 f"{before.index}"
             )
             self._fell(COMMIT, step, commit, before, what)
@@ -335,14 +340,14 @@ class MonotonicityRules(Group):
     def _entries(self, step: Step) -> None:
         if not step.whole or not step.consistent or step.sender is None or step.term is None:
             return  # LM-02 reports terms that are out of order
-        reign = step.reign
-        if reign is None:
+        leadership = step.leadership
+        if leadership is None:
             return
-        if all(reign.terms.missing(*run) >= 0 for run in step.runs):
+        if all(leadership.terms.missing(*run) >= 0 for run in step.runs):
             self.judge.hold_times(APPEND_ONLY, len(step.entries))
             return
         for index, entry in enumerate(step.entries, step.fields["prev_log_index"] + 1):
-            known = reign.terms.get(index)
+            known = leadership.terms.get(index)
             if self.judge.holds(APPEND_ONLY, known is None or known == entry.term):
                 continue
             self.judge.find(
@@ -357,30 +362,30 @@ class MonotonicityRules(Group):
 
     def _ends_before(self, step: Step) -> None:
         """Check that the leader's log does not end below the last index of its earlier TimeoutNow."""
-        told = self._named[step.line.number]
-        last, end = told.fields["last_log_index"], self.knowledge.log_ends.end(step)
-        if end is None and told.term == step.term:
+        transfer = self._timeouts[step.coverage.number]
+        last, end = transfer.fields["last_log_index"], self.knowledge.log_ends.end(step)
+        if end is None and transfer.term == step.term:
             return
-        del self._named[step.line.number]
-        if end is None or told.term != step.term or self.judge.holds(APPEND_ONLY, end >= last):
+        del self._timeouts[step.coverage.number]
+        if end is None or transfer.term != step.term or self.judge.holds(APPEND_ONLY, end >= last):
             return
         self.judge.find(
             APPEND_ONLY,
-            told.place,
-            f"Leader {told.sender} sent TimeoutNow with last index {last} in term {told.term}, but a later request "
-            f"shows that its log ends at index {end} (frame {step.place.frame}).",
-            told.subject(last),
-            sure=told.sure,
+            transfer.place,
+            f"Leader {transfer.sender} sent TimeoutNow with last index {last} in term {transfer.term}, but a later "
+            f"request shows that its log ends at index {end} (frame {step.place.frame}).",
+            transfer.subject(last),
+            sure=transfer.sure,
             evidence=(step.place,),
         )
 
-    def patience_ns(self, step: Step) -> int | None:
-        return None if step.line.number in self._named else NEVER_NS
+    def max_bypass_ns(self, step: Step) -> int | None:
+        return None if step.coverage.number in self._timeouts else NEVER_NS
 
     def _last(self, step: Step) -> None:
         if "last_log_index" in step.fields:
-            put(self._named, step.line.number, step)
-        last, ends = step.fields.get("last_log_index"), step.line.ends
+            put(self._timeouts, step.coverage.number, step)
+        last, ends = step.fields.get("last_log_index"), step.coverage.ends
         if self._falls(APPEND_ONLY, step, last, ends):
             sent = f"after sending entries up to {ends.index} in the same term"
             self._fell(

@@ -13,7 +13,7 @@ from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.configurations import Configured
+    from raft_dissect.audit.knowledge.configurations import Configuration
     from raft_dissect.audit.knowledge.coverage import Coverage
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
@@ -31,7 +31,7 @@ BACK = Rule(
     "Replication to the follower stalls, so new entries have one replica fewer.",
     fault="Leader did not back off after rejections",
 )
-TOLD = Rule(
+STEPS_DOWN = Rule(
     "REPL-06",
     "A leader steps down on seeing a higher term",
     "note",
@@ -84,7 +84,7 @@ WINDOW = Rule(
     "No data loss. A slow follower can use a lot of memory.",
     fault="More than 32 entries in flight",
 )
-_REFUSALS = 10
+_REJECTIONS = 10
 _RESENT = 5
 _STILL = 5
 _STILL_NS = 5 * SECOND_NS
@@ -92,23 +92,23 @@ _PROMOTION_NS = 100 * 50 * SECOND_NS
 """The catch-up time that dqlite and cowsql allow before a promotion: 100 rounds of 50 seconds."""
 _WINDOW = 32
 _MOST_BEYOND = 64
-_MOST_LINES = 64
+_MAX_CONNECTIONS = 64
 _COWSQL = 2
 """The preamble version of responses and votes in cowsql/raft v0.20.0 and later."""
 
 
-class _Talk:
+class _FollowerState:
     """The replication state of one follower in a leader's latest term."""
 
     __slots__ = (
         "acknowledged",
         "beyond",
         "first",
+        "first_rejection",
         "installing",
-        "refused",
-        "refused_first",
-        "refused_last",
-        "refused_times",
+        "last_rejection",
+        "rejected_index",
+        "rejections",
         "resent",
         "resent_times",
         "term",
@@ -118,11 +118,11 @@ class _Talk:
         self.term = term
         self.installing: int | None = None
         """The last index of the snapshot in flight."""
-        self.refused = 0
+        self.rejected_index = 0
         """The last rejected index; 0 if nothing was rejected since the last acknowledgement."""
-        self.refused_times = 0
-        self.refused_first: Place | None = None
-        self.refused_last: Place | None = None
+        self.rejections = 0
+        self.first_rejection: Place | None = None
+        self.last_rejection: Place | None = None
         self.resent: tuple[int, int] = -1, 0
         """prev_log_index and entry count of the last request with entries."""
         self.resent_times = 0
@@ -146,50 +146,50 @@ class _Beyond:
         """The acknowledged index when the request was sent; updated by responses that are captured late."""
 
 
-class _Told:
+class _Deposition:
     """A leader that received a response with a higher term."""
 
-    __slots__ = ("by", "found", "led", "lines", "place", "term")
+    __slots__ = ("by", "connections", "found", "led", "place", "term")
 
     def __init__(self, led: int, term: int, by: int, place: Place) -> None:
         self.led = led
         self.term = term
         self.by = by
         self.place = place
-        self.lines: dict[Coverage, tuple[int, Place]] = {}
+        self.connections: dict[Coverage, tuple[int, Place]] = {}
         """By connection: the number of AppendEntries sent since, and the first of them."""
         self.found = False
 
 
 class ReplicationRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._talks: dict[tuple[int, int], _Talk] = {}
-        self._told: dict[int, _Told] = {}
+        self._followers: dict[tuple[int, int], _FollowerState] = {}
+        self._deposed: dict[int, _Deposition] = {}
         self._cowsql: set[int] = set()
-        self._configured: Configured | None = None
+        self._configuration: Configuration | None = None
         self._spares: frozenset[int] = frozenset()
         self._to_spares: dict[tuple[int, int, int], Place] = {}  # by leader, term and spare
 
     def append_entries(self, step: Step) -> None:
-        talk = self._request(step)
-        if talk is None:
+        state = self._request(step)
+        if state is None:
             return
         if step.ends is None:
             self.judge.skip(PROGRESS, "cut_short")
             return
-        if talk.refused:
-            self._repeated(step, talk)
+        if state.rejected_index:
+            self._repeated(step, state)
         if step.fields["n_entries"]:
-            self._progress(step, talk)
+            self._progress(step, state)
             if step.sender in self._cowsql:
-                self._window(step, talk)
+                self._window(step, state)
 
     def install_snapshot(self, step: Step) -> None:
-        talk = self._request(step)
-        if talk is not None:
-            talk.installing = step.fields.get("last_index", 0)
+        state = self._request(step)
+        if state is not None:
+            state.installing = step.fields.get("last_index", 0)
 
     def append_entries_result(self, step: Step) -> None:
         self._versioned(step)
@@ -205,108 +205,113 @@ class ReplicationRules(Group):
     request_vote = _versioned
     request_vote_result = _versioned
 
-    def patience_ns(self, step: Step) -> int | None:
-        asks = step.type == table.APPEND_ENTRIES
-        pair = (step.sender, step.receiver) if asks else (step.receiver, step.sender)
-        talk = None if None in pair else self._talks.get((pair[0] or 0, pair[1] or 0))
-        busy = talk is None or talk.installing is not None or talk.refused or talk.resent_times > 1
-        return None if busy or step.receiver in self._spares or pair[0] in self._told else NEVER_NS
+    def max_bypass_ns(self, step: Step) -> int | None:
+        is_request = step.type == table.APPEND_ENTRIES
+        pair = (step.sender, step.receiver) if is_request else (step.receiver, step.sender)
+        state = None if None in pair else self._followers.get((pair[0] or 0, pair[1] or 0))
+        busy = state is None or state.installing is not None or state.rejected_index or state.resent_times > 1
+        return None if busy or step.receiver in self._spares or pair[0] in self._deposed else NEVER_NS
 
-    def _talk(self, leader: int, follower: int, term: int) -> _Talk | None:
+    def _follower(self, leader: int, follower: int, term: int) -> _FollowerState | None:
         """Return the follower's state, or None if `term` is older than the leader's latest one."""
-        talk = self._talks.get((leader, follower))
-        if talk is None or talk.term < term:
-            talk = _Talk(term)
-            put(self._talks, (leader, follower), talk)
-        return talk if talk.term == term else None
+        state = self._followers.get((leader, follower))
+        if state is None or state.term < term:
+            state = _FollowerState(term)
+            put(self._followers, (leader, follower), state)
+        return state if state.term == term else None
 
     # Requests
 
-    def _request(self, step: Step) -> _Talk | None:
+    def _request(self, step: Step) -> _FollowerState | None:
         """Run the checks common to all requests, and return the follower's state unless the term is stale."""
         leader, follower, term = step.sender, step.receiver, step.term
         if leader is None or follower is None or term is None:
             return None
-        if self._told:
-            self._goes_on(step, leader, term)
-        if self._spares or self._configured is not self.knowledge.configurations.latest:
+        if self._deposed:
+            self._check_step_down(step, leader, term)
+        if self._spares or self._configuration is not self.knowledge.configurations.latest:
             self._spare(step, leader, follower, term)
-        return self._talk(leader, follower, term)
+        return self._follower(leader, follower, term)
 
-    def _repeated(self, step: Step, talk: _Talk) -> None:
+    def _repeated(self, step: Step, state: _FollowerState) -> None:
         index = step.fields["prev_log_index"]
-        if index < talk.refused:
+        if index < state.rejected_index:
             self.judge.hold(BACK)
-            talk.refused = 0
+            state.rejected_index = 0
             return
-        last = talk.refused_last
-        if index > talk.refused or talk.refused_times < _REFUSALS or last is None or talk.refused_first is None:
+        last = state.last_rejection
+        if (
+            index > state.rejected_index
+            or state.rejections < _REJECTIONS
+            or last is None
+            or state.first_rejection is None
+        ):
             return
-        if step.place.time_ns - last.time_ns < 0 or step.place.time_ns - talk.refused_first.time_ns < GRACE_NS:
+        if step.place.time_ns - last.time_ns < 0 or step.place.time_ns - state.first_rejection.time_ns < GRACE_NS:
             return
         self.judge.find(
             BACK,
             step.place,
             f"Leader {step.sender} kept sending prev_log_index {index} to server {step.receiver} in term {step.term}, "
-            f"despite {talk.refused_times} rejections (first in frame {talk.refused_first.frame}).",
+            f"despite {state.rejections} rejections (first in frame {state.first_rejection.frame}).",
             step.subject(index),
-            evidence=(talk.refused_first, last),
+            evidence=(state.first_rejection, last),
             about=(step.term, index),
         )
 
-    def _progress(self, step: Step, talk: _Talk) -> None:
+    def _progress(self, step: Step, state: _FollowerState) -> None:
         index, entries = step.fields["prev_log_index"], step.fields["n_entries"]
-        if talk.resent != (index, entries) or talk.first is None:
-            talk.resent, talk.resent_times, talk.first = (index, entries), 1, step.place
+        if state.resent != (index, entries) or state.first is None:
+            state.resent, state.resent_times, state.first = (index, entries), 1, step.place
             self.judge.hold(PROGRESS)
             return
-        talk.resent_times += 1
-        if self.judge.holds(PROGRESS, talk.resent_times <= _RESENT):
+        state.resent_times += 1
+        if self.judge.holds(PROGRESS, state.resent_times <= _RESENT):
             return
         what = f"entry {index + 1}" if entries == 1 else f"entries {index + 1} to {index + entries}"
         self.judge.find(
             PROGRESS,
             step.place,
             f"Leader {step.sender} sent {what} to server {step.receiver} in term {step.term} a total of "
-            f"{talk.resent_times} times (first in frame {talk.first.frame}).",
+            f"{state.resent_times} times (first in frame {state.first.frame}).",
             step.subject(index + 1),
-            evidence=(talk.first,),
-            about=(step.term, talk.first),
+            evidence=(state.first,),
+            about=(step.term, state.first),
         )
 
-    def _window(self, step: Step, talk: _Talk) -> None:
-        ends, leader, follower, term = step.ends, step.sender, step.receiver, talk.term
+    def _window(self, step: Step, state: _FollowerState) -> None:
+        ends, leader, follower, term = step.ends, step.sender, step.receiver, state.term
         assert ends is not None
         assert leader is not None
         assert follower is not None
-        acknowledged = max(talk.acknowledged, self._acked(leader, follower, term))
-        if talk.acknowledged < 0:
+        acknowledged = max(state.acknowledged, self._acked(leader, follower, term))
+        if state.acknowledged < 0:
             self.judge.skip(WINDOW, "begun_midway")
         elif ends - acknowledged <= _WINDOW:
             self.judge.hold(WINDOW)
-        elif len(talk.beyond) == _MOST_BEYOND:
+        elif len(state.beyond) == _MOST_BEYOND:
             self.judge.skip(WINDOW, "forgotten")
         else:
             beyond = _Beyond(step, ends, acknowledged)
-            talk.beyond.append(beyond)
-            self.judge.later(lambda: self._too_many(talk, beyond, leader, follower, term), step.place)
+            state.beyond.append(beyond)
+            self.judge.later(lambda: self._too_many(state, beyond, leader, follower, term), step.place)
 
     def _acked(self, leader: int, follower: int, term: int) -> int:
         pair = self.knowledge.pairs.of(leader, follower)
         return -1 if pair is None else pair.acked(term)
 
-    def _too_many(self, talk: _Talk, beyond: _Beyond, leader: int, follower: int, term: int) -> None:
+    def _too_many(self, state: _FollowerState, beyond: _Beyond, leader: int, follower: int, term: int) -> None:
         """Deferred check of a request that exceeded the window."""
-        talk.beyond.remove(beyond)
+        state.beyond.remove(beyond)
         step, ends, acknowledged = beyond.step, beyond.ends, beyond.acknowledged
         if self.judge.holds(WINDOW, ends - acknowledged <= _WINDOW):
             return
-        pair, reign = self.knowledge.pairs.of(leader, follower), self.knowledge.reigns.of(leader, term)
-        if pair is None or reign is None:
+        pair, leadership = self.knowledge.pairs.of(leader, follower), self.knowledge.leader_terms.of(leader, term)
+        if pair is None or leadership is None:
             self.judge.skip(WINDOW, "forgotten")
             return
-        reason = self.knowledge.lines.hides_since(follower, leader, reign.first, step.place)
-        if reason is not None or pair.vague_answer is not None:
+        reason = self.knowledge.connections.missing_since(follower, leader, leadership.first, step.place)
+        if reason is not None or pair.truncated_response is not None:
             self.judge.skip(WINDOW, reason or "cut_short")
             return
         self.judge.find(
@@ -322,19 +327,19 @@ class ReplicationRules(Group):
 
     def _spare(self, step: Step, leader: int, follower: int, term: int) -> None:
         configurations = self.knowledge.configurations
-        if configurations.latest is not self._configured:
-            self._configured = configurations.latest
-            roles = {} if self._configured is None else self._configured.roles
+        if configurations.latest is not self._configuration:
+            self._configuration = configurations.latest
+            roles = {} if self._configuration is None else self._configuration.roles
             self._spares = frozenset(id_ for id_, role in roles.items() if role == table.SPARE)
             self._promotes()
-        configured = self._configured
-        if configured is None or not self._spares:
+        configuration = self._configuration
+        if configuration is None or not self._spares:
             return
         if self.judge.holds(SPARE, follower not in self._spares):
             return
-        committed = self.knowledge.log.committed(configured.conf_index)
-        known = configured.in_snapshot or (committed is not None and committed.term == configured.term)
-        if not known or step.place.time_ns - configured.place.time_ns < GRACE_NS:
+        committed = self.knowledge.log.committed(configuration.conf_index)
+        known = configuration.in_snapshot or (committed is not None and committed.term == configuration.term)
+        if not known or step.place.time_ns - configuration.place.time_ns < GRACE_NS:
             return
         key = leader, term, follower
         first = self._to_spares.get(key, step.place)
@@ -345,10 +350,10 @@ class ReplicationRules(Group):
             SPARE,
             step.place,
             f"Leader {leader} sent {step.message.name} to server {follower}, {what} (configuration "
-            f"{configured.conf_index}, frame {configured.place.frame}).",
-            step.subject(configured.conf_index),
+            f"{configuration.conf_index}, frame {configuration.place.frame}).",
+            step.subject(configuration.conf_index),
             severity=None if long else "note",
-            evidence=(configured.place, first),
+            evidence=(configuration.place, first),
             about=term,
         )
 
@@ -361,71 +366,71 @@ class ReplicationRules(Group):
     # Responses
 
     def _result(self, step: Step, leader: int, follower: int, term: int) -> None:
-        talk = self._talks.get((leader, follower))
-        if talk is None:
+        state = self._followers.get((leader, follower))
+        if state is None:
             return
-        if talk.term < term:
-            self._tells(step, talk, leader, follower, term)
+        if state.term < term:
+            self._depose(step, state, leader, follower, term)
         rejected, last = step.fields.get("rejected"), step.fields.get("last_log_index")
-        if talk.term != term or rejected is None or last is None:
+        if state.term != term or rejected is None or last is None:
             return
         if rejected:
-            self._refusal(step, talk, rejected)
+            self._rejection(step, state, rejected)
         else:
-            self._success(step, talk, last)
+            self._success(step, state, last)
 
-    def _refusal(self, step: Step, talk: _Talk, rejected: int) -> None:
-        if talk.installing is not None:
-            talk.refused = talk.refused_times = 0
-        elif talk.refused == rejected:
-            talk.refused_times += 1
-            talk.refused_last = step.place
+    def _rejection(self, step: Step, state: _FollowerState, rejected: int) -> None:
+        if state.installing is not None:
+            state.rejected_index = state.rejections = 0
+        elif state.rejected_index == rejected:
+            state.rejections += 1
+            state.last_rejection = step.place
         else:
-            talk.refused, talk.refused_times = rejected, 1
-            talk.refused_first = talk.refused_last = step.place
+            state.rejected_index, state.rejections = rejected, 1
+            state.first_rejection = state.last_rejection = step.place
 
-    def _success(self, step: Step, talk: _Talk, last: int) -> None:
-        talk.refused = talk.refused_times = 0
-        if talk.installing is not None and last >= talk.installing:
-            talk.installing = None
-        if last > talk.acknowledged:
-            talk.acknowledged = last
-        for beyond in talk.beyond:
+    def _success(self, step: Step, state: _FollowerState, last: int) -> None:
+        state.rejected_index = state.rejections = 0
+        if state.installing is not None and last >= state.installing:
+            state.installing = None
+        if last > state.acknowledged:
+            state.acknowledged = last
+        for beyond in state.beyond:
             if step.place.time_ns <= beyond.step.place.time_ns:
                 beyond.acknowledged = max(last, beyond.acknowledged)
-        if last > talk.resent[0]:
-            talk.resent, talk.resent_times = (-1, 0), 0
+        if last > state.resent[0]:
+            state.resent, state.resent_times = (-1, 0), 0
 
     # Leaders that do not step down
 
-    def _tells(self, step: Step, talk: _Talk, leader: int, follower: int, term: int) -> None:
-        if len(self._told) >= MOST:
+    def _depose(self, step: Step, state: _FollowerState, leader: int, follower: int, term: int) -> None:
+        if len(self._deposed) >= MOST:
             return
-        told = self._told.get(leader)
-        if told is None or told.led < talk.term:
-            told = self._told[leader] = _Told(talk.term, term, follower, step.place)
-            self.judge.later(lambda: self._stopped(told), step.place, GRACE_NS + 2 * _STILL_NS)
+        deposition = self._deposed.get(leader)
+        if deposition is None or deposition.led < state.term:
+            deposition = self._deposed[leader] = _Deposition(state.term, term, follower, step.place)
+            self.judge.later(lambda: self._stopped(deposition), step.place, GRACE_NS + 2 * _STILL_NS)
 
-    def _goes_on(self, step: Step, leader: int, term: int) -> None:
-        told = self._told.get(leader)
-        if told is None or told.led != term or step.place.time_ns - told.place.time_ns < GRACE_NS:
+    def _check_step_down(self, step: Step, leader: int, term: int) -> None:
+        deposition = self._deposed.get(leader)
+        if deposition is None or deposition.led != term or step.place.time_ns - deposition.place.time_ns < GRACE_NS:
             return
-        times, first = told.lines.get(step.line, (0, step.place))
-        if times or len(told.lines) < _MOST_LINES:
-            told.lines[step.line] = times + 1, first
+        times, first = deposition.connections.get(step.coverage, (0, step.place))
+        if times or len(deposition.connections) < _MAX_CONNECTIONS:
+            deposition.connections[step.coverage] = times + 1, first
         if times + 1 < _STILL or step.place.time_ns - first.time_ns < _STILL_NS:
             return
-        told.found = True
+        deposition.found = True
         self.judge.find(
-            TOLD,
+            STEPS_DOWN,
             step.place,
-            f"Leader {leader} kept sending in term {term} after server {told.by} responded with term {told.term} "
-            f"(frame {told.place.frame}).",
-            Subject(leader, told.by, term),
-            evidence=(told.place,),
+            f"Leader {leader} kept sending in term {term} after server {deposition.by} responded with term "
+            f"{deposition.term} (frame {deposition.place.frame}).",
+            Subject(leader, deposition.by, term),
+            evidence=(deposition.place,),
             about=term,
         )
 
-    def _stopped(self, told: _Told) -> None:
-        if not told.found:
-            self.judge.hold(TOLD)
+    def _stopped(self, deposition: _Deposition) -> None:
+        if not deposition.found:
+            self.judge.hold(STEPS_DOWN)

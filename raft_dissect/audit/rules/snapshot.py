@@ -14,7 +14,7 @@ from raft_dissect.wire import table
 
 if TYPE_CHECKING:
     from raft_dissect import wire
-    from raft_dissect.audit.knowledge.reigns import ShownReign
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
     from raft_dissect.audit.knowledge.snapshots import SentSnapshot
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place
@@ -59,7 +59,7 @@ class _Content(NamedTuple):
 
 
 class SnapshotRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._configurations: dict[int, tuple[frozenset[wire.ConfigurationServer], Place]] = {}  # by conf_index
@@ -72,21 +72,26 @@ class SnapshotRules(Group):
         if "conf_index" not in step.fields:
             self.judge.skip_all("cut_short", CONTENT, SAME)
             return
-        self._configured(step)
+        self._check_conf_index(step)
         self.judge.later(partial(self._content, step, step.sender), step.place)
         self._same(step, step.sender)
-        self._goes_on(step, self.knowledge.snapshots.last(step.sender, step.receiver))
+        self._check_sequence(step, self.knowledge.snapshots.last(step.sender, step.receiver))
 
-    def _configured(self, step: Step) -> None:
+    def _check_conf_index(self, step: Step) -> None:
         index, last = step.fields["conf_index"], step.fields["last_index"]
         if self.judge.holds(CONTENT, index <= last):
             return
         self._contradicts(step, f"with a configuration from the later index {index}", "conf_index")
 
-    def _goes_on(self, step: Step, before: SentSnapshot | None) -> None:
+    def _check_sequence(self, step: Step, before: SentSnapshot | None) -> None:
         """Check that snapshots only advance, and that one conf_index always has the same configuration."""
         last, index, servers = step.fields["last_index"], step.fields["conf_index"], step.message.configuration
-        if before is not None and before.term == step.term and before.line is step.line and last < before.last_index:
+        if (
+            before is not None
+            and before.term == step.term
+            and before.coverage is step.coverage
+            and last < before.last_index
+        ):
             self._contradicts(step, f"after one up to index {before.last_index}", "older", before.place)
         if servers is None or len({server.id for server in servers}) < len(servers):
             return  # reported by ENC-10
@@ -105,26 +110,26 @@ class SnapshotRules(Group):
 
     def _content(self, step: Step, leader: int) -> None:
         """Deferred comparison of a snapshot with the log."""
-        reign = self.knowledge.reigns.of(leader, step.term or 0)
+        leadership = self.knowledge.leader_terms.of(leader, step.term or 0)
         index, term = step.fields["last_index"], step.fields["last_term"]
-        known = self._term_at(reign, index)
+        known = self._term_at(leadership, index)
         if known is None:
             self.judge.skip(CONTENT, "begun_midway")
         elif known == term:
             self.judge.hold(CONTENT)
         else:
             self._contradicts(step, f"with last_term {term}, but that entry has term {known}", "last_term")
-        self._configuration(step, reign)
+        self._configuration(step, leadership)
 
-    def _term_at(self, reign: ShownReign | None, index: int) -> int | None:
+    def _term_at(self, leadership: LeaderTerm | None, index: int) -> int | None:
         """Return the term of a committed index in the leader's log; None if unknown."""
-        term = None if reign is None else reign.terms.get(index)
+        term = None if leadership is None else leadership.terms.get(index)
         if term is not None:
             return term
         committed = self.knowledge.log.committed(index)
         return None if committed is None else committed.term
 
-    def _configuration(self, step: Step, reign: ShownReign | None) -> None:
+    def _configuration(self, step: Step, leadership: LeaderTerm | None) -> None:
         """Compare a snapshot's configuration with the known membership changes up to its last index."""
         servers = step.message.configuration
         index, last = step.fields["conf_index"], step.fields["last_index"]
@@ -135,11 +140,13 @@ class SnapshotRules(Group):
             for change in self.knowledge.configurations
             if index <= change.conf_index <= last
             and change.term is not None
-            and self._term_at(reign, change.conf_index) == change.term
+            and self._term_at(leadership, change.conf_index) == change.term
         ]
-        wrong = next((one for one in changes if one.conf_index > index or set(one.servers) != set(servers)), None)
+        wrong = next(
+            (change for change in changes if change.conf_index > index or set(change.servers) != set(servers)), None
+        )
         if wrong is None:
-            term = None if changes else self._term_at(reign, index)
+            term = None if changes else self._term_at(leadership, index)
             entry = None if term is None else self.knowledge.log.entry(index, term)
             if changes:
                 self.judge.hold(CONTENT)
@@ -157,7 +164,7 @@ class SnapshotRules(Group):
         if step.sender is None or step.receiver is None or step.term is None:
             return
         sent = self.knowledge.snapshots.last(step.sender, step.receiver)
-        if sent is None or sent.appends is not None or sent.line is not step.line or sent.term != step.term:
+        if sent is None or sent.appends is not None or sent.coverage is not step.coverage or sent.term != step.term:
             return
         commit = step.fields.get("leader_commit")
         if commit is None or sent.last_index < 0:

@@ -80,27 +80,27 @@ _ENDS = {"fin": "its connection was closed", "rst": "its connection was reset", 
 
 
 class SnapshotInstallingRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._waiting: dict[tuple[int, int], list[int]] = {}  # the term, and its number of unanswered AppendEntries
         self._cut: tuple[Coverage, Diagnostic] | None = None
 
-    def patience_ns(self, step: Step) -> int | None:
+    def max_bypass_ns(self, step: Step) -> int | None:
         if step.sender is None or step.receiver is None:
             return None
-        asks = step.type == table.APPEND_ENTRIES
-        pair = (step.sender, step.receiver) if asks else (step.receiver, step.sender)
+        is_request = step.type == table.APPEND_ENTRIES
+        pair = (step.sender, step.receiver) if is_request else (step.receiver, step.sender)
         last = self.knowledge.snapshots.last(*pair)
         over = last is None or (last.appends is not None and not self.knowledge.snapshots.pending(*pair))
         return NEVER_NS if over else None
 
-    def passed(self, step: Step, times: int) -> None:
-        asks = step.type == table.APPEND_ENTRIES
-        pair = (step.sender, step.receiver) if asks else (step.receiver, step.sender)
+    def bypassed(self, step: Step, times: int) -> None:
+        is_request = step.type == table.APPEND_ENTRIES
+        pair = (step.sender, step.receiver) if is_request else (step.receiver, step.sender)
         waiting = self._waiting.get((pair[0] or 0, pair[1] or 0))
         if waiting is not None and waiting[0] == step.term:
-            waiting[1] = max(0, waiting[1] + (times if asks else -times))
+            waiting[1] = max(0, waiting[1] + (times if is_request else -times))
 
     def install_snapshot(self, step: Step) -> None:
         if step.sender is None or step.receiver is None:
@@ -150,8 +150,8 @@ class SnapshotInstallingRules(Group):
         transfer = pending[0]
         if transfer.appends is not None or transfer.term != step.term or step.place < transfer.place:
             return
-        if not (transfer.line.from_start and transfer.line.lost is None and step.line.lost is None):
-            self.judge.skip(ANSWER, "gap" if transfer.line.from_start else "begun_midway")
+        if not (transfer.coverage.from_start and transfer.coverage.lost is None and step.coverage.lost is None):
+            self.judge.skip(ANSWER, "gap" if transfer.coverage.from_start else "begun_midway")
             return
         self.judge.find(
             ANSWER,
@@ -165,14 +165,14 @@ class SnapshotInstallingRules(Group):
 
     def _over(self, transfer: SentSnapshot, leader: int, follower: int) -> None:
         """Deferred checks of a snapshot that has its response."""
-        if transfer.answered is None or transfer.answer_line is None:
+        if transfer.answered is None or transfer.response_coverage is None:
             return
         if not transfer.whole:
             self.judge.skip(INSTALLING, "cut_short")
             return
         self._silence(transfer, leader, follower, transfer.answered)
         if transfer.answer == "installed":
-            self._campaign(transfer, transfer.answered, transfer.answer_line, leader, follower)
+            self._campaign(transfer, transfer.answered, transfer.response_coverage, leader, follower)
 
     def _silence(self, transfer: SentSnapshot, leader: int, follower: int, until: Place) -> None:
         """Check for heartbeats between a snapshot and its response, or the leader's last message if that is earlier."""
@@ -180,19 +180,21 @@ class SnapshotInstallingRules(Group):
         if heartbeat is None:
             self.judge.skip(HEARTBEATS, "unknown_timers")
             return
-        reign = self.knowledge.reigns.of(leader, transfer.term)
-        if reign is None:
+        leadership = self.knowledge.leader_terms.of(leader, transfer.term)
+        if leadership is None:
             self.judge.skip(HEARTBEATS, "forgotten")
             return
-        last_ns = min(until.time_ns, reign.last.time_ns)
+        last_ns = min(until.time_ns, leadership.last.time_ns)
         next_ns = last_ns if transfer.appends is None else min(transfer.appends.time_ns, last_ns)
         allowed = _FEW_INTERVALS * heartbeat
         if last_ns - transfer.place.time_ns <= allowed:
             return
-        line = transfer.line
-        if line.lost is not None and line.lost.time_ns >= transfer.place.time_ns:
+        coverage = transfer.coverage
+        if coverage.lost is not None and coverage.lost.time_ns >= transfer.place.time_ns:
             self.judge.skip(HEARTBEATS, "gap")
-        elif next_ns - transfer.place.time_ns <= allowed or (line.end is not None and line.end.time_ns <= next_ns):
+        elif next_ns - transfer.place.time_ns <= allowed or (
+            coverage.end is not None and coverage.end.time_ns <= next_ns
+        ):
             self.judge.hold(HEARTBEATS)
         else:
             self.judge.find(
@@ -205,49 +207,51 @@ class SnapshotInstallingRules(Group):
                 about=(transfer.term, transfer.last_index),
             )
 
-    def _campaign(self, transfer: SentSnapshot, answered: Place, line: Coverage, leader: int, follower: int) -> None:
-        asked = transfer.asked_votes
-        resent = transfer.line.resent
+    def _campaign(
+        self, transfer: SentSnapshot, answered: Place, coverage: Coverage, leader: int, follower: int
+    ) -> None:
+        campaigned = transfer.campaigned
+        resent = transfer.coverage.resent
         if resent is not None and resent.time_ns >= transfer.first.time_ns:
             return
-        if asked is None or asked >= answered:
+        if campaigned is None or campaigned >= answered:
             self.judge.hold(INSTALLING)
             return
         heartbeat = self.knowledge.timers.heartbeat_ns(leader)
         if heartbeat is None:
             self.judge.skip(INSTALLING, "unknown_timers")
-        elif line.first > transfer.place:
+        elif coverage.first > transfer.place:
             self.judge.skip(INSTALLING, "other_direction")
-        elif asked.time_ns - transfer.place.time_ns <= heartbeat:
+        elif campaigned.time_ns - transfer.place.time_ns <= heartbeat:
             self.judge.hold(INSTALLING)
         else:
             self.judge.find(
                 INSTALLING,
-                asked,
-                f"Server {follower} requested votes {duration((asked.time_ns - transfer.place.time_ns) / 1e9)} after "
-                f"it was sent the snapshot up to index {transfer.last_index} (frame {transfer.place.frame}), and "
-                f"before it accepted it (frame {answered.frame}).",
+                campaigned,
+                f"Server {follower} requested votes {duration((campaigned.time_ns - transfer.place.time_ns) / 1e9)} "
+                f"after it was sent the snapshot up to index {transfer.last_index} (frame {transfer.place.frame}), "
+                f"and before it accepted it (frame {answered.frame}).",
                 Subject(follower, leader, transfer.term, transfer.last_index),
                 evidence=(transfer.place, answered),
                 about=(transfer.term, transfer.last_index),
             )
 
-    def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
+    def diagnostic(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
         """Remember an unfinished snapshot; `closed` is called for its connection next."""
         message = diagnostic.message
         if diagnostic.kind == "unfinished" and message is not None and message.type == table.INSTALL_SNAPSHOT:
-            self._cut = line, diagnostic
+            self._cut = coverage, diagnostic
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:
+    def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:
         cut, self._cut = self._cut, None
-        if cut is None or cut[0] is not line or cut[1].message is None:
+        if cut is None or cut[0] is not coverage or cut[1].message is None:
             return
         message, rest = cut[1].message, cut[1].size
         if reason not in _ENDS:
             self.judge.skip(COMPLETE, "capture_end")
         elif message.missing != rest and message.payload_length is not None:
             self.judge.skip(COMPLETE, "gap")
-        elif line.sender is None or line.receiver is None:
+        elif coverage.sender is None or coverage.receiver is None:
             self.judge.skip(COMPLETE, "unknown_server")
         else:
             total = 16 + message.preamble.header_length + (message.payload_length or 0)
@@ -255,9 +259,11 @@ class SnapshotInstallingRules(Group):
             self.judge.find(
                 COMPLETE,
                 message.place,
-                f"The snapshot from leader {line.sender} to server {line.receiver} was interrupted{came}: "
+                f"The snapshot from leader {coverage.sender} to server {coverage.receiver} was interrupted{came}: "
                 f"{_ENDS[reason]}.",
-                Subject(line.sender, line.receiver, message.fields.get("term"), message.fields.get("last_index")),
+                Subject(
+                    coverage.sender, coverage.receiver, message.fields.get("term"), message.fields.get("last_index")
+                ),
                 evidence=(message.first, place),
             )
 

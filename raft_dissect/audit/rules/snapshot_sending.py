@@ -66,7 +66,7 @@ _MAX_KNOWN = 256
 """Server pairs whose last rejection is retained; the oldest are evicted first."""
 
 
-class _Refusal(NamedTuple):
+class _Rejection(NamedTuple):
     """A follower's last rejection of AppendEntries."""
 
     term: int
@@ -76,10 +76,10 @@ class _Refusal(NamedTuple):
 
 
 class SnapshotSendingRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._hints: dict[tuple[int, int], _Refusal] = {}  # by follower and leader
+        self._hints: dict[tuple[int, int], _Rejection] = {}  # by follower and leader
 
     def install_snapshot(self, step: Step) -> None:
         if step.sender is None or step.receiver is None:
@@ -98,34 +98,34 @@ class SnapshotSendingRules(Group):
         if step.sender is None or step.receiver is None or step.term is None:
             return
         if "last_log_index" in fields and fields["rejected"]:
-            refusal = _Refusal(step.term, fields["last_log_index"], fields["rejected"])
-            put(self._hints, (step.sender, step.receiver), refusal, _MAX_KNOWN)
+            rejection = _Rejection(step.term, fields["last_log_index"], fields["rejected"])
+            put(self._hints, (step.sender, step.receiver), rejection, _MAX_KNOWN)
 
     def _again(self, step: Step, before: SentSnapshot | None, leader: int, follower: int) -> None:
         if before is None or before.term != step.term:
             self.judge.hold(AGAIN)
             return
-        same = before.fields == step.fields and before.line is step.line
+        same = before.fields == step.fields and before.coverage is step.coverage
         if not same or before.answered is not None or step.message.first.time_ns - before.place.time_ns > _TIMEOUT_NS:
             self.judge.hold(AGAIN)
         else:
-            refusal = self._hints.get((follower, leader))
-            asked_for = refusal is not None and refusal.rejected == before.last_index and before.appends is None
+            rejection = self._hints.get((follower, leader))
+            asked_for = rejection is not None and rejection.rejected == before.last_index and before.appends is None
             self.judge.later(partial(self._repeated, step, before, leader, follower, asked_for), step.place)
-        if before.line is step.line:
+        if before.coverage is step.coverage:
             self._blind(step, before, leader, follower)
 
     def _blind(self, step: Step, before: SentSnapshot, leader: int, follower: int) -> None:
-        if not step.line.from_start:
+        if not step.coverage.from_start:
             self.judge.skip(BLIND, "begun_midway")
             return
-        opened = step.line.first
-        lines = self.knowledge.lines.between(follower, leader)
-        heard = max((line.last for line in lines if line.messages), default=opened)
+        opened = step.coverage.first
+        connections = self.knowledge.connections.between(follower, leader)
+        last_seen = max((coverage.last for coverage in connections if coverage.messages), default=opened)
         timeout = self.knowledge.timers.election_ns(leader)
-        if heard <= opened or (timeout is not None and step.message.first.time_ns - heard.time_ns > timeout):
-            since = max(heard, opened)
-            self.judge.later(partial(self._unheard, step, before, leader, follower, since), step.place)
+        if last_seen <= opened or (timeout is not None and step.message.first.time_ns - last_seen.time_ns > timeout):
+            since = max(last_seen, opened)
+            self.judge.later(partial(self._check_unresponsive, step, before, leader, follower, since), step.place)
         else:
             self.judge.hold(BLIND)
 
@@ -134,7 +134,7 @@ class SnapshotSendingRules(Group):
         if before.answered is not None and before.answered.time_ns <= step.message.first.time_ns:
             self.judge.hold(AGAIN)
             return
-        if self.judge.skips(AGAIN, self._hidden(follower, leader, before.place.time_ns)):
+        if self.judge.skips(AGAIN, self._missing_in_period(follower, leader, before.place.time_ns)):
             return
         elapsed = duration(max(step.message.first.time_ns - before.place.time_ns, 0) / 1e9)
         self.judge.find(
@@ -149,9 +149,9 @@ class SnapshotSendingRules(Group):
             cause="B28" if asked_for else "",
         )
 
-    def _unheard(self, step: Step, before: SentSnapshot, leader: int, follower: int, since: Place) -> None:
-        reason = self._hidden(follower, leader, since.time_ns)
-        if reason == "other_direction" and self._others_answer(leader, follower, step, since.time_ns):
+    def _check_unresponsive(self, step: Step, before: SentSnapshot, leader: int, follower: int, since: Place) -> None:
+        reason = self._missing_in_period(follower, leader, since.time_ns)
+        if reason == "other_direction" and self._others_respond(leader, follower, step, since.time_ns):
             reason = None
         if self.judge.skips(BLIND, reason):
             return
@@ -165,31 +165,31 @@ class SnapshotSendingRules(Group):
             about=step.term,
         )
 
-    def _hidden(self, follower: int, leader: int, since_ns: int) -> Reason | None:
+    def _missing_in_period(self, follower: int, leader: int, since_ns: int) -> Reason | None:
         """Return why the follower's responses after `since_ns` may be missing from the capture, or None."""
-        if self.knowledge.lines.forgets(follower, leader, since_ns):
+        if self.knowledge.connections.forgets(follower, leader, since_ns):
             return "forgotten"
-        lines = [
-            line
-            for line in self.knowledge.lines.between(follower, leader)
-            if line.messages and (line.end is None or line.end.time_ns >= since_ns)
+        connections = [
+            coverage
+            for coverage in self.knowledge.connections.between(follower, leader)
+            if coverage.messages and (coverage.end is None or coverage.end.time_ns >= since_ns)
         ]
-        if not lines:
+        if not connections:
             return "other_direction"
-        if any(line.lost is not None and line.lost.time_ns >= since_ns for line in lines):
+        if any(coverage.lost is not None and coverage.lost.time_ns >= since_ns for coverage in connections):
             return "gap"
         return None
 
-    def _others_answer(self, leader: int, follower: int, step: Step, since_ns: int) -> bool:
+    def _others_respond(self, leader: int, follower: int, step: Step, since_ns: int) -> bool:
         """Whether a response would have been captured: this follower's TCP ACKs and other followers' responses are."""
-        reign = self.knowledge.reigns.of(leader, step.term or 0)
-        acknowledges = step.line.stream.round_trips is not None
+        leadership = self.knowledge.leader_terms.of(leader, step.term or 0)
+        acknowledges = step.coverage.stream.round_trips is not None
         return (
             acknowledges
-            and reign is not None
+            and leadership is not None
             and any(
                 sent.acknowledged is not None and sent.acknowledged.time_ns >= since_ns
-                for other, sent in reign.sent.items()
+                for other, sent in leadership.sent.items()
                 if other != follower
             )
         )
@@ -197,8 +197,8 @@ class SnapshotSendingRules(Group):
     def _trailing(self, step: Step, leader: int, follower: int) -> None:
         hint = self._hints.get((follower, leader))
         if hint is None or hint.term != step.term:
-            lines = self.knowledge.lines.between(follower, leader)
-            self.judge.skip(TRAILING, "begun_midway" if lines else "other_direction")
+            connections = self.knowledge.connections.between(follower, leader)
+            self.judge.skip(TRAILING, "begun_midway" if connections else "other_direction")
             return
         last = step.fields["last_index"]
         behind = last - hint.last

@@ -57,7 +57,7 @@ FOLLOWED = Rule(
     ("LT-02",),
     fault="Transfer target did not start a valid election",
 )
-QUIET = Rule(
+NO_ENTRIES = Rule(
     "LT-04",
     "No new entries during a transfer",
     "warning",
@@ -88,7 +88,7 @@ _MAX = 1024
 """Transfers retained."""
 _WAIT = 5
 """Heartbeat intervals after TimeoutNow that must be captured; a target campaigns immediately."""
-_PATIENCE = 30
+_CAMPAIGN_WAIT = 30
 """Heartbeat intervals allowed for the target's vote request."""
 
 
@@ -111,45 +111,47 @@ class Handover(NamedTuple):
 
 
 class TransferRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._latest: dict[tuple[int, int], Handover] = {}  # by leader and term
         self._on: dict[int, Handover] = {}  # by stream number
-        self._spoke: dict[Handover, tuple[Place, int]] = {}  # the first later AppendEntries with new entries
+        self._new_entries: dict[Handover, tuple[Place, int]] = {}  # the first later AppendEntries with new entries
         self._cut: dict[int, int] = {}  # by candidate: the term of its last request with truncated flags
-        self._stood: dict[int, dict[int, bool]] = {}  # by candidate and term: whether disrupt_leader was in a real vote
+        self._candidacies: dict[
+            int, dict[int, bool]
+        ] = {}  # by candidate and term: whether disrupt_leader was in a real vote
 
     def request_vote(self, step: Step) -> None:
         if step.fields.get("disrupt_leader") or not step.whole:
-            self._stands(step)
+            self._record_candidacy(step)
 
     def append_entries(self, step: Step) -> None:
         if self._on:
             self._appends(step)
 
-    def patience_ns(self, step: Step) -> int | None:
-        return None if step.line.number in self._on else NEVER_NS
+    def max_bypass_ns(self, step: Step) -> int | None:
+        return None if step.coverage.number in self._on else NEVER_NS
 
     def timeout_now(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
             reason: Reason = "cut_short" if step.known else "unknown_server"
-            self.judge.skip_all(reason, TO_VOTER, CAUGHT_UP, FOLLOWED, QUIET, ONE_TARGET)
+            self.judge.skip_all(reason, TO_VOTER, CAUGHT_UP, FOLLOWED, NO_ENTRIES, ONE_TARGET)
             return
         fields, place = step.fields, step.place
         last = (fields["last_log_term"], fields["last_log_index"]) if "last_log_term" in fields else None
-        since = place.time_ns - step.line.last.time_ns if step.line.messages else None
+        since = place.time_ns - step.coverage.last.time_ns if step.coverage.messages else None
         handover = Handover(step.sender, step.receiver, step.term, last, place, since, step.sure)
         other = self._latest.get((step.sender, step.term))
         put(self._latest, (step.sender, step.term), handover, _MAX)
-        put(self._on, step.line.number, handover, _MAX)
+        put(self._on, step.coverage.number, handover, _MAX)
         self.judge.later(partial(self._one_target, handover, other), place)
         self.judge.later(partial(self._to_voter, handover), place)
         self.judge.later(partial(self._caught_up, handover), place)
-        self.judge.later(partial(self._quiet, handover, step.line), place, 2 * GRACE_NS)
+        self.judge.later(partial(self._check_no_entries, handover, step.coverage), place, 2 * GRACE_NS)
         heartbeat = self.knowledge.timers.pace_ns(step.sender)
-        patience = GRACE_NS if heartbeat is None else max(GRACE_NS, _PATIENCE * heartbeat)
-        self.judge.later(partial(self._followed, handover), place, patience)
+        wait_ns = GRACE_NS if heartbeat is None else max(GRACE_NS, _CAMPAIGN_WAIT * heartbeat)
+        self.judge.later(partial(self._followed, handover), place, wait_ns)
 
     def _one_target(self, handover: Handover, other: Handover | None) -> None:
         if other is None or other.target == handover.target:
@@ -157,7 +159,7 @@ class TransferRules(Group):
             return
         heartbeat = self.knowledge.timers.pace_ns(handover.leader)
         elapsed = abs(handover.place.time_ns - other.place.time_ns)
-        waited = [each.since for each in (handover, other)]
+        waited = [transfer.since for transfer in (handover, other)]
         if heartbeat is None or any(since is None or since > 3 * heartbeat // 2 for since in waited):
             self.judge.skip(ONE_TARGET, "begun_midway")
         elif elapsed > heartbeat:
@@ -176,7 +178,7 @@ class TransferRules(Group):
 
     def _to_voter(self, handover: Handover) -> None:
         voters = self.knowledge.configurations.voters(-1 if handover.last is None else handover.last[1])
-        asked = self.knowledge.votes.asked(handover.leader, handover.target, handover.term) is not None
+        asked = self.knowledge.votes.request_to(handover.leader, handover.target, handover.term) is not None
         if handover.target != handover.leader and (handover.target in voters or (asked and not voters)):
             self.judge.hold(TO_VOTER)
         elif not voters and handover.target != handover.leader:
@@ -185,32 +187,32 @@ class TransferRules(Group):
             what = "itself" if handover.target == handover.leader else f"server {handover.target}, which is not a voter"
             self._sent_to(what, TO_VOTER, handover)
 
-    def _quiet(self, handover: Handover, line: Coverage) -> None:
+    def _check_no_entries(self, handover: Handover, coverage: Coverage) -> None:
         heartbeat = self.knowledge.timers.pace_ns(handover.leader)
         if heartbeat is None or handover.last is None:
-            self.judge.skip(QUIET, "begun_midway" if heartbeat is None else "cut_short")
+            self.judge.skip(NO_ENTRIES, "begun_midway" if heartbeat is None else "cut_short")
             return
-        spoke = self._spoke.get(handover)
-        elapsed = None if spoke is None else spoke[0].time_ns - handover.place.time_ns
-        if spoke is not None and elapsed is not None and 0 <= elapsed <= 3 * heartbeat:
+        new_entries = self._new_entries.get(handover)
+        elapsed = None if new_entries is None else new_entries[0].time_ns - handover.place.time_ns
+        if new_entries is not None and elapsed is not None and 0 <= elapsed <= 3 * heartbeat:
             self.judge.find(
-                QUIET,
-                spoke[0],
-                f"Leader {handover.leader} sent entry {spoke[1]} to server {handover.target} in term {handover.term}, "
-                f"{elapsed / 1e6:.0f} ms after TimeoutNow with last index {handover.last[1]} (frame "
+                NO_ENTRIES,
+                new_entries[0],
+                f"Leader {handover.leader} sent entry {new_entries[1]} to server {handover.target} in term "
+                f"{handover.term}, {elapsed / 1e6:.0f} ms after TimeoutNow with last index {handover.last[1]} (frame "
                 f"{handover.place.frame}).",
-                Subject(handover.leader, handover.target, handover.term, spoke[1]),
+                Subject(handover.leader, handover.target, handover.term, new_entries[1]),
                 evidence=(handover.place,),
                 about=handover.term,
             )
-        elif line.lost is not None and line.lost >= handover.place:
-            self.judge.skip(QUIET, "gap")
+        elif coverage.lost is not None and coverage.lost >= handover.place:
+            self.judge.skip(NO_ENTRIES, "gap")
         else:
-            self.judge.hold(QUIET)
+            self.judge.hold(NO_ENTRIES)
 
     def _matched(self, handover: Handover) -> int:
         """Return the highest index that the target acknowledged; -1 if none."""
-        sent = self.knowledge.reigns.sent(handover.leader, handover.target, handover.term)
+        sent = self.knowledge.leader_terms.sent(handover.leader, handover.target, handover.term)
         return -1 if sent is None else sent.matched
 
     def _lacked(self, handover: Handover, index: int) -> bool:
@@ -229,40 +231,42 @@ class TransferRules(Group):
         lacked = self._lacked(handover, index)
         if self.judge.holds(CAUGHT_UP, self._matched(handover) >= index and not lacked):
             return
-        reign = self.knowledge.reigns.of(handover.leader, handover.term)
-        if reign is None:
+        leadership = self.knowledge.leader_terms.of(handover.leader, handover.term)
+        if leadership is None:
             self.judge.skip(CAUGHT_UP, "forgotten")
             return
-        began = min(reign.first, place)
-        reason = self.knowledge.lines.misses(handover.target, handover.leader, began.time_ns, place)
+        began = min(leadership.first, place)
+        reason = self.knowledge.connections.missing_between(handover.target, handover.leader, began.time_ns, place)
         if not lacked and self.judge.skips(CAUGHT_UP, reason):
             return
         self._sent_to(f"server {handover.target}, which had not acknowledged entry {index}", CAUGHT_UP, handover)
 
-    def _stands(self, step: Step) -> None:
+    def _record_candidacy(self, step: Step) -> None:
         if step.sender is None or step.term is None:
             return
         if "disrupt_leader" not in step.fields:
             put(self._cut, step.sender, step.term, _MAX)
             return
-        terms = self._stood.get(step.sender, {})
+        terms = self._candidacies.get(step.sender, {})
         real = not step.fields.get("pre_vote")
         put(terms, step.term, terms.get(step.term, False) or real, _MAX)
-        put(self._stood, step.sender, terms, _MAX)
+        put(self._candidacies, step.sender, terms, _MAX)
 
     def _followed(self, handover: Handover) -> None:
-        stood = [real for term, real in self._stood.get(handover.target, {}).items() if term > handover.term]
-        if self.judge.holds(FOLLOWED, any(stood)):
+        candidacies = [
+            real for term, real in self._candidacies.get(handover.target, {}).items() if term > handover.term
+        ]
+        if self.judge.holds(FOLLOWED, any(candidacies)):
             return
         place, target = handover.place, handover.target
         heartbeat = self.knowledge.timers.pace_ns(handover.leader)
         until = place._replace(time_ns=place.time_ns + (GRACE_NS if heartbeat is None else _WAIT * heartbeat))
-        reason = self.knowledge.lines.misses(target, handover.leader, place.time_ns, until)
+        reason = self.knowledge.connections.missing_between(target, handover.leader, place.time_ns, until)
         if self._cut.get(target, -1) > handover.term:
             reason = "cut_short"
         if self.judge.skips(FOLLOWED, reason):
             return
-        if stood:
+        if candidacies:
             message = f"only requested pre-votes after TimeoutNow from leader {handover.leader} in term {handover.term}"
         else:
             message = f"ignored TimeoutNow from leader {handover.leader} in term {handover.term}{self._why(handover)}"
@@ -273,8 +277,8 @@ class TransferRules(Group):
             return ""
         index = handover.last[1]
         pair = self.knowledge.pairs.of(handover.leader, handover.target)
-        before = () if pair is None else (each for each in pair.acked_last if each.place <= handover.place)
-        matched = max((each.log_index for each in before if each.term == handover.term), default=-1)
+        before = () if pair is None else (ack for ack in pair.acked_last if ack.place <= handover.place)
+        matched = max((ack.log_index for ack in before if ack.term == handover.term), default=-1)
         voters = self.knowledge.configurations.voters(index)
         if voters and handover.target not in voters:
             return ": it is not a voter"
@@ -283,12 +287,12 @@ class TransferRules(Group):
         return ""
 
     def _appends(self, step: Step) -> None:
-        handover = self._on.get(step.line.number)
+        handover = self._on.get(step.coverage.number)
         if handover is None or step.term != handover.term or step.ends is None or handover.last is None:
             return
-        if step.fields.get("n_entries") and step.ends > handover.last[1] and handover not in self._spoke:
-            put(self._spoke, handover, (step.place, step.ends), _MAX)
+        if step.fields.get("n_entries") and step.ends > handover.last[1] and handover not in self._new_entries:
+            put(self._new_entries, handover, (step.place, step.ends), _MAX)
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:
+    def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:
         del place, reason
-        self._on.pop(line.number, None)
+        self._on.pop(coverage.number, None)

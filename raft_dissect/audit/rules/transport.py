@@ -19,7 +19,7 @@ from raft_dissect.wire import table
 if TYPE_CHECKING:
     from collections.abc import Collection, Hashable
 
-    from raft_dissect.audit.knowledge.configurations import Configured
+    from raft_dissect.audit.knowledge.configurations import Configuration
     from raft_dissect.audit.knowledge.coverage import Coverage
     from raft_dissect.audit.knowledge.reconnects import Cause, Storm
     from raft_dissect.audit.step import Step
@@ -150,44 +150,44 @@ _BOTH = -1
 
 
 class TransportRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._advertised: dict[int, tuple[str, Place]] = {}
         self._owners: dict[str, tuple[int, Place]] = {}
-        self._speaking: dict[int, int] = {}  # by connection: the stream that carries Raft
+        self._directions: dict[int, int] = {}  # by connection: the stream that carries Raft
         self._incomplete: set[int] = set()  # streams
         self._reconnects = Reconnects()
         self._open: dict[int, Attempt] = {}  # by stream
         self._storms: list[tuple[Storm, int | None, Endpoint]] = []  # their cause is known only at the end
         self._listeners: dict[Endpoint, Coverage] = {}  # the latest connection to each endpoint
-        self._tenants: dict[str, set[int]] = {}
+        self._host_servers: dict[str, set[int]] = {}
 
     # Hooks
 
-    def opened(self, line: Coverage, place: Place) -> None:
-        handshake = line.stream.handshake
+    def opened(self, coverage: Coverage, place: Place) -> None:
+        handshake = coverage.stream.handshake
         if handshake is None:
             return
         self.judge.hold(PROTOCOL)
         if handshake.id:
             self.judge.hold(INTRODUCTION)
         else:
-            text = f"A server connected to {receiver_of(line)} with the invalid id 0."
-            self.judge.find(INTRODUCTION, place, text, Subject(0, line.receiver))
+            text = f"A server connected to {receiver_of(coverage)} with the invalid id 0."
+            self.judge.find(INTRODUCTION, place, text, Subject(0, coverage.receiver))
         if handshake.address:
-            self._introduced(handshake.id, handshake.address, line, place)
-        self._second(line, place)
+            self._introduced(handshake.id, handshake.address, coverage, place)
+        self._second(coverage, place)
         before = self.knowledge.configurations.latest
-        self.judge.later(lambda: self._member(line, place, before), place)
-        self._speaks(line, place)
-        self._connects(line, place)
+        self.judge.later(lambda: self._member(coverage, place, before), place)
+        self._record_direction(coverage, place)
+        self._connects(coverage, place)
 
     def message(self, step: Step) -> None:
-        line = step.line
-        if not line.messages:
-            self._speaks(line, step.place)
-        attempt = self._open.get(line.number)
+        coverage = step.coverage
+        if not coverage.messages:
+            self._record_direction(coverage, step.place)
+        attempt = self._open.get(coverage.number)
         if attempt is not None:
             attempt.messages += 1
             attempt.last = table.MESSAGE_NAMES[step.type]
@@ -205,19 +205,19 @@ class TransportRules(Group):
             self.judge.hold(CANDIDATE)
         else:
             text = (
-                f"Server {handshake.id} requested a vote from {receiver_of(step.line)} in term {step.term} with "
+                f"Server {handshake.id} requested a vote from {receiver_of(step.coverage)} in term {step.term} with "
                 f"candidate_id {candidate}."
             )
             self.judge.find(CANDIDATE, step.place, text, step.subject(), about=candidate)
 
-    def passed(self, step: Step, times: int) -> None:
-        attempt = self._open.get(step.line.number)
+    def bypassed(self, step: Step, times: int) -> None:
+        attempt = self._open.get(step.coverage.number)
         if attempt is not None:
             attempt.messages += times
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
-        stream = line.stream
-        if self._speaking.pop(stream.number // 2, _BOTH) != _BOTH:
+    def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
+        stream = coverage.stream
+        if self._directions.pop(stream.number // 2, _BOTH) != _BOTH:
             if stream.round_trips is None:
                 self.judge.skip(ONE_WAY, "other_direction")
             else:
@@ -239,50 +239,50 @@ class TransportRules(Group):
         elif event.kind == "refused":
             self._refused(event)
 
-    def diagnostic(self, line: Coverage, diagnostic: Diagnostic) -> None:
+    def diagnostic(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
         malformed = diagnostic.malformed
         if diagnostic.kind == "gap":
-            self._missing(line, diagnostic)
+            self._missing(coverage, diagnostic)
         elif malformed is not None and malformed.part in ("protocol", "address"):
             rule = PROTOCOL if malformed.part == "protocol" else INTRODUCTION
             wrong = diagnostic.detail.removeprefix("handshake: ")
-            text = f"{capital(sender_of(line))} sent an invalid handshake to {receiver_of(line)}: {wrong}."
-            self.judge.find(rule, diagnostic.place, text, Subject(line.sender, line.receiver))
+            text = f"{capital(sender_of(coverage))} sent an invalid handshake to {receiver_of(coverage)}: {wrong}."
+            self.judge.find(rule, diagnostic.place, text, Subject(coverage.sender, coverage.receiver))
 
     def end(self, facts: ClusterFacts) -> None:
         unreadable = {(pair.writer, pair.reader): pair.messages for pair in facts.incompatible}
         for storm, sender, destination in self._storms:
             messages = unreadable.get((sender or "", self._listener(destination) or ""), ())
-            self._tell(storm, sender, destination, messages)
+            self._report_storm(storm, sender, destination, messages)
         self._storms.clear()
 
     # Handshakes
 
-    def _introduced(self, server: int, address: str, line: Coverage, place: Place) -> None:
+    def _introduced(self, server: int, address: str, coverage: Coverage, place: Place) -> None:
         before, owner = self._advertised.get(server), self._owners.get(address)
         put_newest(self._advertised, server, (address, place))
         put_newest(self._owners, address, (server, place))
-        self.judge.later(lambda: self._address(server, address, line, place, before, owner), place)
+        self.judge.later(lambda: self._address(server, address, coverage, place, before, owner), place)
 
     def _address(
         self,
         server: int,
         address: str,
-        line: Coverage,
+        coverage: Coverage,
         place: Place,
         before: tuple[str, Place] | None,
         owner: tuple[int, Place] | None,
     ) -> None:
         """Deferred check of an advertised address, which leaves time for a new configuration to appear."""
         known = self.knowledge.configurations
-        if any(one.id == server and one.address == address for seen in known for one in seen.servers):
+        if any(member.id == server and member.address == address for seen in known for member in seen.servers):
             self.judge.hold(ADDRESS)
             return
         latest = known.latest
-        configured = None if latest is None else {one.id: one.address for one in latest.servers}.get(server)
+        listed = None if latest is None else {member.id: member.address for member in latest.servers}.get(server)
         text = f"Server {server} advertised {address}"
-        if configured is not None and latest is not None:
-            text += f", but configuration {latest.conf_index} lists it at {configured} (frame {latest.place.frame})."
+        if listed is not None and latest is not None:
+            text += f", but configuration {latest.conf_index} lists it at {listed} (frame {latest.place.frame})."
             evidence = (latest.place,)
         elif before is not None and before[0] != address:
             text += f", but previously {before[0]} (frame {before[1].frame})."
@@ -295,82 +295,86 @@ class TransportRules(Group):
             return
         else:
             return
-        self.judge.find(ADDRESS, place, text, Subject(server, line.receiver), evidence=evidence, about=address)
+        self.judge.find(ADDRESS, place, text, Subject(server, coverage.receiver), evidence=evidence, about=address)
 
-    def _member(self, line: Coverage, place: Place, before: Configured | None) -> None:
+    def _member(self, coverage: Coverage, place: Place, before: Configuration | None) -> None:
         """Deferred check that the connecting server is a member; `before` is the configuration when it connected."""
         latest = self.knowledge.configurations.latest
         known = before or latest
         if latest is None or known is None:
             self.judge.skip(MEMBER, "unknown_voters")
-        elif line.sender in latest.roles or line.sender in known.roles:
+        elif coverage.sender in latest.roles or coverage.sender in known.roles:
             self.judge.hold(MEMBER)
         else:
             text = (
-                f"Server {line.sender} connected to {receiver_of(line)}, but is not in configuration "
+                f"Server {coverage.sender} connected to {receiver_of(coverage)}, but is not in configuration "
                 f"{known.conf_index} (frame {known.place.frame})."
             )
-            self.judge.find(MEMBER, place, text, Subject(line.sender, line.receiver), evidence=(known.place,))
+            self.judge.find(MEMBER, place, text, Subject(coverage.sender, coverage.receiver), evidence=(known.place,))
 
     # Connections
 
-    def _speaks(self, line: Coverage, place: Place) -> None:
-        number = line.number
-        speaking = self._speaking.setdefault(number // 2, number)
-        if speaking not in (number, _BOTH):
-            self._speaking[number // 2] = _BOTH
-            first, second = sender_of(line), receiver_of(line)
-            text = f"{capital(first)} and {second} both sent messages on one connection ({line.stream.source})."
-            self.judge.find(ONE_WAY, place, text, Subject(line.sender, line.receiver))
+    def _record_direction(self, coverage: Coverage, place: Place) -> None:
+        number = coverage.number
+        direction = self._directions.setdefault(number // 2, number)
+        if direction not in (number, _BOTH):
+            self._directions[number // 2] = _BOTH
+            first, second = sender_of(coverage), receiver_of(coverage)
+            text = f"{capital(first)} and {second} both sent messages on one connection ({coverage.stream.source})."
+            self.judge.find(ONE_WAY, place, text, Subject(coverage.sender, coverage.receiver))
 
-    def _second(self, line: Coverage, place: Place) -> None:
-        sender, receiver = line.sender, line.receiver
+    def _second(self, coverage: Coverage, place: Place) -> None:
+        sender, receiver = coverage.sender, coverage.receiver
         if sender is None or receiver is None:
             self.judge.skip(SINGLE, "unknown_server")
             return
-        between = self.knowledge.lines.between(sender, receiver)
-        older = [one for one in between if one is not line and one.end is None]
+        between = self.knowledge.connections.between(sender, receiver)
+        older = [other for other in between if other is not coverage and other.end is None]
         if older:
-            self.judge.later(lambda: self._goes_on(line, place, older), place)
+            self.judge.later(lambda: self._check_old_connections(coverage, place, older), place)
         else:
             self.judge.hold(SINGLE)
 
-    def _goes_on(self, line: Coverage, place: Place, older: list[Coverage]) -> None:
+    def _check_old_connections(self, coverage: Coverage, place: Place, older: list[Coverage]) -> None:
         """Check whether older connections are still in use after a newer one was opened."""
-        used = [one for one in older if one.messages and one.last.time_ns > place.time_ns + _SINGLE_NS]
+        used = [other for other in older if other.messages and other.last.time_ns > place.time_ns + _SINGLE_NS]
         if self.judge.holds(SINGLE, not used):
             return
         text = (
-            f"{capital(sender_of(line))} kept using its old connection to {receiver_of(line)} after opening a new one "
-            f"(frame {place.frame})."
+            f"{capital(sender_of(coverage))} kept using its old connection to {receiver_of(coverage)} after opening a "
+            f"new one (frame {place.frame})."
         )
-        subject = Subject(line.sender, line.receiver)
+        subject = Subject(coverage.sender, coverage.receiver)
         self.judge.find(SINGLE, used[0].last, text, subject, evidence=(place,))
 
     # Reconnects
 
-    def _connects(self, line: Coverage, place: Place) -> None:
-        stream = line.stream
-        if line.sender is not None:
-            put_newest(self._tenants, stream.source.host, {*self._tenants.get(stream.source.host, ()), line.sender})
-        put_newest(self._listeners, stream.destination, line)
+    def _connects(self, coverage: Coverage, place: Place) -> None:
+        stream = coverage.stream
+        if coverage.sender is not None:
+            put_newest(
+                self._host_servers,
+                stream.source.host,
+                {*self._host_servers.get(stream.source.host, ()), coverage.sender},
+            )
+        put_newest(self._listeners, stream.destination, coverage)
         attempt = self._open[stream.number] = Attempt(place)
-        self._attempted((line.sender, stream.destination), attempt, line.sender, stream)
+        self._attempted((coverage.sender, stream.destination), attempt, coverage.sender, stream)
 
     def _listener(self, destination: Endpoint) -> int | None:
         """Return the id of the server that listens on an endpoint, if known."""
-        line = self._listeners.get(destination)
-        return None if line is None else line.receiver
+        coverage = self._listeners.get(destination)
+        return None if coverage is None else coverage.receiver
 
     def _refused(self, event: TransportEvent) -> None:
         stream = event.stream
         host = stream.source.host
-        tenants = self._tenants.get(host, set())
-        if stream.destination not in self._listeners or len(tenants) != 1:
+        residents = self._host_servers.get(host, set())
+        if stream.destination not in self._listeners or len(residents) != 1:
             return
         if is_loopback(host) or host == stream.destination.host:
             return
-        (sender,) = tenants
+        (sender,) = residents
         self._attempted((host, stream.destination), Attempt(event.place, "refused"), sender, stream)
 
     def _attempted(self, key: Hashable, attempt: Attempt, sender: int | None, stream: Stream) -> None:
@@ -384,7 +388,7 @@ class TransportRules(Group):
         """Reschedule a check until the storm or the capture ends, then report the storm."""
         due_ns = storm.last.time_ns + WITHIN_NS
 
-        def look() -> None:
+        def check() -> None:
             if storm.last.time_ns + WITHIN_NS > due_ns and self.judge.now_ns >= due_ns:
                 self._watch(key, storm, sender, destination)
             else:
@@ -392,11 +396,13 @@ class TransportRules(Group):
                 if storm.cause.last in _VERSIONED and len(self._storms) < _MAX_STORMS:
                     self._storms.append((storm, sender, destination))
                 else:
-                    self._tell(storm, sender, destination)
+                    self._report_storm(storm, sender, destination)
 
-        self.judge.later(look, storm.last, WITHIN_NS)
+        self.judge.later(check, storm.last, WITHIN_NS)
 
-    def _tell(self, storm: Storm, sender: int | None, destination: Endpoint, unreadable: Collection[str] = ()) -> None:
+    def _report_storm(
+        self, storm: Storm, sender: int | None, destination: Endpoint, unreadable: Collection[str] = ()
+    ) -> None:
         """Report a storm. `unreadable` lists the message types that the receiver's release cannot decode."""
         cause = storm.cause
         refused = cause.outcome == "refused"
@@ -418,10 +424,10 @@ class TransportRules(Group):
 
     # Gaps in the capture
 
-    def _missing(self, line: Coverage, diagnostic: Diagnostic) -> None:
-        self._incomplete.add(line.number)
-        text = f"{diagnostic.size} bytes from {sender_of(line)} to {receiver_of(line)} are {diagnostic.detail}."
-        subject = Subject(line.sender, line.receiver)
+    def _missing(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
+        self._incomplete.add(coverage.number)
+        text = f"{diagnostic.size} bytes from {sender_of(coverage)} to {receiver_of(coverage)} are {diagnostic.detail}."
+        subject = Subject(coverage.sender, coverage.receiver)
         before = None if diagnostic.gap is None else diagnostic.gap.before
         self.judge.find(COMPLETE, diagnostic.place, text, subject, evidence=(before,))
 

@@ -14,10 +14,10 @@ from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of
 
 if TYPE_CHECKING:
-    from raft_dissect.audit.knowledge.committed import Committed
+    from raft_dissect.audit.knowledge.committed import CommittedEntry
     from raft_dissect.audit.knowledge.coverage import Coverage
-    from raft_dissect.audit.knowledge.durable import Acknowledged
-    from raft_dissect.audit.knowledge.votes import Asked, VoteAnswer
+    from raft_dissect.audit.knowledge.durable import Acknowledgement
+    from raft_dissect.audit.knowledge.votes import VoteRequest, VoteResponse
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
     from raft_dissect.values import Place
@@ -100,26 +100,26 @@ Reply = tuple[int, int, int, "Place", "Coverage"]
 
 
 class VoteRules(Group):
-    going_on = GOING_ON
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
         self._replies: dict[int, list[Reply]] = {}  # append-only, so a saved length identifies an earlier state
 
     def request_vote(self, step: Step) -> None:
         """Schedule the EL-03 check for the first real vote request of a round."""
-        asked = step.asked
-        if asked is None or not step.real:
+        request = step.vote_request
+        if request is None or not step.real:
             return
         votes = self.knowledge.votes
-        if votes.round(asked.candidate, asked.term) is not None:
+        if votes.round(request.candidate, request.term) is not None:
             return
-        if votes.forgotten(asked.term):
+        if votes.forgotten(request.term):
             self.judge.skip(OWN_VOTE, "forgotten")
         else:
-            self.judge.later(partial(self._voted, asked.candidate, asked.term), asked.place, 2 * GRACE_NS)
+            self.judge.later(partial(self._voted, request.candidate, request.term), request.place, 2 * GRACE_NS)
 
     def _voted(self, candidate: int, term: int) -> None:
-        if all(answer.candidate == candidate for answer in self.knowledge.votes.granted(candidate, term)):
+        if all(response.candidate == candidate for response in self.knowledge.votes.granted(candidate, term)):
             self.judge.hold(OWN_VOTE)
 
     def append_entries_result(self, step: Step) -> None:
@@ -128,115 +128,123 @@ class VoteRules(Group):
         replies = self._replies.get(step.sender) or kept(self._replies, step.sender, list)
         if len(replies) == 2 * _MAX_REPLIES:
             replies = self._replies[step.sender] = replies[_MAX_REPLIES:]
-        replies.append((step.place.time_ns, step.receiver, step.term, step.place, step.line))
+        replies.append((step.place.time_ns, step.receiver, step.term, step.place, step.coverage))
 
     def request_vote_result(self, step: Step) -> None:
-        answer = step.answer
-        if answer is None:
+        response = step.vote_response
+        if response is None:
             self.judge.skip_all("cut_short" if step.known else "unknown_server", ONE_VOTE, UP_TO_DATE, ANSWERS)
             return
-        if answer.granted or answer.pre_vote:
-            replies = self._replies.get(answer.voter, [])
-            self.judge.later(partial(self._answered, answer, replies, len(replies)), answer.place)
+        if response.granted or response.pre_vote:
+            replies = self._replies.get(response.voter, [])
+            self.judge.later(partial(self._check_response, response, replies, len(replies)), response.place)
 
-    def _answered(self, answer: VoteAnswer, replies: list[Reply], before: int) -> None:
+    def _check_response(self, response: VoteResponse, replies: list[Reply], before: int) -> None:
         """Deferred check of a vote response. The first `before` items of `replies` precede it."""
         votes = self.knowledge.votes
-        pre_vote = votes.is_pre_vote(answer) if answer.pre_vote is None else answer.pre_vote
+        pre_vote = votes.is_pre_vote(response) if response.pre_vote is None else response.pre_vote
         if pre_vote is None:
             self.judge.skip(ANSWERS, "ambiguous")
-            if answer.granted:
+            if response.granted:
                 self.judge.skip_all("ambiguous", ONE_VOTE, UP_TO_DATE, LOYAL)
             return
-        asked = votes.asked(answer.candidate, answer.voter, answer.term, pre_vote=pre_vote)
-        if asked is not None:
+        request = votes.request_to(response.candidate, response.voter, response.term, pre_vote=pre_vote)
+        if request is not None:
             self.judge.hold(ANSWERS)
         else:
-            self._mirrors(answer, pre_vote)
-        if not answer.granted:
+            self._mirrors(response, pre_vote)
+        if not response.granted:
             return
-        if asked is None and pre_vote:
-            asked = votes.request(answer) or votes.pre_asked(answer.candidate, answer.voter)
-        self._loyal(answer, asked, replies, range(before - 1, -1, -1)[:_MAX_REPLIES])
+        if request is None and pre_vote:
+            request = votes.request(response) or votes.last_pre_vote(response.candidate, response.voter)
+        self._loyal(response, request, replies, range(before - 1, -1, -1)[:_MAX_REPLIES])
         if pre_vote:
             return
-        known = self.knowledge.durable.has(answer.voter, answer.term)
-        self._votes_as_voter(answer, known)
-        if asked is None:
+        known = self.knowledge.durable.has(response.voter, response.term)
+        self._votes_as_voter(response, known)
+        if request is None:
             self.judge.skip_all("other_direction", ONE_VOTE, UP_TO_DATE)
             return
-        self._one_vote(answer, asked)
-        self._up_to_date(answer, asked, known)
+        self._one_vote(response, request)
+        self._up_to_date(response, request, known)
 
-    def _one_vote(self, answer: VoteAnswer, asked: Asked) -> None:
+    def _one_vote(self, response: VoteResponse, request: VoteRequest) -> None:
         votes = self.knowledge.votes
-        voter, term, candidate = answer.voter, answer.term, answer.candidate
+        voter, term, candidate = response.voter, response.term, response.candidate
         others = [
             other
             for other in votes.granted(voter, term)
-            if other.candidate != candidate and votes.asked(other.candidate, voter, term) is not None
+            if other.candidate != candidate and votes.request_to(other.candidate, voter, term) is not None
         ]
         own = votes.round(voter, term)
         if own is not None and candidate != voter:
             self.judge.find(
                 OWN_VOTE,
-                max(answer.place, own.first),
+                max(response.place, own.first),
                 f"Server {voter} was a candidate in term {term} (frame {own.first.frame}), but voted for server "
-                f"{candidate} in the same term (frame {answer.place.frame}).",
+                f"{candidate} in the same term (frame {response.place.frame}).",
                 Subject(voter, candidate, term),
-                sure=answer.sure and own.sure and asked.sure,
-                evidence=(own.first, answer.place),
+                sure=response.sure and own.sure and request.sure,
+                evidence=(own.first, response.place),
                 about=term,
             )
             return
         if self.judge.holds(ONE_VOTE, not others):
             return
         other = others[0]
-        if other.place > answer.place or (other.place == answer.place and other.candidate > candidate):
+        if other.place > response.place or (other.place == response.place and other.candidate > candidate):
             return  # reported at the later vote
         self.judge.find(
             ONE_VOTE,
-            answer.place,
+            response.place,
             f"Server {voter} voted for both server {other.candidate} (frame {other.place.frame}) and server "
-            f"{candidate} (frame {answer.place.frame}) in term {term}.",
+            f"{candidate} (frame {response.place.frame}) in term {term}.",
             Subject(voter, candidate, term),
-            sure=answer.sure and other.sure and asked.sure,
+            sure=response.sure and other.sure and request.sure,
             evidence=(other.place,),
             about=term,
         )
 
-    def _up_to_date(self, answer: VoteAnswer, asked: Asked, known: tuple[Committed, Acknowledged] | None) -> None:
+    def _up_to_date(
+        self, response: VoteResponse, request: VoteRequest, known: tuple[CommittedEntry, Acknowledgement] | None
+    ) -> None:
         """Check the candidate's log against `known`, the last committed entry that the voter acknowledged."""
         if known is None:
             self.judge.skip(UP_TO_DATE, "begun_midway")
             return
-        if asked.last is None:
+        if request.last is None:
             self.judge.skip(UP_TO_DATE, "cut_short")
             return
         committed, acknowledged = known
-        if self.judge.holds(UP_TO_DATE, asked.last >= committed.position):
+        if self.judge.holds(UP_TO_DATE, request.last >= committed.position):
             return
-        own = self.knowledge.durable.has(answer.candidate, answer.term)
-        if own is not None and asked.last < own[0].position:
+        own = self.knowledge.durable.has(response.candidate, response.term)
+        if own is not None and request.last < own[0].position:
             return
         why = (
-            f"whose log ends at entry {asked.last[1]} of term {asked.last[0]}. The voter has committed entry "
+            f"whose log ends at entry {request.last[1]} of term {request.last[0]}. The voter has committed entry "
             f"{committed.log_index} of term {committed.term} (frame {acknowledged.place.frame})"
         )
-        places = asked.place, acknowledged.place, committed.place
-        sure = asked.sure and acknowledged.sure
-        self._may_not_grant(UP_TO_DATE, answer, why, *places, sure=sure, index=committed.log_index)
+        places = request.place, acknowledged.place, committed.place
+        sure = request.sure and acknowledged.sure
+        self._report_grant(UP_TO_DATE, response, why, *places, sure=sure, index=committed.log_index)
 
-    def _may_not_grant(
-        self, rule: Rule, answer: VoteAnswer, why: str, *evidence: Place, sure: bool = True, index: int | None = None
+    def _report_grant(
+        self,
+        rule: Rule,
+        response: VoteResponse,
+        why: str,
+        *evidence: Place,
+        sure: bool = True,
+        index: int | None = None,
     ) -> None:
-        voter, candidate, term = answer.voter, answer.candidate, answer.term
+        voter, candidate, term = response.voter, response.candidate, response.term
         text = f"Server {voter} voted in term {term} for server {candidate}, {why}."
         subject = Subject(voter, candidate, term, index)
-        self.judge.find(rule, answer.place, text, subject, sure=sure and answer.sure, evidence=evidence, about=term)
+        self.judge.find(rule, response.place, text, subject, sure=sure and response.sure, evidence=evidence, about=term)
 
-    def _votes_as_voter(self, answer: VoteAnswer, known: tuple[Committed, Acknowledged] | None) -> None:
-        voter = answer.voter
+    def _votes_as_voter(self, response: VoteResponse, known: tuple[CommittedEntry, Acknowledgement] | None) -> None:
+        voter = response.voter
         voters = frozenset() if known is None else self.knowledge.configurations.voters(known[0].log_index)
         if known is None or not voters:
             self.judge.skip(VOTERS, "unknown_voters")
@@ -244,84 +252,86 @@ class VoteRules(Group):
         if self.judge.holds(VOTERS, voter in voters):
             return
         at = known[0].log_index
-        configurations, end = self.knowledge.configurations, self.knowledge.reigns.end
+        configurations, end = self.knowledge.configurations, self.knowledge.leader_terms.end
         later = (seen for seen in configurations if seen.conf_index > at)
         if any(voter in seen.voters for seen in later) or not configurations.voters(end):
             self.judge.skip(VOTERS, "unknown_voters")
             return
         why = "but is not a voter in its own configuration"
-        self._may_not_grant(VOTERS, answer, why, known[1].place, sure=known[1].sure)
+        self._report_grant(VOTERS, response, why, known[1].place, sure=known[1].sure)
 
-    def _mirrors(self, answer: VoteAnswer, pre_vote: bool) -> None:
+    def _mirrors(self, response: VoteResponse, pre_vote: bool) -> None:
         """Check a response in a term for which no request from the candidate is known."""
-        if self.knowledge.votes.forgotten(answer.term):
+        if self.knowledge.votes.forgotten(response.term):
             self.judge.skip(ANSWERS, "forgotten")
         elif pre_vote:
-            self._own_term(answer)
-        elif (reason := self._may_have_asked(answer)) is not None:
+            self._own_term(response)
+        elif (reason := self._missing_request(response)) is not None:
             self.judge.skip(ANSWERS, reason)
         else:
-            self._may_not_grant(ANSWERS, answer, "which requested no vote in that term")
+            self._report_grant(ANSWERS, response, "which requested no vote in that term")
 
-    def _may_have_asked(self, answer: VoteAnswer) -> Reason | None:
+    def _missing_request(self, response: VoteResponse) -> Reason | None:
         """Return why a vote request in this term may be missing from the capture, or None."""
         knowledge = self.knowledge
-        if knowledge.terms.stood(answer.candidate, answer.term):
+        if knowledge.terms.was_candidate(response.candidate, response.term):
             return "gap"
-        if not knowledge.terms.began(answer.candidate, answer.term):
+        if not knowledge.terms.began(response.candidate, response.term):
             return "begun_midway"
-        return self._from_start(answer)
+        return self._from_start(response)
 
-    def _from_start(self, answer: VoteAnswer) -> Reason | None:
-        lines = self.knowledge.lines.between(answer.candidate, answer.voter)
-        if not lines:
+    def _from_start(self, response: VoteResponse) -> Reason | None:
+        connections = self.knowledge.connections.between(response.candidate, response.voter)
+        if not connections:
             return "other_direction"
-        if self.knowledge.lines.forgets(answer.candidate, answer.voter):
+        if self.knowledge.connections.forgets(response.candidate, response.voter):
             return "forgotten"
-        if self.knowledge.votes.asked_unread(answer.candidate, answer.voter):
+        if self.knowledge.votes.has_truncated_request(response.candidate, response.voter):
             return "cut_short"
-        if any(line.lost is not None for line in lines):
+        if any(coverage.lost is not None for coverage in connections):
             return "gap"
-        if not any(line.last > answer.place for line in lines):
+        if not any(coverage.last > response.place for coverage in connections):
             return "capture_end"  # packets lost at the end of a connection leave no gap
-        return None if all(line.from_start for line in lines) else "begun_midway"
+        return None if all(coverage.from_start for coverage in connections) else "begun_midway"
 
-    def _own_term(self, answer: VoteAnswer) -> None:
+    def _own_term(self, response: VoteResponse) -> None:
         """Check a pre-vote response whose term matches no request."""
         votes = self.knowledge.votes
-        asked = votes.request(answer) or votes.pre_asked(answer.candidate, answer.voter)
-        elsewhere = votes.round(answer.candidate, answer.term, pre_vote=True) is not None
-        reason = "gap" if elsewhere else self._from_start(answer)
-        if asked is None or reason is not None or not asked.pre_vote:
+        request = votes.request(response) or votes.last_pre_vote(response.candidate, response.voter)
+        elsewhere = votes.round(response.candidate, response.term, pre_vote=True) is not None
+        reason = "gap" if elsewhere else self._from_start(response)
+        if request is None or reason is not None or not request.pre_vote:
             self.judge.skip(ANSWERS, reason or "begun_midway")
             return
-        newer = bool(answer.layouts) and answer.layouts <= _MIRRORING
-        deaf = answer.granted and answer.term < asked.term - 1
-        if self.judge.holds(ANSWERS, not newer and not deaf):
+        newer = bool(response.layouts) and response.layouts <= _MIRRORING
+        discarded = response.granted and response.term < request.term - 1
+        if self.judge.holds(ANSWERS, not newer and not discarded):
             return
-        granted = "granted" if answer.granted else "refused"
-        effect = ". The candidate discards the response as stale" if deaf else ""
+        granted = "granted" if response.granted else "refused"
+        effect = ". The candidate discards the response as stale" if discarded else ""
         self.judge.find(
             ANSWERS,
-            answer.place,
-            f"Server {answer.voter} {granted} server {answer.candidate} a pre-vote for term {asked.term} (frame "
-            f"{asked.place.frame}), but responded with its own term {answer.term}{effect}.",
-            Subject(answer.voter, answer.candidate, answer.term),
-            sure=answer.sure,
+            response.place,
+            f"Server {response.voter} {granted} server {response.candidate} a pre-vote for term {request.term} (frame "
+            f"{request.place.frame}), but responded with its own term {response.term}{effect}.",
+            Subject(response.voter, response.candidate, response.term),
+            sure=response.sure,
             severity="error" if newer else "warning",
-            evidence=(asked.place,),
+            evidence=(request.place,),
         )
 
-    def _loyal(self, answer: VoteAnswer, asked: Asked | None, replies: list[Reply], latest_first: range) -> None:
-        if asked is None:
+    def _loyal(
+        self, response: VoteResponse, request: VoteRequest | None, replies: list[Reply], latest_first: range
+    ) -> None:
+        if request is None:
             self.judge.skip(LOYAL, "other_direction")
             return
-        if asked.disrupt:
+        if request.disrupt:
             return
-        now = answer.place.time_ns
+        now = response.place.time_ns
         for number in latest_first:
-            latest, leader, term, place, line = replies[number]
-            if latest < now and leader != answer.candidate:
+            latest, leader, term, place, coverage = replies[number]
+            if latest < now and leader != response.candidate:
                 break
         else:
             self.judge.hold(LOYAL)
@@ -330,8 +340,8 @@ class VoteRules(Group):
         if heartbeat is None:
             self.judge.skip(LOYAL, "unknown_timers")
             return
-        anew = line.end is not None and line.reason != "capture_end" and line.end.time_ns <= now
-        if anew or term >= asked.term or now - latest > 3 * heartbeat // 2 or self._stood(answer, term):
+        restarted = coverage.end is not None and coverage.reason != "capture_end" and coverage.end.time_ns <= now
+        if restarted or term >= request.term or now - latest > 3 * heartbeat // 2 or self._campaigned(response, term):
             self.judge.hold(LOYAL)
             return
         follows = any(
@@ -342,16 +352,16 @@ class VoteRules(Group):
             return
         self.judge.find(
             LOYAL,
-            answer.place,
-            f"Server {answer.voter} granted server {answer.candidate} a {'pre-' if asked.pre_vote else ''}vote in "
-            f"term {asked.term}, only {(now - latest) / 1e6:.0f} ms after responding to leader {leader} of term "
+            response.place,
+            f"Server {response.voter} granted server {response.candidate} a {'pre-' if request.pre_vote else ''}vote "
+            f"in term {request.term}, only {(now - latest) / 1e6:.0f} ms after responding to leader {leader} of term "
             f"{term} (frame {place.frame}).",
-            Subject(answer.voter, answer.candidate, asked.term),
+            Subject(response.voter, response.candidate, request.term),
             evidence=(place,),
         )
 
-    def _stood(self, answer: VoteAnswer, since: int) -> bool:
+    def _campaigned(self, response: VoteResponse, since: int) -> bool:
         """Whether the voter campaigned after term `since`, which clears its current leader."""
-        votes, voter = self.knowledge.votes, answer.voter
-        terms = {since + 1, answer.term, answer.term - 1}
+        votes, voter = self.knowledge.votes, response.voter
+        terms = {since + 1, response.term, response.term - 1}
         return any(votes.round(voter, term, pre_vote=pre) is not None for term in terms for pre in (False, True))

@@ -64,14 +64,14 @@ class _JUnitWriter:
         if failed:
             what = counted(len(failed), "finding")
             failure = SubElement(case, "failure", type=level(failed[0]), message=f"{what}: {sentence(failed[0])}")
-            failure.text = self._told(failed)
+            failure.text = self._describe(failed)
         elif not evaluations(tally):
             SubElement(case, "skipped", message=_why(tally))
-        told = [finding for finding in found if finding not in failed]
-        lines = [_counts(tally), *([self._told(told)] if told else [])]
+        other = [finding for finding in found if finding not in failed]
+        lines = [_counts(tally), *([self._describe(other)] if other else [])]
         SubElement(case, "system-out").text = "\n".join(lines)
 
-    def _told(self, findings: Iterable[AuditFinding]) -> str:
+    def _describe(self, findings: Iterable[AuditFinding]) -> str:
         clusters = self._audited.verdicts.clusters
         lines = []
         for finding in findings:

@@ -57,9 +57,9 @@ def audit_text(
     for finding in verdicts.findings:
         title = "Measurements" if level(finding) == "chat" else "Findings"
         sections[title if finding.rule is not UNUSED else "Unused bytes"].append(finding)
-    for title, those in sections.items():
-        if those:
-            yield from writer.findings(title, those, verdicts.clusters)
+    for title, section in sections.items():
+        if section:
+            yield from writer.findings(title, section, verdicts.clusters)
             yield ""
     yield from closing(audited, style, width, full=full)
 
@@ -112,8 +112,8 @@ class FindingText:
         if len(findings) > _MAX_FINDINGS:
             more = f"and {counted(len(findings) - _MAX_FINDINGS, 'more finding')} of this rule; --json lists them all"
             yield from self._indented(more)
-        told = dict.fromkeys(text for finding in findings for text in explained(finding))
-        for text in told:
+        texts = dict.fromkeys(text for finding in findings for text in explained(finding))
+        for text in texts:
             yield from self._indented(text)
 
     def one(self, finding: AuditFinding) -> Iterator[str]:
@@ -211,8 +211,8 @@ def _unevaluated(title: str, tallies: Sequence[Tally], width: int | None) -> Ite
 
 def _items(before: str, between: str, items: Iterable[tuple[str, int]], width: int | None) -> Iterator[str]:
     """Yield rule ids with their counts, never breaking a line between an id and its count."""
-    told = between.join(f"{id_}{_NO_BREAK}{count:,}" if count else id_ for id_, count in items)
-    for line in wrapped(before + told, width, "    ", "      "):
+    texts = between.join(f"{id_}{_NO_BREAK}{count:,}" if count else id_ for id_, count in items)
+    for line in wrapped(before + texts, width, "    ", "      "):
         yield line.replace(_NO_BREAK, " ")
 
 
@@ -231,5 +231,5 @@ def _conclusion(verdicts: Verdicts) -> str:
     del found["chat"]
     if not any(found.values()):
         return f"Nothing found: {checked}."
-    told = ", ".join(counted(count, level_) for level_, count in found.items() if count)
-    return f"{told}: {checked}."
+    texts = ", ".join(counted(count, level_) for level_, count in found.items() if count)
+    return f"{texts}: {checked}."

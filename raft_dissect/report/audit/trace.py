@@ -69,7 +69,7 @@ class StateTrace:
             self._file.write(json.dumps({"tag": "trace", "cluster": cluster, **record}) + "\n")
 
 
-class _Sent(NamedTuple):
+class _InFlight(NamedTuple):
     """A message that may not have been received yet."""
 
     name: str
@@ -97,7 +97,7 @@ class _Replica:
         self.conf: tuple[str, ...] = ()
         self.known: set[str] = set()
         """The names of the known fields above; the others are 0 or empty."""
-        self.waiting: deque[_Sent] = deque()
+        self.waiting: deque[_InFlight] = deque()
         self.commit_sent = 0
         """The highest commit index that it was sent."""
         self.changes: dict[int, tuple[str, ...]] = {}
@@ -140,7 +140,9 @@ class _Tracer:
         self._trace = trace
         self._servers = Servers()
         self._replicas: dict[int, _Replica] = {}
-        self._asked: dict[tuple[int, int], bool] = {}  # candidate and voter: whether the last request was a pre-vote
+        self._last_was_pre_vote: dict[
+            tuple[int, int], bool
+        ] = {}  # candidate and voter: whether the last request was a pre-vote
         self._records: list[Record] = []
         self._ahead: deque[Message] = deque()
         self._events = 0
@@ -209,32 +211,32 @@ class _Tracer:
         sender = self._servers.sender(message.stream).id
         receiver = self._servers.receiver(message.stream).id
         fields = message.fields
-        if sender is None or receiver is None or message.type not in _TAKES:
+        if sender is None or receiver is None or message.type not in _HANDLERS:
             return
-        take, needed = _TAKES[message.type]
+        handle, needed = _HANDLERS[message.type]
         if not needed <= fields.keys() or self._is_pre_vote(message, sender, receiver):
             return
         self._where = self._trace.where(message.place)
-        take(self, message, self._replica(sender), self._replica(receiver))
+        handle(self, message, self._replica(sender), self._replica(receiver))
 
     def _is_pre_vote(self, message: Message, sender: int, receiver: int) -> bool:
         """Whether a message is part of a pre-vote. Old releases' responses have no flag, so their request is used."""
         if message.type == table.REQUEST_VOTE:
             pre_vote = bool(message.fields.get("pre_vote"))
-            self._asked[sender, receiver] = pre_vote
-            if len(self._asked) > _MAX_SERVERS:
-                del self._asked[next(iter(self._asked))]
+            self._last_was_pre_vote[sender, receiver] = pre_vote
+            if len(self._last_was_pre_vote) > _MAX_SERVERS:
+                del self._last_was_pre_vote[next(iter(self._last_was_pre_vote))]
             return pre_vote
         if message.type == table.REQUEST_VOTE_RESULT:
-            return bool(message.fields.get("pre_vote", self._asked.get((receiver, sender), True)))
+            return bool(message.fields.get("pre_vote", self._last_was_pre_vote.get((receiver, sender), True)))
         return False
 
     def _request_vote(self, message: Message, candidate: _Replica, voter: _Replica) -> None:
         fields = message.fields
         term = fields["term"]
-        stands = candidate.role != FOLLOWER and candidate.term >= term
-        self._takes(candidate, term if stands else term - 1)
-        if not stands and term >= candidate.term:
+        is_candidate = candidate.role != FOLLOWER and candidate.term >= term
+        self._deliver_queued(candidate, term if is_candidate else term - 1)
+        if not is_candidate and term >= candidate.term:
             candidate.reaches(term)
             candidate.knows(vote=candidate.id, role=CANDIDATE, log=fields["last_log_index"])
             self._emit("BecomeCandidate", candidate, "inferred")
@@ -243,7 +245,7 @@ class _Tracer:
 
     def _vote(self, message: Message, voter: _Replica, candidate: _Replica) -> None:
         term, granted = message.fields["term"], bool(message.fields["vote_granted"])
-        self._takes(voter, term, candidate.id)
+        self._deliver_queued(voter, term, candidate.id)
         if voter.reaches(term):
             self._emit("BecomeFollower", voter, "inferred")
         if granted and voter.term == term:
@@ -257,9 +259,9 @@ class _Tracer:
         if leader.term == term and len(entries) == fields["n_entries"]:
             self._grows(leader, message)
         if leader.term == term and (commit > leader.commit or "commit" not in leader.known):
-            told = "commit" in leader.known
+            was_known = "commit" in leader.known
             leader.knows(commit=commit)
-            if told:
+            if was_known:
                 self._emit("Commit", leader, "inferred")
         content = {
             "entries": fields["n_entries"],
@@ -314,7 +316,7 @@ class _Tracer:
     def _result(self, message: Message, follower: _Replica, leader: _Replica) -> None:
         fields = message.fields
         term, rejected, last = fields["term"], fields["rejected"], fields["last_log_index"]
-        self._takes(follower, term)
+        self._deliver_queued(follower, term)
         if follower.reaches(term):
             self._emit("BecomeFollower", follower, "inferred")
         success = not rejected and term == leader.term and follower.term == term
@@ -339,7 +341,7 @@ class _Tracer:
         """Record that a server sent a leader message in `term`."""
         leads = leader.term == term and leader.role == LEADER
         begins = not leads and term >= leader.term
-        self._takes(leader, term - 1 if begins and leader.role != CANDIDATE else term)
+        self._deliver_queued(leader, term - 1 if begins and leader.role != CANDIDATE else term)
         if begins:
             leader.reaches(term)
             leader.knows(role=LEADER)
@@ -371,23 +373,23 @@ class _Tracer:
             **content,
         }
         self._emit(f"Send{name}", sender, "observed", message)
-        receiver.waiting.append(_Sent(f"Receive{name}", message, term, sender.id, commit, changes))
+        receiver.waiting.append(_InFlight(f"Receive{name}", message, term, sender.id, commit, changes))
         if len(receiver.waiting) > _MAX_WAITING:
-            self._take(receiver, receiver.waiting.popleft(), None)
+            self._deliver(receiver, receiver.waiting.popleft(), None)
 
     # Inferred receipt of messages
 
-    def _takes(self, replica: _Replica, term: int, answers: int | None = None) -> None:
+    def _deliver_queued(self, replica: _Replica, term: int, answers: int | None = None) -> None:
         """Before a server sends, deliver its queued messages up to `term`, and any vote request from `answers`."""
         waiting, replica.waiting = replica.waiting, deque()
         for sent in waiting:
             answered = answers == sent.sender and sent.message["type"] == "MsgVote"
             if sent.term <= term or answered:
-                self._take(replica, sent, term)
+                self._deliver(replica, sent, term)
             else:
                 replica.waiting.append(sent)
 
-    def _take(self, replica: _Replica, sent: _Sent, term: int | None) -> None:
+    def _deliver(self, replica: _Replica, sent: _InFlight, term: int | None) -> None:
         """Deliver one message, without raising the receiver's term above `term`."""
         self._emit(sent.name, replica, "inferred", sent.message)
         if (term is None or sent.term <= term) and replica.reaches(sent.term):
@@ -402,8 +404,8 @@ class _Tracer:
                 del replica.changes[next(iter(replica.changes))]
 
 
-_Take = Callable[[_Tracer, Message, _Replica, _Replica], None]
-_TAKES: dict[int, tuple[_Take, frozenset[str]]] = {
+_Handler = Callable[[_Tracer, Message, _Replica, _Replica], None]
+_HANDLERS: dict[int, tuple[_Handler, frozenset[str]]] = {
     table.REQUEST_VOTE: (_Tracer._request_vote, frozenset(("term", "last_log_index", "last_log_term"))),
     table.REQUEST_VOTE_RESULT: (_Tracer._vote, frozenset(("term", "vote_granted"))),
     table.APPEND_ENTRIES: (

@@ -54,7 +54,7 @@ def test_leader_terms_of_any_length_have_the_same_verdicts(tmp_path: Path) -> No
         elect(script.wait(1500), leader, term)
         for _ in range(heartbeats):
             beat(script.wait(100), leader, term)
-    check(script.packets(), tmp_path / "reigns.pcap")
+    check(script.packets(), tmp_path / "terms.pcap")
 
 
 def busy(
@@ -117,13 +117,13 @@ def test_heartbeats_are_bypassed_at_any_interval(
     every_ms: float, leader: int, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Of 800 messages, only the first few, until the longest pauses are known, and the last ones are evaluated."""
-    told: list[object] = []
-    monkeypatch.setattr(auditor, "Step", lambda *about: told.append(about) or Step(*about))
+    evaluated: list[object] = []
+    monkeypatch.setattr(auditor, "Step", lambda *about: evaluated.append(about) or Step(*about))
     packets = renamed(idle(200, every_ms).packets(), "10.0.0.1:9001", 1, leader)
     path = tmp_path / "idle.pcap"
     path.write_bytes(pcap(*packets))
     verdicts = audit(str(path))
-    assert len(told) < 100
+    assert len(evaluated) < 100
     assert verdicts == audit(packets)
 
 
@@ -177,7 +177,11 @@ def test_different_data_at_one_index_is_found_in_multi_packet_messages(tmp_path:
     for follower, data in ((2, b"one data"), (3, b"two data")):
         script.say(1, follower, "AppendEntries", fields, entries=[(2, COMMAND, data)])
     packets = cut(script.packets(), 70)
-    assert [one for one in audit(packets).findings if one.rule.id.startswith("LM") and one.verdict == "violation"]
+    assert [
+        finding
+        for finding in audit(packets).findings
+        if finding.rule.id.startswith("LM") and finding.verdict == "violation"
+    ]
     check(packets, tmp_path / "other.pcap")
 
 
@@ -256,7 +260,7 @@ def test_real_captures_have_the_same_verdicts(file: str) -> None:
     assert of_file(file) == audit(captures.packets(file))
 
 
-class Curious(Group):
+class Undeclared(Group):
     """A group that declares no steady fields, and so needs every message."""
 
     def message(self, step: Step) -> None:
@@ -267,7 +271,7 @@ class Curious(Group):
 def test_situations_have_the_same_verdicts(path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
     """One group without steady fields disables the fast path for all groups."""
     expected = audit(str(path))
-    monkeypatch.setattr(auditor, "GROUPS", (*auditor.GROUPS, Curious))
+    monkeypatch.setattr(auditor, "GROUPS", (*auditor.GROUPS, Undeclared))
     assert audit(str(path)) == expected
 
 

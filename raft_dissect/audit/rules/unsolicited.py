@@ -48,23 +48,23 @@ RESULTS = Rule(
     "The leader can mistake a duplicate for a new acknowledgement, and count a replica that does not exist.",
     fault="Unsolicited AppendEntries response",
 )
-_MOST_KEPT = 1024
+_MAX_RETAINED = 1024
 _AT_ONCE = 64
 """Requests evicted together, because each eviction shifts the whole list."""
 _REQUESTS = {
     table.APPEND_ENTRIES_RESULT: (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT),
     table.REQUEST_VOTE_RESULT: (table.REQUEST_VOTE,),
 }
-_TYPES = {*_REQUESTS, *(asked for types in _REQUESTS.values() for asked in types)}
+_TYPES = {*_REQUESTS, *(requested for types in _REQUESTS.values() for requested in types)}
 
 
-class _Said:
+class _StreamCount:
     """The number of messages of one type on one connection."""
 
-    __slots__ = ("count", "latest", "line")
+    __slots__ = ("count", "coverage", "latest")
 
-    def __init__(self, line: Coverage) -> None:
-        self.line = line
+    def __init__(self, coverage: Coverage) -> None:
+        self.coverage = coverage
         self.count = 0
         self.latest: list[tuple[int, int]] | None = []
         """The time and ordinal of recent requests; None once the connection has closed."""
@@ -74,111 +74,111 @@ class _Said:
         return next((before for when_ns, before in self.latest or () if when_ns > time_ns), self.count)
 
 
-class _Sent:
+class _PairCount:
     """The number of messages of each type from one server to another."""
 
-    __slots__ = ("changes", "counts", "lines")
+    __slots__ = ("changes", "connections", "counts")
 
     def __init__(self) -> None:
-        self.lines: list[Coverage] = []
+        self.connections: list[Coverage] = []
         """The connections included in `counts`."""
         self.changes = -1
         """`ClusterCoverage.changes` when `connections` was last updated."""
         self.counts = dict.fromkeys(_TYPES, 0)
 
 
-class UnaskedRules(Group):
-    going_on = GOING_ON
+class UnsolicitedRules(Group):
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._said: dict[tuple[int, int], _Said] = {}  # by stream and message type
-        self._sent: dict[tuple[int | None, int | None], _Sent] = {}  # by sender and receiver
+        self._counters: dict[tuple[int, int], _StreamCount] = {}  # by stream and message type
+        self._sent: dict[tuple[int | None, int | None], _PairCount] = {}  # by sender and receiver
         self._allowed: dict[tuple[int, int, int], int] = {}  # known surplus, by sender, receiver and type
 
     def append_entries(self, step: Step) -> None:
         """Count a request. Also handles InstallSnapshot and RequestVote."""
-        said = self._says(step)
-        if said.latest is not None:
-            said.latest.append((step.place.time_ns, said.count - 1))
-            if len(said.latest) > _MOST_KEPT + _AT_ONCE:
-                del said.latest[:-_MOST_KEPT]
+        counter = self._add_messages(step)
+        if counter.latest is not None:
+            counter.latest.append((step.place.time_ns, counter.count - 1))
+            if len(counter.latest) > _MAX_RETAINED + _AT_ONCE:
+                del counter.latest[:-_MAX_RETAINED]
 
     install_snapshot = append_entries
     request_vote = append_entries
 
     def append_entries_result(self, step: Step) -> None:
-        self._answers(step, RESULTS)
+        self._check_response(step, RESULTS)
 
     def request_vote_result(self, step: Step) -> None:
-        self._answers(step, VOTES)
+        self._check_response(step, VOTES)
 
-    def _says(self, step: Step, times: int = 1) -> _Said:
+    def _add_messages(self, step: Step, times: int = 1) -> _StreamCount:
         """Count `times` messages like `step`."""
-        key = step.line.number, step.type
-        said = self._said.get(key)
-        if said is None:
-            said = self._said[key] = _Said(step.line)
-            if len(self._said) > MOST:
-                self._forget(next(iter(self._said)))
-        said.count += times
+        key = step.coverage.number, step.type
+        counter = self._counters.get(key)
+        if counter is None:
+            counter = self._counters[key] = _StreamCount(step.coverage)
+            if len(self._counters) > MOST:
+                self._forget(next(iter(self._counters)))
+        counter.count += times
         sent = self._sent.get((step.sender, step.receiver))
-        if sent is not None and step.line in sent.lines:
+        if sent is not None and step.coverage in sent.connections:
             sent.counts[step.type] += times
-        return said
+        return counter
 
     def _forget(self, key: tuple[int, int]) -> None:
-        said = self._said.pop(key)
-        sent = self._sent.get((said.line.sender, said.line.receiver))
-        if sent is not None and said.line in sent.lines:
-            sent.counts[key[1]] -= said.count
+        counter = self._counters.pop(key)
+        sent = self._sent.get((counter.coverage.sender, counter.coverage.receiver))
+        if sent is not None and counter.coverage in sent.connections:
+            sent.counts[key[1]] -= counter.count
 
-    def passed(self, step: Step, times: int) -> None:
-        self._says(step, times)
+    def bypassed(self, step: Step, times: int) -> None:
+        self._add_messages(step, times)
 
-    def closed(self, line: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
+    def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
         """Drop the request times of a closed connection, and keep only its counts."""
         for type_ in _TYPES:
-            said = self._said.get((line.number, type_))
-            if said is not None:
-                said.latest = None
+            counter = self._counters.get((coverage.number, type_))
+            if counter is not None:
+                counter.latest = None
 
-    def _count(self, lines: list[Coverage], types: tuple[int, ...], until_ns: int) -> int:
+    def _count(self, connections: list[Coverage], types: tuple[int, ...], until_ns: int) -> int:
         """Count the messages of these types on these connections up to `until_ns`."""
         count = 0
-        for line in lines:
+        for coverage in connections:
             for type_ in types:
-                said = self._said.get((line.number, type_))
-                if said is not None:
-                    count += said.until(until_ns)
+                counter = self._counters.get((coverage.number, type_))
+                if counter is not None:
+                    count += counter.until(until_ns)
         return count
 
     def _counts(self, sender: int, receiver: int) -> dict[int, int]:
         """Return the number of messages so far from `sender` to `receiver`, by type."""
-        known, pair = self.knowledge.lines, (sender, receiver)
-        sent = self._sent.get(pair) or kept(self._sent, pair, _Sent)
+        known, pair = self.knowledge.connections, (sender, receiver)
+        sent = self._sent.get(pair) or kept(self._sent, pair, _PairCount)
         if sent.changes != known.changes:
-            lines = known.between(sender, receiver)
-            self._add(sent, set(lines).difference(sent.lines), 1)
-            self._add(sent, set(sent.lines).difference(lines), -1)
-            sent.lines, sent.changes = list(lines), known.changes
+            connections = known.between(sender, receiver)
+            self._add(sent, set(connections).difference(sent.connections), 1)
+            self._add(sent, set(sent.connections).difference(connections), -1)
+            sent.connections, sent.changes = list(connections), known.changes
         return sent.counts
 
-    def _add(self, sent: _Sent, lines: set[Coverage], times: int) -> None:
-        for line in lines:
+    def _add(self, sent: _PairCount, connections: set[Coverage], times: int) -> None:
+        for coverage in connections:
             for type_ in _TYPES:
-                said = self._said.get((line.number, type_))
-                if said is not None:
-                    sent.counts[type_] += said.count * times
+                counter = self._counters.get((coverage.number, type_))
+                if counter is not None:
+                    sent.counts[type_] += counter.count * times
 
-    def _answers(self, step: Step, rule: Rule) -> None:
-        self._says(step)
+    def _check_response(self, step: Step, rule: Rule) -> None:
+        self._add_messages(step)
         sender, receiver = step.sender, step.receiver
         if sender is None or receiver is None:
             return
-        answers, asked = self._counts(sender, receiver)[step.type], self._counts(receiver, sender)
-        surplus = answers
+        responses_sent, requested = self._counts(sender, receiver)[step.type], self._counts(receiver, sender)
+        surplus = responses_sent
         for type_ in _REQUESTS[step.type]:
-            surplus -= asked[type_]
+            surplus -= requested[type_]
         if surplus <= 0:
             self.judge.hold(rule)
             return
@@ -187,27 +187,29 @@ class UnaskedRules(Group):
         if self.judge.holds(rule, surplus <= before):
             return
         self._allowed[key] = surplus
-        self.judge.later(partial(self._unasked, step, rule, (sender, receiver), answers, before), step.place)
+        self.judge.later(
+            partial(self._check_surplus, step, rule, (sender, receiver), responses_sent, before), step.place
+        )
 
-    def _unasked(self, step: Step, rule: Rule, pair: tuple[int, int], answers: int, before: int) -> None:
+    def _check_surplus(self, step: Step, rule: Rule, pair: tuple[int, int], responses_sent: int, before: int) -> None:
         sender, receiver = pair
         place = step.place
-        lines, order = self.knowledge.lines, self.knowledge.order
-        asking = lines.between(receiver, sender)
+        connections, order = self.knowledge.connections, self.knowledge.order
+        incoming = connections.between(receiver, sender)
         until_ns = order.latest_ns(place, sender, receiver, 0)
-        if not asking or until_ns is None:
+        if not incoming or until_ns is None:
             self.judge.skip(rule, "other_direction")
             return
-        first = min(line.first for line in asking)
-        reason = lines.hides_since(receiver, sender, first, place)
-        if not all(line.from_start for line in asking) or place.time_ns - first.time_ns < GRACE_NS:
+        first = min(coverage.first for coverage in incoming)
+        reason = connections.missing_since(receiver, sender, first, place)
+        if not all(coverage.from_start for coverage in incoming) or place.time_ns - first.time_ns < GRACE_NS:
             reason = "begun_midway"
         if self.judge.skips(rule, reason):
             return
-        requests = self._count(asking, _REQUESTS[step.type], until_ns)
-        if self.judge.holds(rule, answers - requests <= before):
+        requests = self._count(incoming, _REQUESTS[step.type], until_ns)
+        if self.judge.holds(rule, responses_sent - requests <= before):
             return
-        responses = counted(answers, f"{step.message.name} message")
+        responses = counted(responses_sent, f"{step.message.name} message")
         self.judge.find(
             rule,
             place,

@@ -5,7 +5,7 @@ from __future__ import annotations
 from raft_dissect.values import Place
 
 
-class Seen:
+class Sighting:
     """The packet in which something was seen. Subclasses set these fields directly, because `super()` is slow."""
 
     __slots__ = ("file", "frame", "time_ns")
@@ -18,7 +18,7 @@ class Seen:
         return Place(self.time_ns, self.frame, self.file)
 
 
-class Named(Seen):
+class SeenIndex(Sighting):
     """A log index in a message."""
 
     __slots__ = ("log_index",)
@@ -28,7 +28,7 @@ class Named(Seen):
         self.log_index = log_index
 
 
-class Told(Named):
+class TermIndex(SeenIndex):
     """A log index in a message, with the message's term."""
 
     __slots__ = ("term",)
@@ -39,7 +39,7 @@ class Told(Named):
         self.term = term
 
 
-class Acknowledged(Told):
+class AckedIndex(TermIndex):
     """An index that a follower acknowledged to its leader."""
 
     __slots__ = ("since_ns",)
@@ -52,7 +52,7 @@ class Acknowledged(Told):
         """The earliest possible time of the acknowledgement: its own time, unless it took the fast path."""
 
 
-class Span(Seen):
+class Span(Sighting):
     """A range of indexes that were sent in or after one packet."""
 
     __slots__ = ("first", "last")

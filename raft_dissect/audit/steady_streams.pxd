@@ -17,14 +17,14 @@ cdef object _unpack_entry, _unpack_word
 cdef class Follower:
     cdef long long sent
     cdef long long acknowledged
-    cdef public long long heard_ns
-    cdef long long asked_ns
+    cdef public long long response_ns
+    cdef long long request_ns
 
-    cdef hears(self, long long time_ns)
+    cdef responded(self, long long time_ns)
 
 
-cdef class Lead:
-    cdef public object reign
+cdef class SteadyLeader:
+    cdef public object leadership
     cdef public object configurations
     cdef public ClusterLog log
     cdef public unsigned long long leader
@@ -36,7 +36,7 @@ cdef class Lead:
     cdef Py_ssize_t raised_row
     cdef public object durable
     cdef object _timers
-    cdef long long _heeded_ns
+    cdef long long _quorum_until_ns
     cdef dict _followers
     cdef list _voters
     cdef public long needed
@@ -50,17 +50,17 @@ cdef class Lead:
     @cython.locals(before=Py_ssize_t, leader="unsigned long long", term="long long", first="long long")
     cdef commits(self, MessageBatch batch, Py_ssize_t row, long long index)
 
-    cdef bint is_heeded(self, long long time_ns) except -1
+    cdef bint has_active_quorum(self, long long time_ns) except -1
 
 
-cdef class Talk:
+cdef class SteadyStream:
     cdef public object step
-    cdef object line
-    cdef public Lead lead
+    cdef object coverage
+    cdef public SteadyLeader steady_leader
     cdef readonly Template template
     cdef long long term
-    cdef long long told_ns
-    cdef long long patience_ns
+    cdef long long evaluated_ns
+    cdef long long max_bypass_ns
     cdef long long last_ns
     cdef public dict samples
     cdef public long kinds
@@ -68,19 +68,19 @@ cdef class Talk:
     cdef public long kind
     cdef public Py_ssize_t row
     cdef Py_ssize_t before
-    cdef public long long passed
+    cdef public long long bypassed
     cdef public dict leaked
     cdef public dict padded
     cdef public Py_ssize_t leaked_row
 
-    cpdef bint takes(self, MessageBatch batch, Py_ssize_t row) except -1
+    cpdef bint consume(self, MessageBatch batch, Py_ssize_t row) except -1
 
     cpdef next(self, Py_ssize_t row, long kind, long long time_ns)
     cpdef learn(self, MessageBatch batch)
-    cpdef tell(self, MessageBatch batch, Py_ssize_t row, place)
+    cpdef record_effects(self, MessageBatch batch, Py_ssize_t row, place)
 
 
-cdef class JudgedAppends(Talk):
+cdef class SteadyAppends(SteadyStream):
     cdef object sent
     cdef object pair
     cdef Follower follower
@@ -98,27 +98,27 @@ cdef class JudgedAppends(Talk):
     cdef Py_ssize_t ended_row
     cdef Py_ssize_t raised_row
 
-    @cython.locals(time_ns="long long", lead=Lead, entries="unsigned long long", index="long long", kind=long,
+    @cython.locals(time_ns="long long", steady_leader=SteadyLeader, entries="unsigned long long", index="long long", kind=long,
                    raises=bint)
-    cpdef bint takes(self, MessageBatch batch, Py_ssize_t row) except -1
+    cpdef bint consume(self, MessageBatch batch, Py_ssize_t row) except -1
 
-    @cython.locals(asked_ns="long long")
+    @cython.locals(request_ns="long long")
     cdef bint _is_soon(self, long long time_ns) except -1
 
     cdef _pass(self)
 
     @cython.locals(
-        lead=Lead, commit="unsigned long long", entries="unsigned long long",
+        steady_leader=SteadyLeader, commit="unsigned long long", entries="unsigned long long",
         index="long long", rises=bint, stale=long,
     )
     cdef long _kind(self, MessageBatch batch, Py_ssize_t row) except -2
 
     @cython.locals(at=Py_ssize_t, end=Py_ssize_t, term="unsigned long long", type_="unsigned long", size="unsigned long",
-                   kind="long long", digest="long long", lead=Lead)
+                   kind="long long", digest="long long", steady_leader=SteadyLeader)
     cdef bint _has(self, MessageBatch batch, Py_ssize_t row, long long index) except -1
 
 
-cdef class JudgedResults(Talk):
+cdef class SteadyResults(SteadyStream):
     cdef object sent
     cdef object pair
     cdef Follower follower
@@ -127,11 +127,11 @@ cdef class JudgedResults(Talk):
     cdef Py_ssize_t risen_row
 
     @cython.locals(time_ns="long long", last="unsigned long long", most="long long", kind=long)
-    cpdef bint takes(self, MessageBatch batch, Py_ssize_t row) except -1
+    cpdef bint consume(self, MessageBatch batch, Py_ssize_t row) except -1
 
 
-@cython.locals(talk=Talk)
-cpdef Py_ssize_t take_rows(dict talks, long long due_ns, MessageBatch batch, Py_ssize_t row, Py_ssize_t end) except -1
+@cython.locals(steady=SteadyStream)
+cpdef Py_ssize_t take_rows(dict streams, long long due_ns, MessageBatch batch, Py_ssize_t row, Py_ssize_t end) except -1
 
 @cython.locals(at=Py_ssize_t, word="unsigned long long")
 cdef unsigned long long _word(MessageBatch batch, Py_ssize_t row, long long offset) except? 0xFFFFFFFFFFFFFFFF

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from zlib import crc32
 
 from raft_dissect.audit.knowledge.log import LARGEST
-from raft_dissect.audit.knowledge.named import Span
+from raft_dissect.audit.knowledge.sightings import Span
 from raft_dissect.audit.knowledge.timers import SHORTEST_NS
 from raft_dissect.util import octets
 from raft_dissect.util.quorum import majority
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from raft_dissect.audit.knowledge import Knowledge
     from raft_dissect.audit.knowledge.configurations import Configurations
     from raft_dissect.audit.knowledge.coverage import Coverage
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
     from raft_dissect.audit.knowledge.log import ClusterLog
     from raft_dissect.audit.knowledge.pairs import Pair
-    from raft_dissect.audit.knowledge.reigns import Sent, ShownReign
     from raft_dissect.audit.knowledge.timers import Intervals
     from raft_dissect.audit.step import Step
     from raft_dissect.values import Place, Stream
@@ -57,31 +57,31 @@ _KINDS = 32
 class Follower:
     """A follower's progress in a leader's term, including bypassed messages. -1 means unknown."""
 
-    def __init__(self, heard_ns: int) -> None:
+    def __init__(self, response_ns: int) -> None:
         self.sent = -1
         """The highest index sent to it."""
         self.acknowledged = -1
-        self.heard_ns = heard_ns
+        self.response_ns = response_ns
         """The time of its last response."""
-        self.asked_ns = -1
+        self.request_ns = -1
         """The time of the first request since that response; -1 if there is none."""
 
-    def hears(self, time_ns: int) -> None:
+    def responded(self, time_ns: int) -> None:
         """Record a response."""
-        self.heard_ns = max(self.heard_ns, time_ns)
-        self.asked_ns = -1
+        self.response_ns = max(self.response_ns, time_ns)
+        self.request_ns = -1
 
 
-class Lead:
+class SteadyLeader:
     """A leader's state in its term, including bypassed messages."""
 
-    def __init__(self, reign: ShownReign, knowledge: Knowledge) -> None:
-        voters = knowledge.configurations.voters(reign.end)
-        self.reign = reign
+    def __init__(self, leadership: LeaderTerm, knowledge: Knowledge) -> None:
+        voters = knowledge.configurations.voters(leadership.end)
+        self.leadership = leadership
         self.log: ClusterLog = knowledge.log
         self.configurations: Configurations = knowledge.configurations
-        self.leader = reign.leader
-        self.term = reign.term
+        self.leader = leadership.leader
+        self.term = leadership.term
         self.end = -1
         self.commit = -1
         self.committed = -1
@@ -93,18 +93,18 @@ class Lead:
         self.durable = knowledge.durable
         self._timers = knowledge.timers
         self._followers: dict[int, Follower] = {}
-        self._voters = [self.follower(voter) for voter in voters if voter != reign.leader]
-        self.needed = majority(len(voters)) - (reign.leader in voters)
+        self._voters = [self.follower(voter) for voter in voters if voter != leadership.leader]
+        self.needed = majority(len(voters)) - (leadership.leader in voters)
         self.known = bool(voters)
-        self._heeded_ns = -1
+        self._quorum_until_ns = -1
         """Until this time, a majority has certainly responded within an election timeout."""
 
     def follower(self, id_: int) -> Follower:
         follower = self._followers.get(id_)
         if follower is None:
-            sent = self.reign.sent.get(id_)
-            heard = self.reign.first if sent is None or sent.heard is None else sent.heard
-            follower = self._followers[id_] = Follower(heard.time_ns)
+            sent = self.leadership.sent.get(id_)
+            responded_at = self.leadership.first if sent is None or sent.last_response is None else sent.last_response
+            follower = self._followers[id_] = Follower(responded_at.time_ns)
         return follower
 
     def commits(self, batch: MessageBatch, row: int, index: int) -> None:
@@ -121,28 +121,28 @@ class Lead:
 
     def learn(self, batch: MessageBatch, waiting: Collection[int]) -> None:
         """Apply the last increase of the commit index, unless its row is still waiting to be evaluated."""
-        row, reign = self.raised_row, self.reign
+        row, leadership = self.raised_row, self.leadership
         if row >= 0 and row not in waiting:
             place = batch.place(row)
             self.log.commit_run(self.committed + 1, self.commit, self.term, self.leader, self.term, place)
             self.committed = self.commit
-        reign.committed = max(reign.committed, self.committed)
+        leadership.committed = max(leadership.committed, self.committed)
         self.raised_row = -1
 
     def follow(self) -> None:
         """Catch up with the leader's state in `Knowledge`."""
-        reign = self.reign
-        self.end = max(self.end, reign.end)
-        self.commit = max(self.commit, reign.commit)
-        self.committed = reign.committed
-        begun = reign.terms.begun(self.term)
+        leadership = self.leadership
+        self.end = max(self.end, leadership.end)
+        self.commit = max(self.commit, leadership.commit)
+        self.committed = leadership.committed
+        begun = leadership.terms.begun(self.term)
         self.own = LARGEST if begun is None else begun
 
-    def is_heeded(self, time_ns: int) -> bool:
+    def has_active_quorum(self, time_ns: int) -> bool:
         """Whether a majority has responded within an election timeout. True if the voters or timeout are unknown."""
-        if time_ns > self._heeded_ns:
-            self._heeded_ns = self._until(time_ns)
-        return time_ns <= self._heeded_ns
+        if time_ns > self._quorum_until_ns:
+            self._quorum_until_ns = self._until(time_ns)
+        return time_ns <= self._quorum_until_ns
 
     def _until(self, time_ns: int) -> int:
         if not self.known or self.needed <= 0:
@@ -150,7 +150,7 @@ class Lead:
         timeout = self._timers.election_ns(self.leader)
         if timeout is None:
             return time_ns + _CHECK_NS
-        return sorted((follower.heard_ns for follower in self._voters), reverse=True)[self.needed - 1] + timeout
+        return sorted((follower.response_ns for follower in self._voters), reverse=True)[self.needed - 1] + timeout
 
     def may_commit(self, index: int) -> bool:
         """Whether a majority has acknowledged `index`, an entry of this term. True if the voters are unknown."""
@@ -165,18 +165,18 @@ class Lead:
         return count >= self.needed
 
 
-class Talk:
+class SteadyStream:
     """The fast-path state of one stream."""
 
-    def __init__(self, step: Step, same: Template, lead: Lead, patience_ns: int) -> None:
+    def __init__(self, step: Step, same: Template, steady_leader: SteadyLeader, max_bypass_ns: int) -> None:
         self.step = step
         """The last evaluated message."""
-        self.line: Coverage = step.line
+        self.coverage: Coverage = step.coverage
         self.template = same
-        self.lead = lead
-        self.term = lead.term
-        self.told_ns = step.place.time_ns
-        self.patience_ns = patience_ns
+        self.steady_leader = steady_leader
+        self.term = steady_leader.term
+        self.evaluated_ns = step.place.time_ns
+        self.max_bypass_ns = max_bypass_ns
         self.last_ns = step.place.time_ns
         self.samples: dict[int, Sample] = {}
         """The outcome of the rules for each kind of message."""
@@ -190,7 +190,7 @@ class Talk:
         """The pending row: the last steady message, which has yet to be evaluated."""
         self.before = -1
         """The last bypassed row."""
-        self.passed = 0
+        self.bypassed = 0
         """The number of bypassed messages."""
         self.leaked: dict[int, int] = {}
         """Counts of the nonzero values in the unused last word of bypassed headers."""
@@ -199,7 +199,7 @@ class Talk:
         self.leaked_row = -1
         """The last bypassed row with either kind of leak."""
 
-    def takes(self, batch: MessageBatch, row: int) -> bool:
+    def consume(self, batch: MessageBatch, row: int) -> bool:
         """Consume a row if it is steady, and return whether it was."""
         raise NotImplementedError
 
@@ -207,7 +207,7 @@ class Talk:
         """Make a row the pending one, and bypass the previous one."""
         if self.row >= 0:
             self.counts[self.kind] += 1
-            self.passed += 1
+            self.bypassed += 1
             self.before = self.row
         self.row = row
         self.kind = kind
@@ -215,29 +215,36 @@ class Talk:
 
     def learn(self, batch: MessageBatch) -> None:
         """Record the bypassed messages in the connection's coverage."""
-        row, line = self.before, self.line
+        row, coverage = self.before, self.coverage
         place = batch.place(row)
-        line.messages += self.passed
-        line.framed += self.passed
-        line.last = max(line.last, place)
+        coverage.messages += self.bypassed
+        coverage.framed += self.bypassed
+        coverage.last = max(coverage.last, place)
         if batch.offsets[row] >= 0:
-            line.next_offset = batch.offsets[row] + _PREAMBLE + batch.size(row) + batch.payloads[row]
-        self.tell(batch, row, place)
+            coverage.next_offset = batch.offsets[row] + _PREAMBLE + batch.size(row) + batch.payloads[row]
+        self.record_effects(batch, row, place)
 
-    def tell(self, batch: MessageBatch, row: int, place: Place) -> None:
+    def record_effects(self, batch: MessageBatch, row: int, place: Place) -> None:
         """Record the type-specific effects of the bypassed messages, the last of which is `row`."""
         raise NotImplementedError
 
 
-class JudgedAppends(Talk):
+class SteadyAppends(SteadyStream):
     """The AppendEntries from a leader to one follower."""
 
     def __init__(
-        self, step: Step, same: Template, lead: Lead, patience_ns: int, sent: Sent, pair: Pair, intervals: Intervals
+        self,
+        step: Step,
+        same: Template,
+        steady_leader: SteadyLeader,
+        max_bypass_ns: int,
+        sent: SentState,
+        pair: Pair,
+        intervals: Intervals,
     ) -> None:
-        super().__init__(step, same, lead, patience_ns)
+        super().__init__(step, same, steady_leader, max_bypass_ns)
         fields = step.fields
-        self.follower = lead.follower(step.receiver or 0)
+        self.follower = steady_leader.follower(step.receiver or 0)
         self.sent = sent
         self.pair = pair
         self.ends = fields["prev_log_index"] + len(step.entries)
@@ -248,8 +255,8 @@ class JudgedAppends(Talk):
         self.trailer = self.padding = 0
         """The unused bytes of the pending row: its header's last word, and the padding after its entry type."""
         self.follower.sent = max(self.ends, self.follower.sent, sent.highest)
-        if self.follower.asked_ns < 0:
-            self.follower.asked_ns = self.told_ns
+        if self.follower.request_ns < 0:
+            self.follower.request_ns = self.evaluated_ns
         self.idle = intervals.idle
         self.busy = intervals.busy
         self.elapsed_ns = 0
@@ -261,26 +268,26 @@ class JudgedAppends(Talk):
         self.ended_row = self.raised_row = -1
         """The last bypassed row with entries, and the last one that raised the commit index."""
 
-    def takes(self, batch: MessageBatch, row: int) -> bool:
+    def consume(self, batch: MessageBatch, row: int) -> bool:
         time_ns = batch.times[row]
         if not self._is_soon(time_ns):
             return False
         kind = self._kind(batch, row)
         if kind < 0 or not self.kinds >> kind & 1:
             return False
-        entries, lead = batch.word4[row], self.lead
+        entries, steady_leader = batch.word4[row], self.steady_leader
         index = self.ends + entries
         if entries and not self._has(batch, row, index):
             return False
         raises = batch.word3[row] > self.commit
         self.ends = index
         self.commit = batch.word3[row]
-        if self.commit > lead.commit:
-            lead.commits(batch, row, self.commit)
+        if self.commit > steady_leader.commit:
+            steady_leader.commits(batch, row, self.commit)
         if index > self.follower.sent:
             self.follower.sent = index
-        if self.follower.asked_ns < 0:
-            self.follower.asked_ns = time_ns
+        if self.follower.request_ns < 0:
+            self.follower.request_ns = time_ns
         if self.row >= 0:
             self._pass()
         self.elapsed_ns = time_ns - self.last_ns
@@ -295,10 +302,10 @@ class JudgedAppends(Talk):
 
     def _is_soon(self, time_ns: int) -> bool:
         """Whether a message at this time is soon enough to be bypassed."""
-        if not 0 <= time_ns - self.last_ns <= self.patience_ns or not self.lead.is_heeded(time_ns):
+        if not 0 <= time_ns - self.last_ns <= self.max_bypass_ns or not self.steady_leader.has_active_quorum(time_ns):
             return False
-        asked_ns = self.follower.asked_ns
-        return asked_ns < 0 or time_ns - max(asked_ns, self.told_ns) <= _LONGEST_NS
+        request_ns = self.follower.request_ns
+        return request_ns < 0 or time_ns - max(request_ns, self.evaluated_ns) <= _LONGEST_NS
 
     def _pass(self) -> None:
         """Count the interval and the leaked bytes of the pending row, which is being bypassed."""
@@ -317,7 +324,7 @@ class JudgedAppends(Talk):
 
     def _kind(self, batch: MessageBatch, row: int) -> int:
         """Return the kind of a row that continues the previous one; -1 if it does not."""
-        lead, commit, entries = self.lead, batch.word3[row], batch.word4[row]
+        steady_leader, commit, entries = self.steady_leader, batch.word3[row], batch.word4[row]
         if entries > 1 or batch.word1[row] != self.ends or not self.template.fits(batch, row):
             return _NONE
         is_stale = _trailer(batch, row) or (entries and _padding(batch, row))
@@ -325,11 +332,11 @@ class JudgedAppends(Talk):
         index = self.ends + entries
         if batch.word2[row] != self.last_term or not self.commit <= commit <= index:
             return _NONE
-        rises = commit > lead.commit
-        if rises and not lead.may_commit(commit):
+        rises = commit > steady_leader.commit
+        if rises and not steady_leader.may_commit(commit):
             return _NONE
         if entries:
-            return 4 + rises * 2 + (index > lead.end) + 8 * (index <= lead.commit) + stale
+            return 4 + rises * 2 + (index > steady_leader.end) + 8 * (index <= steady_leader.commit) + stale
         return _NONE if batch.payloads[row] else rises * 2 + stale
 
     def _has(self, batch: MessageBatch, row: int, index: int) -> bool:
@@ -359,53 +366,55 @@ class JudgedAppends(Talk):
                 return False
             digest = known
         kind = type_ << 32 | size
-        lead = self.lead
-        if index <= lead.end:
-            if not lead.log.holds(index, term, kind, digest):
+        steady_leader = self.steady_leader
+        if index <= steady_leader.end:
+            if not steady_leader.log.holds(index, term, kind, digest):
                 return False
-        elif index != lead.end + 1 or not lead.log.append(
-            index, term, kind, digest, lead.leader, term, batch.times[row], batch.frames[row], batch.file
+        elif index != steady_leader.end + 1 or not steady_leader.log.append(
+            index, term, kind, digest, steady_leader.leader, term, batch.times[row], batch.frames[row], batch.file
         ):
             return False
         else:
-            lead.end = index
+            steady_leader.end = index
         self.last_term = term
         return True
 
-    def tell(self, batch: MessageBatch, row: int, place: Place) -> None:
-        line, sent, reign = self.line, self.sent, self.lead.reign
+    def record_effects(self, batch: MessageBatch, row: int, place: Place) -> None:
+        coverage, sent, leadership = self.coverage, self.sent, self.steady_leader.leadership
         commit, previous, entries = batch.word3[row], batch.word1[row], batch.word4[row]
         ends = previous + entries
-        line.appended_ns = place.time_ns
+        coverage.appended_ns = place.time_ns
         if self.raised_row >= 0:
             raised = batch.place(self.raised_row)
-            line.commit.rise(self.term, commit, raised)
-            self.pair.commits_run(self.term, commit, raised)
-            reign.commit = max(reign.commit, commit)
+            coverage.commit.rise(self.term, commit, raised)
+            self.pair.add_commit(self.term, commit, raised)
+            leadership.commit = max(leadership.commit, commit)
         named = Span(self.begun, previous, self.step.place)
         sent.previous.put_run(named)
         sent.ends.put_run(self.begun, ends, self.step.place)
-        self.pair.asks_run(named, brings=ends > self.begun)
+        self.pair.add_request_run(named, brings=ends > self.begun)
         self.begun = ends
-        reign.last = max(reign.last, place)
+        leadership.last = max(leadership.last, place)
         if self.ended_row >= 0:
             ended = batch.place(self.ended_row)
-            line.ends.rise(self.term, ends, ended)
+            coverage.ends.rise(self.term, ends, ended)
             if ends > sent.end:
                 sent.end, sent.end_place = ends, ended
-            if ends > reign.end:
-                reign.terms.put_run(reign.end + 1, ends, self.term)
-                self.lead.configurations.passed(reign.end, ends, self.term)
-                reign.end, reign.end_place = ends, ended
+            if ends > leadership.end:
+                leadership.terms.put_run(leadership.end + 1, ends, self.term)
+                self.steady_leader.configurations.bypassed(leadership.end, ends, self.term)
+                leadership.end, leadership.end_place = ends, ended
         self.ended_row = self.raised_row = -1
 
 
-class JudgedResults(Talk):
+class SteadyResults(SteadyStream):
     """The acknowledgements from one follower."""
 
-    def __init__(self, step: Step, same: Template, lead: Lead, patience_ns: int, sent: Sent, pair: Pair) -> None:
-        super().__init__(step, same, lead, patience_ns)
-        self.follower = lead.follower(step.sender or 0)
+    def __init__(
+        self, step: Step, same: Template, steady_leader: SteadyLeader, max_bypass_ns: int, sent: SentState, pair: Pair
+    ) -> None:
+        super().__init__(step, same, steady_leader, max_bypass_ns)
+        self.follower = steady_leader.follower(step.sender or 0)
         self.sent = sent
         self.pair = pair
         self.last = step.fields["last_log_index"]
@@ -413,12 +422,12 @@ class JudgedResults(Talk):
         """Whether the pending row acknowledges a higher index than the previous message."""
         self.risen_row = -1
         """The last bypassed row that raised the acknowledged index."""
-        self.follower.acknowledged = max(self.last, pair.acked(lead.term))
-        self.follower.hears(self.told_ns)
+        self.follower.acknowledged = max(self.last, pair.acked(steady_leader.term))
+        self.follower.responded(self.evaluated_ns)
 
-    def takes(self, batch: MessageBatch, row: int) -> bool:
+    def consume(self, batch: MessageBatch, row: int) -> bool:
         time_ns = batch.times[row]
-        if not 0 <= time_ns - self.last_ns <= self.patience_ns or not self.template.fits(batch, row):
+        if not 0 <= time_ns - self.last_ns <= self.max_bypass_ns or not self.template.fits(batch, row):
             return False
         last = batch.word2[row]
         most = self.follower.sent
@@ -432,31 +441,31 @@ class JudgedResults(Talk):
         self.rises = last > self.last
         self.last = last
         self.follower.acknowledged = last
-        self.follower.hears(time_ns)
+        self.follower.responded(time_ns)
         self.next(row, kind, time_ns)
         return True
 
-    def tell(self, batch: MessageBatch, row: int, place: Place) -> None:
-        line, sent, last = self.line, self.sent, batch.word2[row]
+    def record_effects(self, batch: MessageBatch, row: int, place: Place) -> None:
+        coverage, sent, last = self.coverage, self.sent, batch.word2[row]
         risen = place if self.risen_row < 0 else batch.place(self.risen_row)
-        line.matched.rise(self.term, last, risen)
+        coverage.matched.rise(self.term, last, risen)
         self.pair.accepts(self.term, last, risen)
         if self.risen_row >= 0:
-            self.lead.durable.passed(self.step, last, risen)
+            self.steady_leader.durable.bypassed(self.step, last, risen)
         if last > sent.matched:
             sent.matched, sent.acknowledged = last, risen
         self.risen_row = -1
-        sent.heard = place if sent.heard is None else max(sent.heard, place)
+        sent.last_response = place if sent.last_response is None else max(sent.last_response, place)
 
 
-def take_rows(talks: dict[Stream | None, Talk], due_ns: int, batch: MessageBatch, row: int, end: int) -> int:
+def take_rows(streams: dict[Stream | None, SteadyStream], due_ns: int, batch: MessageBatch, row: int, end: int) -> int:
     """Consume steady rows from `row` up to `end`, and return the first row that is not steady.
 
     Stops at `due_ns`, in nanoseconds since the epoch, when a deferred check is due.
     """
     while row < end and batch.is_whole(row):
-        talk = talks.get(batch.streams[row])
-        if talk is None or batch.times[row] >= due_ns or not talk.takes(batch, row):
+        steady = streams.get(batch.streams[row])
+        if steady is None or batch.times[row] >= due_ns or not steady.consume(batch, row):
             break
         row += 1
     return row

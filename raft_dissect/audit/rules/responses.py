@@ -16,12 +16,12 @@ from raft_dissect.values.steady import GOING_ON
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
+    from raft_dissect.audit.knowledge.leader_terms import LeaderTerm, SentState
     from raft_dissect.audit.knowledge.pairs import Pair
-    from raft_dissect.audit.knowledge.reigns import Sent, ShownReign
     from raft_dissect.audit.step import Step
     from raft_dissect.audit.verdicts import Reason
 
-ASKED = Rule(
+REQUESTED = Rule(
     "REPL-01",
     "A follower rejects only indexes that it was sent",
     "warning",
@@ -77,7 +77,7 @@ CHECKED = Rule(
     "The leader counts a replica that does not exist, so one more failure can lose committed entries.",
     fault="Follower acknowledged entries that were not sent",
 )
-ANSWERED = Rule(
+RESPONDS = Rule(
     "REPL-08",
     "A follower responds to AppendEntries",
     "note",
@@ -97,24 +97,24 @@ _ADDRESSES = 2**40
 """Indexes this large look like memory addresses."""
 
 
-class _Talk:
+class _FollowerState:
     """A follower's outstanding request in a leader's latest term."""
 
-    __slots__ = ("asked", "term", "waiting")
+    __slots__ = ("scheduled", "term", "waiting")
 
     def __init__(self, term: int) -> None:
         self.term = term
         self.waiting: Step | None = None
         """The first request since the last response."""
-        self.asked = False
+        self.scheduled = False
         """Whether a deferred check is scheduled."""
 
 
-class AnswerRules(Group):
-    going_on = GOING_ON
+class ResponseRules(Group):
+    steady_fields = GOING_ON
 
     def begin(self) -> None:
-        self._talks: dict[tuple[int, int], _Talk] = {}  # by leader and follower
+        self._followers: dict[tuple[int, int], _FollowerState] = {}  # by leader and follower
 
     def append_entries_result(self, step: Step) -> None:
         if step.sender is None or step.receiver is None:
@@ -122,53 +122,53 @@ class AnswerRules(Group):
         elif step.term is not None:
             self._result(step, step.receiver, step.sender, step.term)
 
-    def patience_ns(self, step: Step) -> int | None:  # noqa: ARG002  # the hook's signature
+    def max_bypass_ns(self, step: Step) -> int | None:  # noqa: ARG002  # the hook's signature
         return GRACE_NS
 
-    def passed(self, step: Step, times: int) -> None:  # noqa: ARG002  # the hook's signature
-        talk = self._talks.get((step.receiver or 0, step.sender or 0))
-        if step.type == table.APPEND_ENTRIES_RESULT and talk is not None:
-            talk.waiting = None
+    def bypassed(self, step: Step, times: int) -> None:  # noqa: ARG002  # the hook's signature
+        state = self._followers.get((step.receiver or 0, step.sender or 0))
+        if step.type == table.APPEND_ENTRIES_RESULT and state is not None:
+            state.waiting = None
 
     def append_entries(self, step: Step) -> None:
         """Start waiting for a response. Also handles InstallSnapshot."""
         leader, follower, term = step.sender, step.receiver, step.term
         if leader is None or follower is None:
-            self.judge.skip(ANSWERED, "unknown_server")
+            self.judge.skip(RESPONDS, "unknown_server")
             return
         if term is None:
             return
-        talk = self._talks.get((leader, follower))
-        if talk is None or talk.term < term:
-            talk = _Talk(term)
-            put(self._talks, (leader, follower), talk)
-        if talk.term == term and talk.waiting is None:
-            talk.waiting = step
-            self._wait(talk, leader, follower)
+        state = self._followers.get((leader, follower))
+        if state is None or state.term < term:
+            state = _FollowerState(term)
+            put(self._followers, (leader, follower), state)
+        if state.term == term and state.waiting is None:
+            state.waiting = step
+            self._wait(state, leader, follower)
 
     install_snapshot = append_entries
 
     def _result(self, step: Step, leader: int, follower: int, term: int) -> None:
         rejected, last = step.fields.get("rejected"), step.fields.get("last_log_index")
-        talk = self._talks.get((leader, follower))
-        if talk is not None and talk.term <= term:
-            if talk.waiting is None or not self._was_silent(step, talk.waiting, leader, follower):
-                self.judge.hold(ANSWERED)
-            talk.waiting = None
+        state = self._followers.get((leader, follower))
+        if state is not None and state.term <= term:
+            if state.waiting is None or not self._was_silent(step, state.waiting, leader, follower):
+                self.judge.hold(RESPONDS)
+            state.waiting = None
         if rejected is None or last is None:
-            self.judge.skip_all("cut_short", ASKED, STORED, HINT, CHECKED)
+            self.judge.skip_all("cut_short", REQUESTED, STORED, HINT, CHECKED)
         elif rejected:
-            self._refusal(step, leader, follower, rejected, last)
+            self._rejection(step, leader, follower, rejected, last)
         else:
             self._checked(step, leader, follower, term, last)
 
-    def _refusal(self, step: Step, leader: int, follower: int, rejected: int, last: int) -> None:
+    def _rejection(self, step: Step, leader: int, follower: int, rejected: int, last: int) -> None:
         pair = self.knowledge.pairs.of(leader, follower)
-        if pair is not None and pair.asked.place(rejected) is not None:
-            self.judge.hold(ASKED)
+        if pair is not None and pair.prev_indexes.place(rejected) is not None:
+            self.judge.hold(REQUESTED)
             self.judge.hold(STORED)
         else:
-            self.judge.later(lambda: self._not_asked(step, leader, follower, rejected), step.place)
+            self.judge.later(lambda: self._check_unknown_index(step, leader, follower, rejected), step.place)
         if step.sent is not None:
             self._hint(step, leader, follower, rejected, last)
         elif last:
@@ -177,9 +177,9 @@ class AnswerRules(Group):
     def _hint(self, step: Step, leader: int, follower: int, rejected: int, last: int) -> None:
         if self.judge.holds(HINT, last < rejected):
             return
-        sent = self.knowledge.reigns.sent(leader, follower, step.term)
-        asked = None if sent is None else sent.previous.place(rejected)
-        if sent is None or asked is None or rejected == sent.snapshot:
+        sent = self.knowledge.leader_terms.sent(leader, follower, step.term)
+        request = None if sent is None else sent.previous.place(rejected)
+        if sent is None or request is None or rejected == sent.snapshot:
             self.judge.skip(HINT, "begun_midway")
             return
         old = step.version < _COWSQL
@@ -190,7 +190,7 @@ class AnswerRules(Group):
             step.subject(rejected),
             sure=step.sure,
             severity="warning" if old else None,
-            evidence=(asked,),
+            evidence=(request,),
             about=step.term,
         )
 
@@ -214,31 +214,31 @@ class AnswerRules(Group):
             about="stale",
         )
 
-    def _not_asked(self, step: Step, leader: int, follower: int, rejected: int) -> None:
+    def _check_unknown_index(self, step: Step, leader: int, follower: int, rejected: int) -> None:
         """Deferred check of a rejected index that the leader was not known to have sent."""
         pair = self.knowledge.pairs.of(leader, follower)
-        asked = None if pair is None else pair.asked.place(rejected)
-        if asked is not None and not self._is_later(asked, step):
-            self.judge.hold(ASKED)
+        request = None if pair is None else pair.prev_indexes.place(rejected)
+        if request is not None and not self._is_later(request, step):
+            self.judge.hold(REQUESTED)
             self.judge.hold(STORED)
             return
-        reason = self._hides_requests(step, pair, leader, follower)
+        reason = self._missing_requests(step, pair, leader, follower)
         if reason is not None or pair is None:
-            self.judge.skip_all(reason or "other_direction", ASKED, STORED)
+            self.judge.skip_all(reason or "other_direction", REQUESTED, STORED)
             return
-        brought = pair.brought.place(rejected - 1)
-        if brought is None:
-            rule = ASKED
+        entries_sent = pair.entry_prev_indexes.place(rejected - 1)
+        if entries_sent is None:
+            rule = REQUESTED
             message = f"Server {follower} rejected index {rejected}, which leader {leader} never sent to it."
             self.judge.hold(STORED)
         else:
             rule = STORED
             message = (
                 f"Server {follower} failed to persist the entries after index {rejected - 1} from leader {leader} "
-                f"(frame {brought.frame}) and rejected index {rejected}."
+                f"(frame {entries_sent.frame}) and rejected index {rejected}."
             )
-            self.judge.hold(ASKED)
-        self.judge.find(rule, step.place, message, step.subject(rejected), evidence=(brought,), about=step.term)
+            self.judge.hold(REQUESTED)
+        self.judge.find(rule, step.place, message, step.subject(rejected), evidence=(entries_sent,), about=step.term)
 
     def _is_later(self, request: Place, step: Step) -> bool:
         """Whether `request` was certainly sent after the response `step`."""
@@ -246,17 +246,17 @@ class AnswerRules(Group):
         assert step.receiver is not None
         return self.knowledge.order.is_too_late(request, step.place, step.sender, step.receiver, 0)
 
-    def _hides_requests(self, step: Step, pair: Pair | None, leader: int, follower: int) -> Reason | None:
+    def _missing_requests(self, step: Step, pair: Pair | None, leader: int, follower: int) -> Reason | None:
         """Return why requests before the response `step` may be missing, or None if all were captured."""
         assert step.term is not None
         if pair is None or pair.lowest_term is None:
             return "other_direction"
-        if pair.vague_request is not None:
+        if pair.truncated_request is not None:
             return "cut_short"
         if pair.forgotten:
             return "forgotten"
-        lines, terms = self.knowledge.lines, self.knowledge.terms
-        return lines.hides(terms, leader, follower, min(step.term, pair.lowest_term), step.place)
+        connections, terms = self.knowledge.connections, self.knowledge.terms
+        return connections.missing_in_term(terms, leader, follower, min(step.term, pair.lowest_term), step.place)
 
     def _checked(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
         if step.sent is not None and last <= step.sent.highest:
@@ -266,7 +266,7 @@ class AnswerRules(Group):
 
     def _unchecked(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
         """Deferred check of an acknowledgement beyond what the leader was known to have sent."""
-        sent, pair = self.knowledge.reigns.sent(leader, follower, term), self.knowledge.pairs.of(leader, follower)
+        sent, pair = self.knowledge.leader_terms.sent(leader, follower, term), self.knowledge.pairs.of(leader, follower)
         end = -1 if sent is None else sent.highest
         if sent is not None and last <= end:
             self._acknowledges_early(step, sent, leader, follower, term, last)
@@ -275,8 +275,15 @@ class AnswerRules(Group):
             # The response belongs to an earlier term's request, or to one that was not captured.
             self.judge.skip(CHECKED, "other_direction")
             return
-        reign, reason = self.knowledge.reigns.of(leader, term), self._hides_sent(step, pair, leader, follower, last)
-        behind = reign is not None and _has_own(step, reign, pair, last) and self._goes_on_before(step, sent, last)
+        leadership, reason = (
+            self.knowledge.leader_terms.of(leader, term),
+            self._missing_entries(step, pair, leader, follower, last),
+        )
+        behind = (
+            leadership is not None
+            and _has_own(step, leadership, pair, last)
+            and self._ends_below_later(step, sent, last)
+        )
         if not behind and self.judge.skips(CHECKED, reason):
             return
         old = step.version < _COWSQL
@@ -286,23 +293,25 @@ class AnswerRules(Group):
         )
         if old:
             message += " Its release acknowledges its last index without verifying it."
-        sure = reason is None and step.sure and reign is not None and reign.sure
+        sure = reason is None and step.sure and leadership is not None and leadership.sure
         self.judge.find(
             CHECKED, step.place, message, step.subject(last), sure=sure, evidence=(sent.end_place,), about=term
         )
 
-    def _acknowledges_early(self, step: Step, sent: Sent, leader: int, follower: int, term: int, last: int) -> None:
+    def _acknowledges_early(
+        self, step: Step, sent: SentState, leader: int, follower: int, term: int, last: int
+    ) -> None:
         """Check an acknowledgement that was captured before the entry that it covers."""
-        reign, pair = self.knowledge.reigns.of(leader, term), self.knowledge.pairs.of(leader, follower)
+        leadership, pair = self.knowledge.leader_terms.of(leader, term), self.knowledge.pairs.of(leader, follower)
         order, first = self.knowledge.order, sent.ends.reached(last)
         # The follower may already have had an earlier leader's entry.
-        own = reign is not None and reign.terms.get(last) == term
+        own = leadership is not None and leadership.terms.get(last) == term
         late = first is not None and order.is_too_late(first, step.place, follower, leader)
-        if reign is None or pair is None or first is None or not own or not late or last <= sent.snapshot:
+        if leadership is None or pair is None or first is None or not own or not late or last <= sent.snapshot:
             self.judge.hold(CHECKED)
             return
-        certain = self._hides_sent(step, pair, leader, follower, last) is None
-        if self.judge.holds(CHECKED, not certain and not self._goes_on_before(step, sent, last)):
+        certain = self._missing_entries(step, pair, leader, follower, last) is None
+        if self.judge.holds(CHECKED, not certain and not self._ends_below_later(step, sent, last)):
             return
         self.judge.find(
             CHECKED,
@@ -310,13 +319,13 @@ class AnswerRules(Group):
             f"Server {follower} acknowledged index {last} in term {term} before leader {leader} sent that entry "
             f"(frame {first.frame}).",
             step.subject(last),
-            sure=certain and step.sure and reign.sure,
+            sure=certain and step.sure and leadership.sure,
             evidence=(first,),
             about=term,
             cause=NO_DEFECT,  # B1 only covers entries that the follower already had
         )
 
-    def _goes_on_before(self, step: Step, sent: Sent, last: int) -> bool:
+    def _ends_below_later(self, step: Step, sent: SentState, last: int) -> bool:
         """Whether requests sent after the acknowledgement still end below index `last`."""
         order = self.knowledge.order
         return any(
@@ -324,47 +333,50 @@ class AnswerRules(Group):
             for place in sent.ends.before(last)
         )
 
-    def _hides_sent(self, step: Step, pair: Pair, leader: int, follower: int, last: int) -> Reason | None:
+    def _missing_entries(self, step: Step, pair: Pair, leader: int, follower: int, last: int) -> Reason | None:
         """Return why the follower may have received entries that are not in the capture, or None."""
         assert step.term is not None
-        if pair.from_nothing is not None and pair.from_nothing < step.term:
+        if pair.empty_prefix_term is not None and pair.empty_prefix_term < step.term:
             return "unknown_release"
-        if pair.vague_request is not None:
+        if pair.truncated_request is not None:
             return "cut_short"
-        lines, terms = self.knowledge.lines, self.knowledge.terms
-        reason = lines.hides(terms, leader, follower, step.term, step.place)
+        connections, terms = self.knowledge.connections, self.knowledge.terms
+        reason = connections.missing_in_term(terms, leader, follower, step.term, step.place)
         refusal = pair.refusals.get(step.term)
         if reason is None or refusal is None or refusal.log_index > last or refusal.place > step.place:
             return reason
-        asked = pair.asked.place(refusal.log_index)
+        request = pair.prev_indexes.place(refusal.log_index)
         # The follower can only have received the rejected index after that request.
-        return reason if asked is None else lines.hides_since(leader, follower, asked, step.place)
+        return reason if request is None else connections.missing_since(leader, follower, request, step.place)
 
     # Missing responses
 
-    def _wait(self, talk: _Talk, leader: int, follower: int) -> None:
+    def _wait(self, state: _FollowerState, leader: int, follower: int) -> None:
         """Schedule a check of the outstanding request, unless one is already scheduled for this follower."""
-        if talk.waiting is not None and not talk.asked:
-            talk.asked = True
-            check = partial(self._silent, talk, talk.waiting, leader, follower)
-            self.judge.remind(check, talk.waiting.place, 2 * GRACE_NS)
+        if state.waiting is not None and not state.scheduled:
+            state.scheduled = True
+            check = partial(self._silent, state, state.waiting, leader, follower)
+            self.judge.remind(check, state.waiting.place, 2 * GRACE_NS)
 
-    def _was_silent(self, step: Step, asked: Step, leader: int, follower: int) -> bool:
+    def _was_silent(self, step: Step, request: Step, leader: int, follower: int) -> bool:
         """Report the response `step` if it came too late, and return whether it did."""
-        elapsed_ns = step.place.time_ns - asked.place.time_ns
-        if elapsed_ns <= GRACE_NS or self.knowledge.snapshots.pending(leader, follower) or step.term != asked.term:
+        elapsed_ns = step.place.time_ns - request.place.time_ns
+        if elapsed_ns <= GRACE_NS or self.knowledge.snapshots.pending(leader, follower) or step.term != request.term:
             return False
-        if asked.line.end is not None or step.line.first >= asked.place:
+        if request.coverage.end is not None or step.coverage.first >= request.place:
             return False  # one of the two connections was not open throughout
-        if any(line.lost is not None and line.lost >= asked.place for line in (step.line, asked.line)):
+        if any(
+            coverage.lost is not None and coverage.lost >= request.place
+            for coverage in (step.coverage, request.coverage)
+        ):
             return False
-        received = asked.line.resent is None or asked.line.resent < asked.place
-        self._answers_late(asked, follower, leader, elapsed_ns, step.place, received=received)
+        received = request.coverage.resent is None or request.coverage.resent < request.place
+        self._report_late(request, follower, leader, elapsed_ns, step.place, received=received)
         return True
 
-    def _answers_late(
+    def _report_late(
         self,
-        asked: Step,
+        request: Step,
         follower: int,
         leader: int,
         elapsed_ns: int,
@@ -373,39 +385,39 @@ class AnswerRules(Group):
         received: bool = False,
     ) -> None:
         self.judge.find(
-            ANSWERED,
-            asked.place,
-            f"Server {follower} did not respond for {duration(elapsed_ns / 1e9)} to {asked.message.name} from leader "
-            f"{leader} in term {asked.term}.",
-            Subject(follower, leader, asked.term, None),
+            RESPONDS,
+            request.place,
+            f"Server {follower} did not respond for {duration(elapsed_ns / 1e9)} to {request.message.name} from leader "
+            f"{leader} in term {request.term}.",
+            Subject(follower, leader, request.term, None),
             severity="warning" if received else None,
             evidence=(until,),
-            about=asked.term,
+            about=request.term,
         )
 
-    def _silent(self, talk: _Talk, step: Step, leader: int, follower: int) -> None:
+    def _silent(self, state: _FollowerState, step: Step, leader: int, follower: int) -> None:
         """Deferred check: report the request `step` if it still has no response."""
-        talk.asked = False
-        if talk.waiting is not step:
-            self._wait(talk, leader, follower)
+        state.scheduled = False
+        if state.waiting is not step:
+            self._wait(state, leader, follower)
             return
-        talk.waiting = None
+        state.waiting = None
         assert step.term is not None
-        terms, lines = self.knowledge.terms, self.knowledge.lines
+        terms, connections = self.knowledge.terms, self.knowledge.connections
         if self.knowledge.snapshots.pending(leader, follower) or terms.current(follower) > step.term:
             return
-        if step.line.end is not None:
-            self.judge.skip(ANSWERED, "capture_end")
+        if step.coverage.end is not None:
+            self.judge.skip(RESPONDS, "capture_end")
             return
         until = Place(step.place.time_ns + GRACE_NS, step.place.frame, step.place.file)
-        if self.judge.skips(ANSWERED, lines.hides_since(follower, leader, step.place, until)):
+        if self.judge.skips(RESPONDS, connections.missing_since(follower, leader, step.place, until)):
             return
-        self._answers_late(step, follower, leader, GRACE_NS)
+        self._report_late(step, follower, leader, GRACE_NS)
 
 
-def _has_own(step: Step, reign: ShownReign, pair: Pair, last: int) -> bool:
+def _has_own(step: Step, leadership: LeaderTerm, pair: Pair, last: int) -> bool:
     """Whether the follower already acknowledged an entry of this term, after which it has no older entries."""
-    return reign.own is not None and any(
-        each.term == step.term and reign.own <= each.log_index < last and each.place < step.place
-        for each in pair.acked_last
+    return leadership.own is not None and any(
+        ack.term == step.term and leadership.own <= ack.log_index < last and ack.place < step.place
+        for ack in pair.acked_last
     )

@@ -6,8 +6,8 @@ from collections import deque
 from typing import TYPE_CHECKING
 
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
-from raft_dissect.audit.knowledge.named import Named
 from raft_dissect.audit.knowledge.runs import Runs
+from raft_dissect.audit.knowledge.sightings import SeenIndex
 from raft_dissect.util.bounded import of_term
 from raft_dissect.wire import table
 
@@ -23,10 +23,20 @@ _MAX_LEADERS = 64
 """Leaders retained per term. Even two are a violation."""
 
 
-class Sent:
+class SentState:
     """What one leader sent to one follower in its term."""
 
-    __slots__ = ("acknowledged", "end", "end_place", "ends", "first", "heard", "matched", "previous", "snapshot")
+    __slots__ = (
+        "acknowledged",
+        "end",
+        "end_place",
+        "ends",
+        "first",
+        "last_response",
+        "matched",
+        "previous",
+        "snapshot",
+    )
 
     def __init__(self, place: Place) -> None:
         self.first = place
@@ -43,7 +53,7 @@ class Sent:
         """The highest index that the follower acknowledged."""
         self.acknowledged: Place | None = None
         """The packet with that acknowledgement."""
-        self.heard: Place | None = None
+        self.last_response: Place | None = None
         """The follower's last response in this term."""
 
     @property
@@ -52,7 +62,7 @@ class Sent:
         return self.end if self.end > self.snapshot else self.snapshot
 
 
-class ShownReign:
+class LeaderTerm:
     """One server's time as the leader of one term."""
 
     __slots__ = (
@@ -88,7 +98,7 @@ class ShownReign:
         """Its highest leader_commit."""
         self.committed = -1
         """Its entries up to this index have been marked as committed in `ClusterLog`."""
-        self.sent: dict[int, Sent] = {}
+        self.sent: dict[int, SentState] = {}
         """By follower."""
         self.terms = Runs()
         """The terms of the entries known to be in its log."""
@@ -120,44 +130,46 @@ class ShownReign:
             self.own = first
 
 
-_NONE: dict[int, ShownReign] = {}
+_NONE: dict[int, LeaderTerm] = {}
 
 
-class Reigns:
+class LeaderTerms:
     def __init__(self) -> None:
-        self._reigns: dict[int, dict[int, ShownReign]] = {}  # by term and leader
-        self._recent: deque[ShownReign] = deque()
+        self._by_term: dict[int, dict[int, LeaderTerm]] = {}  # by term and leader
+        self._recent: deque[LeaderTerm] = deque()
 
-    def of(self, leader: int, term: int) -> ShownReign | None:
-        return self._reigns.get(term, _NONE).get(leader)
+    def of(self, leader: int, term: int) -> LeaderTerm | None:
+        return self._by_term.get(term, _NONE).get(leader)
 
     def recall(self, step: Step) -> None:
         """Attach the leader's state so far to a leader message or to its response."""
-        answers = step.type == table.APPEND_ENTRIES_RESULT
-        leader, follower = (step.receiver, step.sender) if answers else (step.sender, step.receiver)
+        is_response = step.type == table.APPEND_ENTRIES_RESULT
+        leader, follower = (step.receiver, step.sender) if is_response else (step.sender, step.receiver)
         if leader is not None and step.term is not None:
-            step.reign = self._reigns.get(step.term, _NONE).get(leader)
-        if step.reign is not None and follower is not None:
-            step.sent = step.reign.sent.get(follower)
+            step.leadership = self._by_term.get(step.term, _NONE).get(leader)
+        if step.leadership is not None and follower is not None:
+            step.sent = step.leadership.sent.get(follower)
 
-    def in_term(self, term: int) -> Iterator[ShownReign]:
+    def in_term(self, term: int) -> Iterator[LeaderTerm]:
         """Return all leaders of a term. More than one violates Election Safety."""
-        return iter(self._reigns.get(term, _NONE).values())
+        return iter(self._by_term.get(term, _NONE).values())
 
-    def first(self, term: int) -> ShownReign | None:
+    def first(self, term: int) -> LeaderTerm | None:
         """Return the first leader seen in a term."""
         return next(self.in_term(term), None)
 
     @property
     def end(self) -> int:
         """The highest index of any retained leader; -1 if none is known."""
-        return max((reign.end for reigns in self._reigns.values() for reign in reigns.values()), default=-1)
+        return max(
+            (leadership.end for leaders in self._by_term.values() for leadership in leaders.values()), default=-1
+        )
 
-    def sent(self, leader: int | None, follower: int | None, term: int | None) -> Sent | None:
+    def sent(self, leader: int | None, follower: int | None, term: int | None) -> SentState | None:
         if leader is None or follower is None or term is None:
             return None
-        reign = self.of(leader, term)
-        return None if reign is None else reign.sent.get(follower)
+        leadership = self.of(leader, term)
+        return None if leadership is None else leadership.sent.get(follower)
 
     def message(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
@@ -167,72 +179,72 @@ class Reigns:
         elif step.type == table.INSTALL_SNAPSHOT:
             self._snapshot(step)
         elif step.type == table.TIMEOUT_NOW:
-            self._reign(step, step.fields.get("last_log_index", -1))
+            self._leadership(step, step.fields.get("last_log_index", -1))
         elif step.type == table.APPEND_ENTRIES_RESULT:
             self._result(step)
 
-    def _reign(self, step: Step, index: int) -> ShownReign:
+    def _leadership(self, step: Step, index: int) -> LeaderTerm:
         assert step.sender is not None
         assert step.term is not None
         place = step.place
-        reign = step.reign or self._begun(step.sender, step.term, place)
-        if place > reign.last:
-            reign.last = place
-        elif place < reign.first:
-            reign.first = place
-        reign.sure = reign.sure or step.sure
-        if index > reign.end:
-            reign.end, reign.end_place = index, place
-        return reign
+        leadership = step.leadership or self._begun(step.sender, step.term, place)
+        if place > leadership.last:
+            leadership.last = place
+        elif place < leadership.first:
+            leadership.first = place
+        leadership.sure = leadership.sure or step.sure
+        if index > leadership.end:
+            leadership.end, leadership.end_place = index, place
+        return leadership
 
-    def _begun(self, leader: int, term: int, place: Place) -> ShownReign:
-        reigns, forgotten = of_term(self._reigns, term)
-        reign = reigns.get(leader)
-        if reign is None:
-            reign = ShownReign(leader, term, place)
-            if len(reigns) < _MAX_LEADERS and forgotten != term:
-                reigns[leader] = reign
-                self._remember(reign)
-        return reign
+    def _begun(self, leader: int, term: int, place: Place) -> LeaderTerm:
+        leaders, forgotten = of_term(self._by_term, term)
+        leadership = leaders.get(leader)
+        if leadership is None:
+            leadership = LeaderTerm(leader, term, place)
+            if len(leaders) < _MAX_LEADERS and forgotten != term:
+                leaders[leader] = leadership
+                self._remember(leadership)
+        return leadership
 
-    def _remember(self, reign: ShownReign) -> None:
-        self._recent.append(reign)
+    def _remember(self, leadership: LeaderTerm) -> None:
+        self._recent.append(leadership)
         if len(self._recent) > _RECENT:
             self._recent.popleft().forget_indexes()
 
-    def _sent(self, step: Step, reign: ShownReign) -> Sent:
+    def _sent(self, step: Step, leadership: LeaderTerm) -> SentState:
         assert step.receiver is not None
-        sent = reign.sent.get(step.receiver)
+        sent = leadership.sent.get(step.receiver)
         if sent is None:
-            sent = reign.sent[step.receiver] = Sent(step.place)
+            sent = leadership.sent[step.receiver] = SentState(step.place)
         return sent
 
     def _append(self, step: Step) -> None:
         ends = step.ends
-        reign = self._reign(step, -1 if ends is None else ends)
-        sent = step.sent or self._sent(step, reign)
+        leadership = self._leadership(step, -1 if ends is None else ends)
+        sent = step.sent or self._sent(step, leadership)
         if ends is not None:
-            sent.previous.put(Named(step.fields["prev_log_index"], step.place))
+            sent.previous.put(SeenIndex(step.fields["prev_log_index"], step.place))
             sent.ends.put(ends, step.place)
             if ends > sent.end:
                 sent.end, sent.end_place = ends, step.place
         commit = step.commit
-        if commit >= 0 and (reign.low is None or commit < reign.low):
-            reign.low, reign.low_place = commit, step.place
-        if commit > reign.commit:
-            reign.commit = commit
+        if commit >= 0 and (leadership.low is None or commit < leadership.low):
+            leadership.low, leadership.low_place = commit, step.place
+        if commit > leadership.commit:
+            leadership.commit = commit
 
     def _snapshot(self, step: Step) -> None:
         index = step.fields.get("last_index", -1)
-        reign = self._reign(step, index)
-        sent = step.sent or self._sent(step, reign)
+        leadership = self._leadership(step, index)
+        sent = step.sent or self._sent(step, leadership)
         sent.snapshot = max(sent.snapshot, index)
 
     def _result(self, step: Step) -> None:
         fields = step.fields
         sent = step.sent or self.sent(step.receiver, step.sender, step.term)
-        if sent is not None and (sent.heard is None or step.place > sent.heard):
-            sent.heard = step.place
+        if sent is not None and (sent.last_response is None or step.place > sent.last_response):
+            sent.last_response = step.place
         if sent is None or "rejected" not in fields or "last_log_index" not in fields:
             return
         if not fields["rejected"] and fields["last_log_index"] > sent.matched:

@@ -4,24 +4,24 @@
 import cython
 
 
-cdef class Seen:
+cdef class Sighting:
     cdef readonly long long time_ns
     cdef readonly long long frame
     cdef readonly long file
 
 
-cdef class Named(Seen):
+cdef class SeenIndex(Sighting):
     cdef readonly unsigned long long log_index
 
 
-cdef class Told(Named):
+cdef class TermIndex(SeenIndex):
     cdef readonly unsigned long long term
 
 
-cdef class Acknowledged(Told):
+cdef class AckedIndex(TermIndex):
     cdef readonly long long since_ns
 
 
-cdef class Span(Seen):
+cdef class Span(Sighting):
     cdef readonly cython.py_int first
     cdef readonly cython.py_int last
