@@ -28,8 +28,8 @@ _PR_SET_PDEATHSIG = 1
 _NO_ROOM, _FAILED = 1, 2
 _RETRY_SECONDS = 60.0
 """After a lack of space; it doubles each time. Other failures are retried at the next start."""
-_QUICK_SIZE = 2 << 20
-"""Bytes of a capture whose reports take a few seconds of CPU time at most."""
+_QUICK_SIZE = 1 << 20
+"""Bytes of a capture whose reports take a second or two of CPU time."""
 _EXIT_SECONDS = 20.0
 
 
@@ -69,9 +69,11 @@ class Finisher:
         while self._queue and self._job is None:
             self._start(self._queue.popleft())
 
-    def close(self) -> None:
-        """Wait for small bundles. The others stay pending until the next start, so that the recorder exits in time."""
-        deadline = time.monotonic() + _EXIT_SECONDS
+    def close(self, *, waits: bool) -> None:
+        """With `waits`, finish small bundles. The others stay pending, so that the recorder exits on time."""
+        deadline = time.monotonic() + _EXIT_SECONDS if waits else 0
+        self._queue = deque(name for name in self._queue if waits and self._is_quick(name))
+        self._postponed.clear()
         try:
             self.poll()
             while self._job is not None and self._is_quick(self._job.name) and time.monotonic() < deadline:

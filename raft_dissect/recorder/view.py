@@ -112,8 +112,9 @@ class Recorder(View):
     def finish(self, snapshot: LiveState) -> None:
         self._take_events(snapshot.now_ns)
         self._close_incident(snapshot.now_ns, "shutdown")
+        is_overloaded = any(segment.extent.dropped for segment in self._ring.current_run()[-2:])
         self._ring.close()
-        self._finisher.close()
+        self._finisher.close(waits=not is_overloaded)
         self._save_repeats()
         if self._hook is not None:
             self._hook.close()

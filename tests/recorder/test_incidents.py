@@ -140,10 +140,12 @@ def test_a_bundle_whose_reports_fail_keeps_its_capture(tmp_path: Path, monkeypat
     assert any("its reports failed" in line for line in log)
 
 
-def test_the_manifest_counts_the_dropped_packets(tmp_path: Path) -> None:
+def test_an_overloaded_recorder_exits_without_its_reports_and_the_bundle_has_the_drops(tmp_path: Path) -> None:
     packets = outages(16, (2, 5, 16))
     drop = CaptureProblem("dropped", 0, 8, 0, "", size=7, time_ns=packets[7].time_ns)
     record([*packets[:8], drop, *packets[8:]], tmp_path)
+    assert manifests(tmp_path) == []
+    record([], tmp_path)
     assert manifests(tmp_path)[0]["drops"] == 7
     assert "dropped 7 packets" in next(tmp_path.glob("incidents/*/events.jsonl")).read_text()
 
