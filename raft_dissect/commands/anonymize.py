@@ -29,7 +29,7 @@ _DESCRIPTION = """\
 Write a copy of a capture that is safe to share. Addresses and names get pseudonyms, and all content is removed.
 Times, lengths, ports, terms, indexes and server ids are kept, so the diagnosis stays the same."""
 _READ = ("raft", "dqlite_client", "empty")
-"""Connections whose messages are kept."""
+"""Kinds of streams whose messages are preserved. Other streams keep only their lengths."""
 _ETHERNET = 1
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _PCAP_END_NS = (1 << 32) * 1_000_000_000

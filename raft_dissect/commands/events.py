@@ -110,6 +110,10 @@ class _EventFilter:
     def of(self, events: Sequence[ClusterEvent]) -> Sequence[ClusterEvent]:
         """Return the events that match."""
         self.all += len(events)
+        if self._servers and events:
+            for analysis in self._clusters.present():
+                for server in analysis.servers.all():
+                    self._servers.learn(server.name, server.addresses)
         if self._begin is not None and events:
             begin_ns = self._begin.nanoseconds(self._run.begin_ns)
             events = [event for event in events if event.place.time_ns >= begin_ns]
@@ -119,17 +123,15 @@ class _EventFilter:
         if self._servers and events:
             from raft_dissect.cluster.subjects import is_about  # lazy import: startup time
 
-            for analysis in self._clusters.present():
-                for name, address in analysis.servers.identities.addresses.items():
-                    self._servers.learn(name, [address])
             events = [event for event in events if is_about(event.fact, self._servers)]
         self.chosen += len(events)
         return events
 
     def missed(self) -> str | None:
         """Return an explanation if the filters matched nothing."""
-        if self.chosen or not self.all:
-            return self._servers.unknown()
+        unknown = self._servers.unknown(self._run.names)
+        if unknown or self.chosen or not self.all:
+            return unknown
         first, last = (self._run.clock.iso(time_ns) for time_ns in (self._run.begin_ns, self._run.end_ns))
         return f"none of {counted(self.all, 'event')} matches the filters; the capture covers {first} to {last}"
 

@@ -77,7 +77,8 @@ class _Rejected:
         if selection.servers or selection.peers:
             ends = [(identities.sender(stream), stream.source) for stream in self._streams]
             ends += [(identities.receiver(stream), stream.destination) for stream in self._streams]
-            names = {server.address or end.host if server.id is None else str(server.id) for server, end in ends}
+            run.names.learn_identities(identities)
+            names = {run.names.short(end.host if server.id is None else server.id, end.host) for server, end in ends}
             available.append(f"servers {listed(names)}")
         if selection.terms and self._terms:
             available.append(f"terms {min(self._terms)} to {max(self._terms)}")

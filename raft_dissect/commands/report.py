@@ -14,6 +14,7 @@ from raft_dissect.commands.members import load_members
 from raft_dissect.commands.outputs import Output, add_force, check_targets, path_of
 from raft_dissect.commands.run import Run
 from raft_dissect.commands.table_outputs import add_parquet, export_table, prepare_parquet
+from raft_dissect.report.names import names_in
 from raft_dissect.report.tables import TABLES
 from raft_dissect.values.period import Period
 
@@ -110,7 +111,7 @@ def _filtered(report: Report, options: argparse.Namespace, run: Run) -> Report:
 
     selected = ServerFilter(options)
     filtered = filtered_report(report, selected)
-    if unknown := selected.unknown():
+    if unknown := selected.unknown(names_in(report.all_clusters, run.given)):
         run.remark(unknown)
     return filtered
 

@@ -15,6 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
     from raft_dissect.cluster.facts import ServerName
     from raft_dissect.report import Report
+    from raft_dissect.report.names import ServerNames
 
 _CONTEXT = ("leaders", "leaderless", "leader_unknown", "configurations")
 """Cluster-wide facts, which are kept whichever servers are selected."""
@@ -35,18 +36,18 @@ class ServerFilter:
     def learn(self, name: ServerName, addresses: Iterable[str]) -> None:
         """Record the addresses of a server."""
         hosts = (part for address in addresses for part in (address, split(address)[0]))
-        self._names.setdefault(name, {spelled(str(name))}).update(map(spelled, hosts))
+        self._names.setdefault(name, {spelled(str(name)), spelled(split(str(name))[0])}).update(map(spelled, hosts))
 
     def __call__(self, name: ServerName) -> bool:
         """Whether a server is selected."""
         names = self._names.get(name) or {spelled(str(name)), spelled(split(str(name))[0])}
         return any(is_called(wanted, names) for wanted in self._wanted)
 
-    def unknown(self) -> str | None:
+    def unknown(self, names: ServerNames) -> str | None:
         """Return a message if the filter matches none of the learned servers."""
-        if not self._wanted or any(map(self, self._names)):
+        if not (self._wanted and self._names) or any(map(self, self._names)):
             return None
-        known = ", ".join(sorted(map(str, self._names), key=lambda name: (len(name), name)))
+        known = ", ".join(sorted({*map(names.short, self._names)}, key=lambda name: (len(name), name)))
         return f"no server matches {' or '.join(self._wanted)}; the capture has servers {known}"
 
 

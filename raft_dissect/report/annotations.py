@@ -24,10 +24,10 @@ def annotation(owner: type, name: str) -> object:
     declared = member.fget.__annotations__.get("return") if is_property else owner.__annotations__.get(name)  # type: ignore[union-attr]  # is_property
     if declared is None:
         return None
-    holder = SimpleNamespace(__annotations__={name: declared})  # alone, because other fields may not resolve
+    holder = SimpleNamespace(__annotations__={name: declared})  # one field at a time, because others may not resolve
     try:
         return get_type_hints(holder, vars(sys.modules[owner.__module__]), _FOR_TYPE_CHECKERS)[name]
-    except NameError:  # another class that only type checkers import, so neither a number nor a server
+    except NameError:  # a class imported only under TYPE_CHECKING: neither a number nor a server
         return object
 
 

@@ -194,7 +194,7 @@ class _Process:
                 "elections": interval.elections,
                 "frame": self._frame(interval.first),
             }
-            if interval.last.frame:  # the end of the capture is no packet
+            if interval.last.frame:  # frame 0 marks the end of the capture
                 arguments["last_frame"] = self._frame(interval.last)
             yield Slice(interval.first.time_ns, interval.last.time_ns, "no leader", arguments)
 

@@ -73,8 +73,8 @@ def _missing_entries_note(content: Content, missing: tuple[int, int]) -> str:
     if all(database.is_whole or database.is_deleted for database in content.databases):
         return f"{entries} not fully captured, so only databases with later writes are listed."
     return (
-        f"{entries} not fully captured, and no later snapshot is. Only the pages and databases that were written "
-        "afterwards are known."
+        f"{entries} not fully captured, and the capture has no later snapshot. Only the pages and databases that were "
+        "written afterwards are known."
     )
 
 

@@ -63,6 +63,19 @@ def test_name_and_members_apply_to_every_command(command: str, tmp_path: Path) -
     assert not re.search(r"(?i)(servers?|leader) 10\.55\.0", text)
 
 
+@pytest.mark.parametrize("command", ["report", "events", "messages"])
+def test_an_unknown_server_is_answered_with_the_names(command: str) -> None:
+    listed = run(command, "--server", "9", "--name", "10.55.0.2=bravo", DQLITE).err.partition("has servers ")[2]
+    assert "bravo" in listed
+    assert ID not in listed
+
+
+def test_events_of_a_server_without_an_id_are_selected_by_its_host() -> None:
+    done = run("events", "--server", "10.55.0.1", DQLITE)
+    assert "server 10.55.0.1 is leader" in done.out
+    assert done.err == ""
+
+
 def test_live_uses_the_same_names(capsys: pytest.CaptureFixture[str]) -> None:
     Loop(Dissection(DQLITE), [TextLines(Clock(), Style(), None, {"10.55.0.2": "bravo"})]).run()
     text = capsys.readouterr().out

@@ -138,4 +138,4 @@ class _Values:
             return self._files[value.file] if self._files else None
         if part == "file:frame" and len(self._files) > 1:
             return f"{value.file + 1}:{value.frame}"
-        return value.frame or None  # the end of the capture is no packet
+        return value.frame or None  # frame 0 marks the end of the capture
