@@ -306,7 +306,7 @@ def plain(text: str) -> str:
 def test_there_is_one_line_for_each_message_and_diagnostic(file: str) -> None:
     done = run("messages", file)
     head, *lines = done.lines
-    assert head.split() == ["frame", "time", "who", "message", "term", "details"]
+    assert head.split() == ["frame", "time", "link", "message", "term", "details"]
     assert "\x1b" not in done.out
     assert len(lines) == len(records(file))
     for line, record in zip(lines, records(file), strict=True):

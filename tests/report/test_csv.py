@@ -140,7 +140,7 @@ def test_a_mistyped_table_name_creates_no_folder(tmp_path: Path) -> None:
     assert not (PCAPS / "elecitons").exists()
     done = run("report", "--csv", str(tmp_path / "none" / "none"), FILE)
     assert (done.code, done.out) == (4, "")
-    assert "cannot be written" in done.err
+    assert "cannot write output" in done.err
 
 
 def test_one_result_goes_to_standard_output() -> None:

@@ -224,7 +224,7 @@ def test_unsupported_options_are_rejected(tmp_path: Path) -> None:
             count(SMALL, **{name: True})
     with pytest.raises(ValueError, match="1 to 65535"):
         wireshark.file_capture(SMALL, ports=[0])
-    with pytest.raises(FileNotFoundError, match="no key log file"):
+    with pytest.raises(FileNotFoundError, match="no such key log file"):
         wireshark.file_capture(SMALL, tls_keys=tmp_path / "keys")
     with pytest.raises(FileNotFoundError, match=r"none\.pcap"):
         wireshark.file_capture(tmp_path / "none.pcap")
@@ -320,7 +320,7 @@ except wireshark.WiresharkError as error:
     (line,) = run.stdout.splitlines()
     install = f"{sys.executable} -m pip install 'pyshark>=0.6'"
     if release:
-        assert line == f"PysharkTooOldError pyshark is version {release}; 0.6 or later is needed: {install}"
+        assert line == f"PysharkTooOldError pyshark is version {release}; 0.6 or later is required: {install}"
     else:
         assert line == f"PysharkMissingError pyshark is not installed: {install}"
 
