@@ -170,6 +170,12 @@ def _captures(pid: int) -> bool:
     return any(Path(f"socket:[{row[8]}]") in _open_files(pid) for row in rows if row[3] == "0003")
 
 
+def _handles_signals(pid: int) -> bool:
+    """Whether a process catches SIGTERM, which `live` does once it has started up and can be stopped cleanly."""
+    caught = Path(f"/proc/{pid}/status").read_text().partition("SigCgt:")[2].split()[0]
+    return bool(int(caught, 16) >> (signal.SIGTERM - 1) & 1)
+
+
 def _open_files(pid: int) -> list[Path]:
     found = []
     for each in Path(f"/proc/{pid}/fd").iterdir():
@@ -324,7 +330,7 @@ def test_live_decrypts_while_capturing(tmp_path: Path) -> None:
             str(log),
         ]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, env=environment()) as process:
-            wait_for("live to capture", lambda: _captures(process.pid))
+            wait_for("live to capture", lambda: _captures(process.pid) and _handles_signals(process.pid), 60)
             accepting = threading.Thread(target=_receive, args=(listening, server))
             accepting.start()
             with client.wrap_socket(socket.create_connection(("127.0.0.1", port))) as connection:

@@ -50,7 +50,7 @@ def test_pytest_passes_the_healthy_cluster_and_fails_the_broken_one(tmp_path: Pa
     out = subprocess.run(command, cwd=ROOT, env=env, capture_output=True, text=True, check=False).stdout
     assert "1 failed, 1 passed" in out
     assert re.search(r"^E +AssertionError: \S+votes-twice.pcap.xz fails the audit \(EL-\d+", out, re.MULTILINE)
-    assert re.search(r"^E +Server 3 .* term 3", out, re.MULTILINE)
+    assert re.search(r"^E +Server 3 voted for both ", out, re.MULTILINE)
     assert "api.py" not in out
 
 
