@@ -34,6 +34,7 @@ _KERNEL_RING = 32 << 20
 """Bytes for packets that wait in the kernel: half of what `live` takes, because the recorder is always there."""
 _IMPORTED_LATER = (
     "_strptime",
+    "encodings.utf_8_sig",
     "statistics",
     "unicodedata",
     "raft_dissect.capture.clocks",
