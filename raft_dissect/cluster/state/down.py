@@ -57,7 +57,10 @@ def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
     """Yield the outages of a traced process, from each exit until it has connections again."""
     for server, event in evidence.lifecycle:
         if server == name and event.kind == "exited":
-            back = evidence.process(name).first_from(event.place.time_ns + thresholds.IN_FLIGHT_NS)
+            # On a busy host the kernel takes a while to close the old connections, so only a new one counts.
+            since_ns = event.place.time_ns + thresholds.IN_FLIGHT_NS
+            opened = evidence.process(name).starts(since_ns, evidence.end.time_ns)[:1]
+            back = min(filter(None, (*opened, evidence.at_port(name, "accepted").first_from(since_ns))), default=None)
             yield Absence(name, "down", event.place, event.place, back, evidence="exited")
 
 
@@ -94,11 +97,15 @@ class _Server:
             refusal = first if first == inside[0].place else self._refused.within(first.time_ns, until.time_ns)
             if refusal is None:
                 continue
-            begun = self._last_disconnection(gap, refusal)
+            begun = self._last_disconnection(gap, refusal) or self._exits.get(gap)
             if begun is not None or sum(sign.times for sign in inside) >= thresholds.MIN_REFUSALS - (not gap.until):
                 ended = self._back(gap, inside)
                 absence = Absence(self._name, "down", begun or refusal, begun or refusal, ended, evidence="refused")
                 yield absence._replace(unwatched=self._unwatched(max(sign.last for sign in inside), ended))
+
+    @cached_property
+    def _exits(self) -> dict[Gap, Place]:
+        return dict(self.closings())
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
         """Return the last refusal if the server may have restarted unnoticed long before the absence ends."""
@@ -170,7 +177,7 @@ class _Server:
 
     def disconnected(self) -> Iterator[Absence]:
         """Yield the outages that show only as the end of all the server's connections, without a refusal."""
-        for gap, begun in self.closings():
+        for gap, begun in self._exits.items():
             if self._is_watched(begun, gap):
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
 
