@@ -30,6 +30,8 @@ RECONNECT_NS = 10 * SECOND_NS
 a follower only when it campaigns."""
 ELECTION_NS = 13 * SECOND_NS
 """A quorum elects a leader within this time, which allows dqlite two rounds."""
+STARTING_NS = 15 * SECOND_NS
+"""On a busy host, a restarted server can take this long to load its log and to connect to the leader."""
 LOSSY_STALL_NS = 15 * SECOND_NS
 """Random loss stalls a connection for up to this long: at 25 % loss, six lost retransmissions in a row do occur."""
 VANISHED_NS = 17 * SECOND_NS
