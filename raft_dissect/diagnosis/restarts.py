@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.intervals import Spans
 from raft_dissect.cluster.state.down import unwatched_exit
-from raft_dissect.cluster.thresholds import FOLLOWING_NS
+from raft_dissect.cluster.thresholds import FOLLOWING_NS, HUNG_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.missing import RESTART_SECONDS, how_often, seconds_of
 from raft_dissect.diagnosis.words import capital, seconds_between, server
@@ -122,6 +122,16 @@ def unwatched_exits(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding
             )
 
 
+def _unseen_election(facts: ClusterFacts, outage: Absence) -> float:
+    """Return the seconds until a new leader appeared, if a leader went down and the election was not captured."""
+    for gap in facts.leader_unknown:
+        leader = facts.leader_at(gap.first)
+        is_cause = 0 <= outage.begun.time_ns - gap.first.time_ns <= FOLLOWING_NS
+        if is_cause and leader is not None and leader.leader == outage.server and facts.leader_at(gap.last):
+            return seconds_between(gap.first, gap.last)
+    return 0.0
+
+
 def _short_outages(facts: ClusterFacts, name: ServerName, times: Sequence[Absence], *, was_restarted: bool) -> Finding:
     longest = duration(max(seconds_of(facts, absence) for absence in times))
     often = ""
@@ -138,4 +148,9 @@ def _short_outages(facts: ClusterFacts, name: ServerName, times: Sequence[Absenc
         )
     kind = "server_restarted" if was_restarted else "connections_lost"
     places = tuple(absence.place for absence in times[:10])
+    seconds = max(_unseen_election(facts, absence) for absence in times) if was_restarted else 0.0
+    if seconds >= HUNG_NS / SECOND_NS:
+        text += f" It was the leader, and the capture shows no other leader for {duration(seconds)}."
+        advice = f"Check the log of {server(name)} from just before, to see whether it crashed or was stopped."
+        return Finding("warning", kind, text, advice, (name,), places, ended=times[-1].ended)
     return Finding("note", kind, text, advice, (name,), places, ended=times[-1].ended)
