@@ -49,7 +49,9 @@ def _blocking(
         absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, gap.last)
     ]
     until_ns = silent_ns + min(HUNG_NS, 2 * round(facts.election_timeout_seconds * 1e9)) - _QUEUED_NS
-    # A leader that transfers leadership before it exits is replaced at once, and goes down only afterwards.
+    if gap.last < evidence.end and seconds_between(gap.first, gap.last) < facts.election_timeout_seconds / 2:
+        return None  # only a leadership transfer replaces a leader this quickly
+    # A leader that is being shut down stops sending before its process exits.
     last = max(resumed or gap.last, gap.last, gap.first._replace(time_ns=until_ns))
     meanwhile = (absence for absence in facts.absences if absence.server == name and absence.overlaps(gap.first, last))
     if any(absence.kind not in ("hung", "unresponsive") for absence in meanwhile):

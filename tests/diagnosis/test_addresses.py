@@ -58,7 +58,7 @@ def test_a_server_that_lost_its_virtual_address_is_found_by_its_vote_requests(tm
     found = findings(capture)
     assert "10.77.0.101" in found["server_moved"]["text"]
     assert "02:00:00:00:00:01 to 02:00:00:00:00:02" in found["address_conflict"]["text"]
-    assert "of 3 " in run("health", str(capture)).out
+    assert "/3 servers" in run("health", str(capture)).out
 
 
 def test_neighbour_discovery_ties_ipv6_addresses_to_mac_addresses():
