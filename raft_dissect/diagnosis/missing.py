@@ -146,8 +146,8 @@ def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     rejection = _conflict(facts, absence)
     if rejection is not None and absence.ended is None:
         return (
-            f"it stopped responding when it was sent the entries after its own last one ({rejection.last_log_index}), "
-            "although its host still sends TCP ACKs",
+            f"it stopped responding when it received entries after index {rejection.last_log_index}, "
+            "where its log ends, although its host still sends TCP ACKs",
             f"Check the log of {name}: Raft shuts down when its log contradicts the leader's. If its data is from "
             "another cluster or predates a recovery, remove the member and join it again.",
         )

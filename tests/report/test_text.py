@@ -10,13 +10,14 @@ import subprocess
 import pytest
 
 from raft_dissect.cluster.facts import Absence, ClusterFacts, Leaderless, Leadership, LeaderUnknown, Rejection
-from raft_dissect.diagnosis.findings import SEVERITIES, Finding
+from raft_dissect.diagnosis.findings import SEVERITIES, Effect, Finding
 from raft_dissect.report import CaptureFacts, Report
 from raft_dissect.report.names import ServerNames
 from raft_dissect.report.text.as_text import report_text
 from raft_dissect.report.text.terminal import Style, can_write_blocks, cut, table, wrapped
 from raft_dissect.report.times import Clock
 from raft_dissect.util.percentiles import Spread
+from raft_dissect.values import Place
 from tests.support.build.facts import (
     CAPTURE,
     CATCH_UP,
@@ -31,7 +32,7 @@ from tests.support.build.facts import (
     milliseconds,
 )
 from tests.support.drive.command import SHOWN, run, run_on_terminal
-from tests.support.paths import PCAPS
+from tests.support.paths import PCAPS, SITUATIONS
 
 
 def text(
@@ -107,6 +108,25 @@ def test_a_terminal_gets_one_screen_and_a_hint_to_full() -> None:
     assert len(lines) <= 24
     assert any("more; --full lists them" in line for line in lines)
     assert lines[-1].startswith("--full shows")
+
+
+def test_a_terminal_shows_the_symptoms_of_a_finding_if_they_fit() -> None:
+    """Server 1 logged failed elections in the terms 3 to 12 while a firewall dropped the leader's packets."""
+    assert "Related: Election storm" in run_on_terminal("report", str(SITUATIONS / "firewall-one-way.pcap")).out
+
+
+def test_symptoms_do_not_push_a_finding_off_the_terminal() -> None:
+    symptom = Effect("election_storm", "A symptom.", (), ())
+    findings = tuple(FINDING._replace(text=f"Fault {n}.", advice="Act.", effects=(symptom,) * 3) for n in range(3))
+    short = "\n".join(report_text(Report(CAPTURE, (NOTHING,), findings), Clock(), Style(), 80, full=False))
+    assert "Fault 2." in short
+    assert "Related" not in short
+
+
+@pytest.mark.parametrize(("frames", "ending"), [((0,), ""), ((0, 7), ", frame 7"), ((5, 0, 7), ", frames 5, 7")])
+def test_evidence_between_packets_has_a_time_and_no_frame(frames: tuple[int, ...], ending: str) -> None:
+    finding = FINDING._replace(evidence=tuple(Place(0, frame) for frame in frames))
+    assert f"at 00:00:00.000{ending}" in [line.strip() for line in text(findings=(finding,))]
 
 
 def test_servers_are_named_by_user_name_id_or_host() -> None:

@@ -103,14 +103,17 @@ def _section(title: str, lines: Sequence[str], page: Page) -> Iterator[str]:
 
 
 def _findings(findings: Sequence[Finding], page: Page, clusters: int, room: int | None) -> Iterator[str]:
-    """Yield the findings, or as many as fit into `room` lines."""
+    """Yield the findings, or as many as fit into `room` lines. Their effects are included only if everything fits."""
     if not findings:
         yield "No problems found in the capture."
         return
     yield page.style.paint("Findings", "bold")
+    listed = findings[:_MAX_FINDINGS]
+    detailed = (line for finding in listed for line in _finding(finding, page, clusters, with_effects=True))
+    with_effects = room is None or len(list(detailed)) <= room
     shown = 0
-    for finding in findings[:_MAX_FINDINGS]:
-        lines = list(_finding(finding, page, clusters, with_effects=room is None))
+    for finding in listed:
+        lines = list(_finding(finding, page, clusters, with_effects=with_effects))
         if room is not None and shown and len(lines) > room:
             break
         yield from lines
@@ -143,7 +146,9 @@ def _finding(finding: Finding, page: Page, clusters: int, *, with_effects: bool)
 def _evidence(places: Sequence[Place], page: Page) -> str:
     if not places:
         return ""
-    frames = list(dict.fromkeys(map(page.frame, places)))
+    frames = list(dict.fromkeys(page.frame(place) for place in places if place.frame))
+    if not frames:
+        return f"at {page.time(places[0])}"
     shown = ", ".join(frames[:_MAX_EVIDENCE])
     more = f" and {len(frames) - _MAX_EVIDENCE:,} more" if len(frames) > _MAX_EVIDENCE else ""
     return f"at {page.time(places[0])}, {'frame' if len(frames) == 1 else 'frames'} {shown}{more}"
