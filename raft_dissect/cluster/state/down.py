@@ -210,9 +210,8 @@ class _Server:
         spoke = self._raft.last_until(first.time_ns)
         if spoke is None or first.time_ns - spoke.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
             return False
-        timed_out = (
-            s for s in self._facts.unreached if s.sender == self._name and s.kind == "unacknowledged" and not s.ended
-        )
+        lost = (sign for sign in self._facts.unreached if sign.kind == "unacknowledged" and not sign.ended)
+        timed_out = (sign for sign in lost if self._name in (sign.sender, sign.receiver))
         if any(sign.place < first for sign in timed_out) or self._has_open_connection(ends[-1][0], gap):
             return False
         peers = {peer for _, peer, _ in ends}
