@@ -78,11 +78,14 @@ class _Server:
         evidence = self._evidence
         if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
             return True
+        inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
+        ends = (end for group in inbound for end in group.ended(begun.time_ns, (ended or self._end).time_ns))
+        if evidence.lifecycle and any(end.by_client and begun < end.place < (ended or self._end) for end in ends):
+            return False  # the traced sender gave up its connection, perhaps because nothing was acknowledged
         return not any(
             connection.is_synthesized and connection.sent.last_ns >= begun.time_ns
-            for link in evidence.links(self._name)
-            if link.receiver == self._name
-            for connection in link.connections.open
+            for group in inbound
+            for connection in group.open
         )
 
     def may_respond(self, absence: Absence) -> bool:
