@@ -31,8 +31,11 @@ DIRECTIVES = {
 """What the compiled form does as Python does it."""
 SUPPORT = "raft_dissect._cython"
 """The module with what Cython's code needs everywhere; without it each module would have a copy."""
-OPTIONS = ["-g0", "-O1", "-finline-small-functions"]
-"""Of the C compiler: -O3 takes three times as long for a program that is no faster; symbols make files far larger."""
+OPTIONS = ["-g0", "-O1", "-finline-small-functions", '-DCYTHON_SMALL_CODE=__attribute__((optimize("O0")))']
+"""For the C compiler. -O3 takes three times as long and gains nothing, and symbols make the files far larger.
+
+The macro marks the code that runs once at import, which is not worth optimizing. Clang ignores the attribute.
+"""
 
 
 def wanted_form() -> str:

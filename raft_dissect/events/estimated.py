@@ -6,9 +6,9 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.estimated.discovery import EstimatedClusters
 from raft_dissect.events.certain import Horizon
+from raft_dissect.events.estimated_pace import POLL_NS, EstimatedPace
 from raft_dissect.events.kinds import ClusterEvent, EstimatedLeader
 from raft_dissect.events.missing import AbsenceEvents
-from raft_dissect.util.units import SECOND_NS
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -18,8 +18,6 @@ if TYPE_CHECKING:
     from raft_dissect.dissection import Dissection
     from raft_dissect.events.findings import FindingEvents
     from raft_dissect.values.batches import MessageBatch
-
-_POLL_NS = SECOND_NS
 
 
 class EstimatedCluster:
@@ -34,29 +32,39 @@ class EstimatedCluster:
         self.leader_ns = 0
         """When the last emitted leadership began."""
 
+    @property
+    def is_settled(self) -> bool:
+        """Whether no absence or finding is open, which time alone could decide or end."""
+        is_absent = any(absence.ended is None for absence in self.facts.absences)
+        return self.facts.confirmed and not is_absent and not self.findings.is_pending
+
 
 class EstimatedWatch:
-    """Polls the estimated clusters once a second of capture time."""
+    """Polls the estimated clusters once a second of capture time, and less often while they are idle."""
 
     def __init__(self, dissection: Dissection) -> None:
         self._dissection = dissection
         self._found = EstimatedClusters()
         self.clusters: dict[EstimatedAnalysis, EstimatedCluster] = {}
-        self._due_ns = 0
+        self.pace = EstimatedPace(dissection.observations)
 
     def note(self, batch: MessageBatch) -> None:
         """Record the failed connection attempts in a batch."""
         self._found.feed(batch)
+        self.pace.note(batch)
+
+    def stop(self) -> None:
+        """Drop the estimates, because readable Raft messages have arrived."""
+        self.clusters.clear()
+        self.pace.cancel()
 
     def poll(self, now_ns: int, complete_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
         """Yield the events that have become certain. Before `complete_ns`, the capture may have dropped packets."""
-        if now_ns < self._due_ns and not is_last:
+        if not self.pace.is_due(now_ns) and not is_last:
+            self._refresh(now_ns)
             return
-        self._due_ns = now_ns - now_ns % _POLL_NS + _POLL_NS
         known, self.clusters = self.clusters, {}
-        for number, analysis in enumerate(
-            self._found.present(self._dissection.observations, self._dissection.encrypted, now_ns)
-        ):
+        for number, analysis in enumerate(self._present(now_ns)):
             facts = analysis.facts(now_ns)
             cluster = self.clusters[analysis] = known.get(analysis) or EstimatedCluster(facts)
             cluster.facts = facts
@@ -67,6 +75,19 @@ class EstimatedWatch:
             for event in cluster.missing.events(facts, Horizon(now_ns, complete_ns)) if facts.confirmed else ():
                 yield ClusterEvent(event.kind, event.place, event.fact, number)
             yield from cluster.findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
+        is_settled = bool(self.clusters) and all(cluster.is_settled for cluster in self.clusters.values())
+        self.pace.polled(now_ns, self._dissection.encrypted, is_settled=is_settled)
+
+    def _present(self, now_ns: int) -> list[EstimatedAnalysis]:
+        return self._found.present(self._dissection.observations, self._dissection.encrypted, now_ns)
+
+    def _refresh(self, now_ns: int) -> None:
+        """Keep the facts that live views show current to the second, even while no poll is due."""
+        ends = (cluster.facts.end for cluster in self.clusters.values())
+        if any(end is not None and end.time_ns // POLL_NS < now_ns // POLL_NS for end in ends):
+            for analysis in self._present(now_ns):
+                if analysis in self.clusters:
+                    self.clusters[analysis].facts = analysis.facts(now_ns)
 
     def forget(self, before_ns: int) -> None:
         """Drop the history before `before_ns` (nanoseconds since the epoch)."""

@@ -134,8 +134,12 @@ class Watch:
 
     def due_ns(self) -> int:
         """Return the earliest time at which a poll may find something, if only steady-state messages arrive."""
-        if self._waiting or not self._clusters:
+        if self._waiting:
             return 0
+        if not self._clusters:
+            if self.estimated is None or self._analyses.present():
+                return 0
+            return min(self.estimated.pace.due_ns(), self._forgot_ns + _FORGET_NS)
         return min(self._pace.silent_from_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
 
     def _pending_ns(self) -> int:
@@ -193,7 +197,7 @@ class Watch:
         if not analyses:
             yield from self.estimated.poll(now_ns, self._complete_ns, is_last=is_last)
             return
-        self.estimated.clusters.clear()
+        self.estimated.stop()
         from raft_dissect.events.findings import FindingEvents  # imported late: `messages` does not need it
 
         for number, analysis in enumerate(analyses):

@@ -64,7 +64,7 @@ def with_bytes_of(chunk: Chunk, first: Chunk) -> Chunk:
     start = max(chunk.position, first.position)
     end = min(chunk.position + len(chunk.data), first.position + len(first.data))
     before, after = chunk.data[: start - chunk.position], chunk.data[end - chunk.position :]
-    return chunk._replace(data=before + _between(first, start, end) + after)
+    return chunk.with_data(before + _between(first, start, end) + after)
 
 
 def _between(chunk: Chunk, start: int, end: int) -> bytes:

@@ -1,10 +1,10 @@
-"""What the engine knows of a TCP connection as a whole."""
+"""The state of a TCP connection as a whole."""
 
 from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.streams.directions import IGNORED, IN_ORDER, NO_DATA, NOTHING, UNKNOWN, Direction
+from raft_dissect.streams.directions import IGNORED, IN_ORDER, NO_DATA, NOTHING, OTHER, UNKNOWN, Direction
 from raft_dissect.streams.framing import Framer
 from raft_dissect.streams.reassembly import Reassembly
 from raft_dissect.streams.segments import ACK, SYN
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def new_direction(key: bytes, stream: Stream, options: FramerOptions, events: list[Event], place: Place) -> Direction:
-    """A direction of which nothing was seen yet; what becomes known of its messages goes into `events`."""
+    """Create a direction whose messages and diagnostics are appended to `events`."""
     framer = _kind_of_framer(options)(stream, options, events)
     return Direction(key, stream, Reassembly(framer), framer, place)
 
@@ -24,12 +24,14 @@ def new_direction(key: bytes, stream: Stream, options: FramerOptions, events: li
 def _kind_of_framer(options: FramerOptions) -> type[Framer]:
     if not options.clients:
         return Framer
-    from raft_dissect.streams.clients import ClientFramer  # start-up counts: few runs need it
+    from raft_dissect.streams.clients import ClientFramer  # imported late: few runs need it
 
     return ClientFramer
 
 
 class Connection:
+    """Two directions, and how the connection was opened and closed."""
+
     __slots__ = (
         "again",
         "answered",
@@ -57,7 +59,7 @@ class Connection:
         there.peer, back.peer = back, there
         there.connection = back.connection = self
         self.ignored = ignored
-        """Whether neither port is one that was asked for."""
+        """Whether neither port is one of the selected ports."""
         self.first = first
         self.reset: Place | None = None
         self.closed = False
@@ -66,19 +68,19 @@ class Connection:
         self.asked = self.again = first
         """The first and the last SYN of the client."""
         self.attempts = 0
-        """SYNs of the client, copies of the capture not counted."""
+        """The client's SYNs, without duplicates in the capture."""
         self.answered = False
         """Whether anything shows that the client's SYN was answered."""
         self.awaited = False
-        """Whether the engine will come back to see if it was answered."""
+        """Whether a timer is set to check for the response to the SYN."""
         self.given_up = False
-        """Whether it was told that nothing answers."""
+        """Whether the `unanswered` event was emitted."""
         self.ended_as: tuple[TransportEventKind, Place] | None = None
-        """What its first FIN or RST says, and where."""
+        """The kind and place of its first FIN or RST."""
         self.ending = False
-        """Whether that was told, which is done of Raft alone."""
+        """Whether that end was emitted, which happens only for Raft."""
         self.lingers = False
-        """Whether the engine will come back to it, to forget it."""
+        """Whether a timer is set to forget it."""
         self.is_on_wire = False
         """Whether real packets have carried its data."""
 
@@ -96,7 +98,7 @@ class Connection:
 
     @property
     def directions(self) -> tuple[Direction, Direction]:
-        """Both; the one that was seen first is the first."""
+        """Both directions, starting with the one that was seen first."""
         return self.there, self.back
 
     @property
@@ -119,14 +121,14 @@ class Connection:
 
     @property
     def port(self) -> int:
-        """The port that it goes to; where its SYN was not seen, the lower of the two."""
+        """The server's port; the lower of the two if the SYN was not captured."""
         there = self.there.stream
         if self.client is not None:
             return self.client.stream.destination.port
         return min(there.source.port, there.destination.port)
 
     def forget(self) -> None:
-        """Be closed and nothing else, so that nobody who still knows it keeps the rest in memory."""
+        """Drop the directions, so that a remaining reference to the connection does not keep them in memory."""
         for direction in self.directions:
             del direction.connection, direction.peer
         del self.there, self.back
@@ -145,9 +147,14 @@ class Connection:
         return not (observed.sent.last_ns or observed.served.last_ns)
 
     def ease(self) -> None:
-        """Say anew what the fast path may do with the segments of both directions."""
+        """Update which segments of both directions the fast path may take."""
         there, back = self.there, self.back
         there.ease = back.ease = NOTHING
+        for direction in (there, back):
+            direction.may_reorder = (
+                self.is_on_wire and _is_identified(direction) and not direction.reassembly.is_doubting
+            )
+            direction.reassembly.framer = direction.framer if direction.may_reorder else None
         if self.ignored:
             there.ease = back.ease = IGNORED
         elif self._is_open and _is_calm(there) and _is_calm(back) and there.key != back.key and not self._is_probed:
@@ -155,20 +162,25 @@ class Connection:
             back.ease = IN_ORDER if back.framer.is_easy else NO_DATA
 
 
+def _is_identified(direction: Direction) -> bool:
+    """Whether a direction is known to carry Raft, or TLS whose records are followed."""
+    framer = direction.framer
+    return framer.kind == "raft" or (direction.records is not None and framer.kind == "tls" and framer.state == OTHER)
+
+
 def _is_calm(direction: Direction) -> bool:
-    """Whether nothing of a direction waits for anything."""
+    """Whether a direction is open, and has no pending state that only the slow path handles."""
     return (
         direction.fin == UNKNOWN
         and not direction.ended
-        and not direction.waiting
         and direction.stray is None
         and direction.unacknowledged is None
-        and not direction.reassembly.is_waiting
+        and (direction.may_reorder or not (direction.waiting or direction.reassembly.is_waiting))
     )
 
 
 def worth(connection: Connection) -> tuple[bool, bool, int]:
-    """What speaks against forgetting a connection: it goes on, it is Raft, it had data lately."""
+    """The sort key for eviction: open connections are kept first, then Raft, then those with recent data."""
     last = max(connection.there.last.time_ns, connection.back.last.time_ns)
     return not connection.is_over, connection.kind == "raft", last
 
@@ -185,7 +197,7 @@ def begins_anew(direction: Direction, segment: Segment) -> bool:
 
 
 def _answers_again(direction: Direction, segment: Segment) -> bool:
-    """Whether a server answers a SYN that was answered before it was started anew, in vain: the client still asks."""
+    """Whether this is a second SYN-ACK for the same SYN, from a server that restarted after its first was lost."""
     server, client = direction.reassembly, direction.peer.reassembly
     answers = bool(segment.flags & ACK) and client.origin == client.position(segment.acknowledgement)
     return answers and not client.has_data and not server.has_data

@@ -1,16 +1,26 @@
-# The types of what directions.py defines, for its compiled form.
+# C types for directions.py.
 
 import cython
 
+from raft_dissect.streams.tls_records cimport RecordFollower
 from raft_dissect.values.activity cimport Activity
 from raft_dissect.values.messages cimport Message, Stream
 
 
-cdef long long _PAUSE_NS, _NEVER
+cdef long long _PAUSE_NS, _NEVER, _UNKNOWN, _NO_STAMP, _MIN_RTO_NS
+cdef int _PAYLOAD, _OTHER
+cdef object _new_tuple
+
+
+cpdef object is_later(
+    long long identification, long long stamp, long long last_identification, long long last_stamp, long long elapsed_ns
+)
 
 
 cdef class ReassemblyState:
     cdef public long long next
+    cdef public long long acknowledged
+    cdef public long long pending_bytes
 
 
 cdef class FramerState:
@@ -20,6 +30,9 @@ cdef class FramerState:
     cdef public unsigned long long remaining
     cdef public object sink
     cdef public object listener
+    cdef public long long last_order
+
+    cpdef bint passes(self, object data, long long order, object place) except -1
 
 
 cdef class Host:
@@ -33,7 +46,7 @@ cdef class Host:
 cdef class Direction:
     cdef public Host host
     cdef public Activity activity
-    cdef public object records
+    cdef public RecordFollower records
     cdef public long long first_position
     cdef public long long segments_at_loss
     cdef public bytes key
@@ -45,6 +58,7 @@ cdef class Direction:
     cdef public Direction peer
     cdef public object connection
     cdef public int ease
+    cdef public bint may_reorder
     cdef public int usual_flags
     cdef public long long fin
     cdef public object fin_place
@@ -75,6 +89,17 @@ cdef class Direction:
     cdef public long long timed_from
     cdef public object unacknowledged
 
+    cpdef catch_up(self)
+    cpdef remember(self, int identification, long long stamp)
+
+    @cython.locals(end="long long", parts="long long", elapsed_ns="long long")
+    cpdef object is_sent_later(
+        self, long long position, long long length, int identification, long long stamp, long long time_ns, long file
+    )
+
+    cpdef count_out_of_order(
+        self, long long position, long long end, int identification, long long stamp, bint is_new, object later
+    )
     cpdef begin_timing(self, long long end, long long time_ns)
     cpdef end_timing(self, long long time_ns)
     cpdef give_up_timing(self)

@@ -1,6 +1,6 @@
-"""What the fast path and the engine both work on: the state of one direction of a connection.
+"""The state of one direction of a connection, which the fast path and the engine share.
 
-It stands apart from what the engine does with it, because only this part has to be compiled.
+It is separate from the engine's logic because only this part needs to be compiled.
 """
 
 from __future__ import annotations
@@ -24,88 +24,125 @@ if TYPE_CHECKING:
     from raft_dissect.values.messages import Message, Stream
 
 UNKNOWN = -1
-"""A position that is not known (yet); positions of bytes are never negative."""
+"""A position that is not known yet; positions of bytes are never negative."""
 
-# What the fast path may do with the segments of a direction.
-NOTHING = 0  # all of them need a closer look
-NO_DATA = 1  # those that carry no data say nothing new
-IN_ORDER = 2  # so do those that bring the next bytes, as far as their messages are ordinary
-IGNORED = 3  # nobody asked for this connection
+# Which segments of a direction the fast path may take.
+NOTHING = 0  # none
+NO_DATA = 1  # those without payload
+IN_ORDER = 2  # also those with the next bytes of the stream
+IGNORED = 3  # all but SYNs, and it skips them: the connection is on none of the selected ports
 
-# What a framer is doing.
-OPENING = 0  # waiting for the first bytes to say what the stream is
+# The states of a framer.
+OPENING = 0  # waiting for the first bytes, which identify the protocol
 MESSAGES = 1  # at a message's first byte, or waiting for the rest of its header
 PAYLOAD = 2  # inside the payload of a message
-LOST = 3  # looking for a message's first byte
-UNSURE = 4  # after a message that was found while lost, waiting for what follows to confirm it
-MIDWAY = 5  # at the first bytes that were captured of a stream whose SYN was not
-OTHER = 6  # no Raft, like all later states: passing over everything
-CLIENT = 7  # no Raft: what dqlite's clients say was asked for, and this may be it
+LOST = 3  # searching for a message's first byte
+UNSURE = 4  # after a message that the search has found, waiting for the next bytes to confirm it
+MIDWAY = 5  # at the first captured bytes of a stream whose SYN was not captured
+OTHER = 6  # not Raft, like all higher states: every byte is skipped
+CLIENT = 7  # not Raft: possibly a dqlite client, whose messages were requested
 
 NEVER = 2**63 - 1
 """Nanoseconds since the Unix epoch: later than all capture times."""
-_NEVER = NEVER  # a C constant in the compiled form
+MIN_RTO_NS = 200_000_000
+"""Linux's shortest retransmission timeout; two captured copies of one packet are closer together."""
+
+# Private names are C constants in the compiled build.
+_NEVER, _UNKNOWN, _NO_STAMP, _PAYLOAD, _OTHER, _MIN_RTO_NS = NEVER, UNKNOWN, NO_STAMP, PAYLOAD, OTHER, MIN_RTO_NS
 _PAUSE_NS = 20_000_000
-"""From the beginning of one round trip that is measured to that of the next, at least: more of them cost time, and tell
-little more."""
+"""The least time between the starts of two round-trip samples: more samples cost time and add little."""
+_new_tuple = tuple.__new__
+"""Creates a named tuple without the Python call of its constructor."""
+
+
+def is_later(
+    identification: int, stamp: int, last_identification: int, last_stamp: int, elapsed_ns: int
+) -> bool | None:
+    """Whether a segment was sent after another one, by IPv4 identification or TCP timestamp; None if unknown.
+
+    `elapsed_ns` is the time since the other one was captured, or 0 if that was in another file.
+    """
+    if identification and last_identification:
+        return 0 < (identification - last_identification) & 0xFFFF < 0x8000
+    if _NO_STAMP not in (stamp, last_stamp):
+        return 0 < (stamp - last_stamp) & 0xFFFFFFFF < 0x80000000
+    return True if elapsed_ns >= _MIN_RTO_NS else None
 
 
 class ReassemblyState:
-    """How far a stream was put in order."""
+    """How far a stream has been put in order."""
 
-    __slots__ = ("next",)
+    __slots__ = ("acknowledged", "next", "pending_bytes")
 
     def __init__(self) -> None:
         self.next = UNKNOWN
         """Position of the next byte to deliver; unknown until the start is known or given up."""
+        self.acknowledged = UNKNOWN
+        """The highest position that the receiver has acknowledged."""
+        self.pending_bytes = 0
+        """The memory of the bytes that cannot be delivered yet; 0 exactly if there are none."""
 
 
 class FramerState:
-    """Where in its messages a stream is."""
+    """The position of a stream within its messages."""
 
-    __slots__ = ("listener", "message", "origin", "remaining", "sink", "state")
+    __slots__ = ("last_order", "listener", "message", "origin", "remaining", "sink", "state")
 
     def __init__(self) -> None:
         self.origin = UNKNOWN
-        """Position of the stream's first byte, if its SYN was seen."""
+        """Position of the stream's first byte, if its SYN was captured."""
         self.state = OPENING
         self.message: Message | None = None
-        """The message whose payload is passing."""
+        """The message whose payload is arriving."""
         self.remaining = 0
-        """Bytes of its payload that are still to come."""
+        """Bytes of that payload that are still to come."""
+        self.last_order = -1
+        """`Chunk.order` of the latest packet that carried a part of that message."""
         self.sink: PayloadSink | None = None
-        """What takes the payload that is passing, when anything of it is to be kept."""
+        """Receives that payload, if any of it is kept."""
         self.listener: Speaker | None = None
-        """Who takes what a client of dqlite says here, or hears, if that was asked for and this is certainly one."""
+        """Receives the bytes of a confirmed dqlite client connection, if client messages were requested."""
+
+    def passes(self, data: bytes, order: int, place: Place) -> bool:
+        """Take bytes that are not Raft or end inside a payload. Return False for bytes that need framing."""
+        if self.state != _PAYLOAD or len(data) >= self.remaining:
+            return self.state == _OTHER
+        self.remaining -= len(data)
+        if self.message is not None and order > self.last_order:
+            self.last_order = order
+            self.message.place = place
+        if self.sink is not None:
+            self.sink.feed(data)
+        return True
 
 
 class Host:
-    """What connections of one host have in common."""
+    """The state that all connections of one host share."""
 
     __slots__ = ("activity", "back_file", "back_frame", "back_ns", "heard_ns")
 
     def __init__(self) -> None:
         self.heard_ns = 0
-        """When its last packet of any kind was sent."""
+        """The time of its last packet of any kind."""
         self.back_ns = 1
-        """When it was heard again after it was missed; 0 while it is, and 1 if it never was."""
+        """The time of its first packet after an outage; 0 during an outage, and 1 if there was none."""
         self.back_frame = self.back_file = 0
         self.activity = Activity()
 
     @property
     def back(self) -> Place:
-        """The packet with which it was back."""
+        """Its first packet after the last outage."""
         return Place(self.back_ns, self.back_frame, self.back_file)
 
     def hear(self, place: Place) -> None:
-        """Take note of a packet; the fast path does the same."""
+        """Record a packet; the fast path does the same inline."""
         self.heard_ns = place.time_ns
         if not self.back_ns:
             self.back_ns, self.back_frame, self.back_file = place
 
 
 class Direction:
-    """One direction of a connection: its stream, reassembly and framer, and what its packets have told so far."""
+    """One direction of a connection: its stream, reassembly and framer, and its TCP state."""
 
     __slots__ = (
         "acknowledged",
@@ -128,6 +165,7 @@ class Direction:
         "last_frame",
         "last_ns",
         "limited",
+        "may_reorder",
         "passed",
         "peer",
         "ports",
@@ -157,7 +195,7 @@ class Direction:
         self.key = key
         """Addresses and ports, source before destination."""
         self.hosts = int.from_bytes(key[:-4][:8], "big")
-        """The addresses of IPv4 as one number, for the fast path."""
+        """Both IPv4 addresses as one number, for the fast path."""
         self.ports = int.from_bytes(key[-4:], "big")
         """Source and destination port as one number, for the fast path."""
         self.stream = stream
@@ -166,7 +204,7 @@ class Direction:
         self.peer = self
         self.connection: Connection
         self.host = Host()
-        """Whose packets these are."""
+        """The sender."""
         self.activity = Activity()
         """When it sent new payload."""
         self.records: RecordFollower | None = None
@@ -175,61 +213,64 @@ class Direction:
         """Of the first payload that was captured."""
         self.segments_at_loss = 0
         self.ease = NOTHING
-        """What the fast path may do with its segments."""
+        """Which of its segments the fast path may take."""
+        self.may_reorder = False
+        """Whether the fast path may also take its out-of-order segments, and ACKs of bytes that are missing."""
         self.fin = UNKNOWN
         self.fin_place = place
         self.last_ns, self.last_frame, self.last_file = place
         """The last packet with payload."""
         self.passed = False
-        """Whether that packet went by on the fast path, inside a message."""
+        """Whether the fast path skipped that packet inside a message, without updating the message's place."""
         self.ended = False
         self.limited = False
-        """Whether it was said that too many bytes are held back."""
+        """Whether a `limit` diagnostic was emitted for it."""
         self.held = 0
-        """Bytes held back when last counted."""
+        """Its buffered bytes, as included in the engine's total."""
         self.waiting = False
-        """Whether the engine will come back to see about holes."""
+        """Whether a timer is set to give up its holes."""
         self.acknowledged = UNKNOWN
-        """When it does: the position up to which holes have had their time."""
+        """The position up to which that timer gives up holes."""
         self.stray: Segment | None = None
-        """A segment that cannot belong to this connection: perhaps the first of a new one."""
+        """A segment that cannot belong to this connection, and may be the first of a new one."""
         self.stray_place = place
         self.former = UNKNOWN
-        """Where the connection that had the same addresses and ports before had come to, as a sequence number."""
+        """The last sequence number of the previous connection with the same addresses and ports."""
         self.identification = 0
-        """Of the IPv4 packet with data that was sent last; 0 when there was none that has one."""
+        """The IPv4 identification of the data packet that was sent last; 0 if none had one."""
         self.stamp = NO_STAMP
-        """In the timestamps option of the packet with data that was sent last, if it has no identification."""
+        """The TCP timestamp of that packet, if it has no identification."""
         self.sent = UNKNOWN
-        """Position of its data."""
+        """Position of that packet's data."""
         self.sent_end = UNKNOWN
-        """Position after them; no further than `sent` when that packet brought the bytes before `reassembly.next`."""
+        """Position after that data; at most `sent` if the data end at `reassembly.next`."""
         self.shut: Shut | None = None
-        """The last window of zero."""
+        """The last zero window."""
         self.speaks = False
-        """Whether it said something since the other side did, where that is no Raft."""
+        """Whether it has sent payload since the other side last did, on a connection that is not Raft."""
         self.session: Session | None = None
         """The state of the connection, once it is known to be a dqlite client's."""
         self.in_member_list = False
         """Whether its last segment ended inside what may be a list of cluster members."""
         self.timed = UNKNOWN
-        """Position after the segment whose acknowledgement is awaited to know the time of a round trip."""
+        """Position after the segment whose ACK will give a round-trip sample."""
         self.timed_ns = 0
-        """When that segment was sent, or the last one before it that was timed."""
+        """When the current or the previous timed segment was sent."""
         self.timed_frame, self.timed_file = place.frame, place.file
         self.timed_from = 1
-        """From when on a segment may be timed: NEVER while one is, and never where the capture has no times."""
+        """The earliest time of the next sample; NEVER during a sample. Packets without a time never reach 1."""
         self.unacknowledged: Unacknowledged | None = None
-        """The segment that is being sent again and again."""
+        """The segment that is being retransmitted."""
         self.usual_flags = ACK
         """FIN, SYN, RST and ACK of the segments that the fast path may take: synthesized data lack the ACK."""
 
     @property
     def last(self) -> Place:
-        return Place(self.last_ns, self.last_frame, self.last_file)
+        """The last packet with payload."""
+        return _new_tuple(Place, (self.last_ns, self.last_frame, self.last_file))
 
     def seen(self, place: Place) -> None:
-        """Take note of a packet with payload."""
+        """Record a packet with payload."""
         self.last_ns, self.last_frame, self.last_file = place
 
     def set_synthesized(self, is_synthesized: bool) -> None:
@@ -240,15 +281,48 @@ class Direction:
             self.timed_from = _NEVER if is_synthesized else 1
 
     def catch_up(self) -> None:
-        """Tell the message that is passing of the packets that went by on the fast path."""
+        """Move the current message's place to the last packet that the fast path has skipped."""
         if self.passed:
             self.passed = False
             if self.framer.message is not None:
                 self.framer.message.place = self.last
 
+    def remember(self, identification: int, stamp: int) -> None:
+        """Record the packet that was sent last, so that later ones can be distinguished from copies."""
+        if identification:
+            self.identification = identification
+        else:
+            self.stamp = stamp
+
+    def is_sent_later(
+        self, position: int, length: int, identification: int, stamp: int, time_ns: int, file: int
+    ) -> bool | None:
+        """Whether a data segment was sent after the last one; None if unknown."""
+        if identification and self.identification:
+            # A packet that was captured before segmentation offload may be captured again in parts, each of which
+            # increments the identification.
+            end = self.sent_end if self.sent_end > self.sent else self.reassembly.next
+            parts = (identification - self.identification) & 0xFFFF
+            if self.sent < position < end and parts * length <= position - self.sent:
+                return False
+        elapsed_ns = time_ns - self.last_ns if file == self.last_file else 0
+        return is_later(identification, stamp, self.identification, self.stamp, elapsed_ns)
+
+    def count_out_of_order(
+        self, position: int, end: int, identification: int, stamp: int, is_new: bool, later: bool | None
+    ) -> None:
+        """Record a segment that is out of order or follows a hole; `later` is the result of `is_sent_later`."""
+        if later is not False and position < self.timed:
+            self.give_up_timing()  # Karn's algorithm: the ACK may be for either transmission
+        if later or (is_new and later is None):
+            self.sent, self.sent_end = position, end
+            self.remember(identification, stamp)
+        if later or is_new:
+            self.stream.segments += 1
+
     def begin_timing(self, end: int, time_ns: int) -> None:
-        """Await the acknowledgement of a segment that ends at this position."""
-        # It may have been captured before the segment.
+        """Start a round-trip sample with the segment that ends at this position."""
+        # The ACK may have been captured before the segment.
         if self.reassembly.acknowledged < end:
             self.timed = end
             self.timed_ns = time_ns
@@ -257,19 +331,21 @@ class Direction:
             self.timed_from = _NEVER
 
     def end_timing(self, time_ns: int) -> None:
+        """Complete the round-trip sample with an ACK at this time."""
         if time_ns >= self.timed_ns:
             self.stream.count_round_trip(time_ns - self.timed_ns)
         self.give_up_timing()
 
     def give_up_timing(self) -> None:
-        self.timed = UNKNOWN
+        """Discard the round-trip sample."""
+        self.timed = _UNKNOWN
         self.timed_from = self.timed_ns + _PAUSE_NS
 
 
 def within_payloads(directions: dict[bytes, Direction]) -> list[Direction]:
-    """Those in which the payload of a message is passing: few of many thousand connections."""
+    """Return the directions that are inside the payload of a message, which are few of many thousands."""
     found = []
     for direction in directions.values():
-        if direction.framer.state == PAYLOAD:
+        if direction.framer.state == _PAYLOAD:
             found.append(direction)  # noqa: PERF401  # the loop has C types
     return found

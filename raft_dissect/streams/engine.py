@@ -1,4 +1,4 @@
-"""From packets to events: connections, their two streams, and the messages in them; the same for files and live."""
+"""Turns packets into events: tracks connections, reassembles their streams, and frames the messages in them."""
 
 from __future__ import annotations
 
@@ -45,42 +45,46 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientEvent
 
 GRACE_NS = 1_000_000_000
-"""Nanoseconds of capture time that a packet may come late.
+"""Nanoseconds of capture time by which a packet may be late.
 
-A hole that the receiver has acknowledged is in the capture only if its packets were captured out of order, so it is
-given up this long after the acknowledgement; a reset stream is closed this long after the reset.
+Bytes that the receiver has acknowledged can still arrive only if the capture is out of order, so their hole is given up
+this long after the ACK. A connection is closed this long after its RST.
 """
 LOSING_GRACE_NS = 10_000_000
-"""The same where packets are known to have been dropped by whoever captured.
+"""The same while the capture is known to drop packets.
 
-What is missing is likely to be one of those, and to wait for it takes time in which more are dropped.
+The missing bytes were probably dropped, and waiting for them costs time in which more packets are dropped.
 """
 LINGER_NS = 240_000_000_000
-"""Nanoseconds of capture time for which a connection is known when it is over, or was asked for in vain.
+"""Nanoseconds of capture time for which a closed connection, or an unanswered SYN, is remembered.
 
-Twice the time that a segment may live (RFC 9293, section 3.4.1), after which nothing of it comes any more.
+This is twice the maximum segment lifetime (RFC 9293, section 3.4.1).
 """
 MAX_HELD = 32 * 1024 * 1024
-"""Bytes of all streams together that are held back until what is missing comes."""
+"""Bytes that all streams together may buffer while they wait for missing data."""
 MAX_CONNECTIONS = 50_000
-"""Connections that are known at a time; some 4 KiB each. A scan of ports opens many that carry nothing."""
+"""Connections that are tracked at a time, at about 4 KiB each. A port scan opens many that carry nothing."""
 
 _MOST_BEATS = 500
-"""Beats of capture time for which messages are taken together."""
+"""Beats of capture time that one batch may span."""
 _MOST_WAITING = 6
-"""Entries of what the engine will come back to, per connection: four at most are not of closed ones."""
+"""Timers per connection at which those of closed connections are purged; an open one has at most four."""
 
 
 class Engine:
-    """Takes packets in the order of the capture and gives messages and what else there is to know.
+    """Turns packets, in the order of the capture, into messages and other events.
 
-    `ports` are the TCP ports that carry Raft, at either end; None recognises Raft by its content on any port. `layout`
-    is one of the wire table's, to prefer where the same bytes belong to several. With `keep_payload` every message
-    carries its payload (up to 64 MiB, or to `largest_payload` bytes), with `hash_payload` its SHA-256, with
-    `digest_data` the CRC-32 of the data of each of its entries, or of its snapshot. With `samples` the first messages
-    with new entries have their payload in any case, up to so many bytes together. With `clients` it also listens to
-    dqlite's clients, see `take_clients`. With `by_position` offsets are positions of TCP, see `position`.
-    `large_payloads` returns the consumer of a payload that is too large to keep.
+    Args:
+        ports: The TCP ports that carry Raft, at either end. None recognizes Raft by its content on any port.
+        layout: The layout of the wire table to prefer when a message is ambiguous.
+        keep_payload: Attach its payload to every message, up to `largest_payload` bytes (default: 64 MiB).
+        hash_payload: Attach the SHA-256 of its payload to every message.
+        digest_data: Attach the CRC-32 of each entry, or of the snapshot.
+        samples: Keep the payloads of the first messages with new entries in any case, up to this many bytes in total.
+        clients: Also decode the messages of dqlite's clients; see `take_clients`.
+        by_position: Use TCP positions as stream offsets; see `position`.
+        large_payloads: Returns the consumer of a payload that is too large to keep.
+
     Raises ValueError for a layout or a port that does not exist.
     """
 
@@ -114,11 +118,20 @@ class Engine:
         self._fragments = Fragments(self.statistics.skipped, self._events)
         self._observer = Observer()
         self.observations = self._observer.observations
-        """What the packets show of hosts and connections, whatever they carry."""
+        """The evidence about hosts and connections, independent of their payload."""
         self._transport = Transport(self._events, self._observer)
         self._notices = Notices(self._events, self._heard_ns, self.observations)
         self._hosts: dict[bytes, Host] = {}
-        self._fast = FastPath(layout, self._look_closer, self._framed, digest_data, keep_payload)
+        self._fast = FastPath(
+            layout,
+            self._take_slowly,
+            self._framed,
+            self._reordered,
+            self.observations.heartbeats,
+            digest_data,
+            keep_payload,
+        )
+        self._fast.max_held = MAX_HELD
         self.turns = self._fast.turns
         """Follows dqlite's clients without decoding their messages."""
         self.observations.clients = self.turns.activity
@@ -127,11 +140,10 @@ class Engine:
         self._batch = MessageBatch(layout, digest_entries=digest_data, keep_payload=keep_payload)
         self._block: PacketBlock | None = None
         self._opened = 0
-        self._waiting: list[tuple[int, int, Connection, Direction | None]] = []  # a heap: when, and which came first
+        self._waiting: list[tuple[int, int, Connection, Direction | None]] = []  # timers: a heap by time, then age
         self._waits = count()
         self._losing_until = 0
         self._lingering: deque[tuple[int, bytes, Connection]] = deque()  # with the key of one direction
-        self._held = 0
         self._forgot = False
         self._has_process = False
 
@@ -141,7 +153,7 @@ class Engine:
         self._fast.samples = self._options.samples if room else None
 
     def feed(self, packet: Packet) -> Sequence[Event]:
-        """Take one packet; give what has become certain with it."""
+        """Take one packet on the slow path, and return the events that it completes."""
         self._count_packets(1, len(packet.data), packet.time_ns)
         self._fast.now = max(self._fast.now, packet.time_ns)
         self._packet(packet)
@@ -149,24 +161,25 @@ class Engine:
         return self._take_events()
 
     def feed_block(self, block: PacketBlock) -> MessageBatch:
-        """Take many packets; give what has become certain with them, which is valid until more are fed."""
+        """Take many packets, and return their events. The batch is valid until the engine is fed again."""
         batch, _ = self.feed_until(block, NEVER)
         return batch
 
     def feed_until(self, block: PacketBlock, until_ns: int, every_ns: int = 0) -> tuple[MessageBatch, int]:
-        """Take the packets before a time; give the same, and the index of the first packet that is left.
+        """Take the packets before a time. Return their events, and the index of the first packet that is left.
 
-        That time can be a beat of capture time, which comes every so many nanoseconds. Then it goes on over further
-        beats while only whole messages come, one after the other, and nothing waits for time to pass.
+        If `every_ns` is given, that time is a beat of this interval. The batch then continues over further beats while
+        only whole, consecutive messages or expected heartbeats arrive, and no timer expires.
         """
         batch, fast = self._batch, self._fast
         batch.begin(block.buffer, block.file)
         if not len(block):
             return batch, block.end
+        limit_ns = until_ns
         if every_ns:
             due = min(fast.due, until_ns + _MOST_BEATS * every_ns)
-            until_ns = max(until_ns, due + -due % every_ns)
-        fast.until, fast.every = until_ns, every_ns
+            limit_ns = max(until_ns, due + -due % every_ns)
+        fast.stop_at(until_ns, limit_ns, every_ns)
         columns = block.columns
         if block.losing:
             self._losing_until = columns.times[block.end - 1] + GRACE_NS
@@ -178,27 +191,27 @@ class Engine:
         return batch, end
 
     def pass_time(self, time_ns: int) -> Sequence[Event]:
-        """No earlier packet than of this time will come: give what needs to be waited for no longer."""
+        """Advance the capture time without a packet, and return the events of the timers that expire."""
         self._fast.now = max(self._fast.now, time_ns)
         if self._fast.now >= self._fast.due:
-            self._settle()
+            self._run_timers()
         return self._take_events()
 
     def feed_process(self, event: ProcessEvent) -> Sequence[Event]:
-        """Take a process event; give it, after what has become certain by its time."""
+        """Take a process event, and return it after the events of the timers that expire by its time."""
         self._has_process = True
         earlier = self.pass_time(event.time_ns)
         self.recorded_until(event.time_ns)
         return [*earlier, event]
 
     def recorded_until(self, time_ns: int) -> None:
-        """Extend a recording of processes to a time: unlike a capture of packets, it lasts while they are silent."""
+        """Extend a recording of processes to a time: it also covers the time in which they sent nothing."""
         if self._has_process:
             self._count_packets(0, 0, time_ns)
             self._fast.now = self.statistics.last_ns = max(self._fast.now, time_ns)
 
     def end_clear_text(self, sealed: Undecrypted) -> Sequence[Event]:
-        """Know that one direction of a connection is not decrypted any more; give what follows from that."""
+        """Note that one direction of a connection is no longer decrypted, and return the resulting events."""
         direction = self._directions.get(sealed.key)
         if direction is not None and not direction.ended:
             direction.catch_up()
@@ -208,9 +221,9 @@ class Engine:
         return self._take_events()
 
     def position(self, segment: Segment) -> tuple[Stream, int] | None:
-        """The stream of a segment that was fed last, and the position of its first byte.
+        """Return the stream of the segment that was fed last, and the position of its first byte.
 
-        That is its sequence number, which here does not wrap; offsets are such positions where that was asked for.
+        A position is a sequence number that does not wrap. With `by_position`, offsets are positions too.
         """
         direction = self._directions.get(segment.key)
         if direction is None:
@@ -218,12 +231,12 @@ class Engine:
         return direction.stream, direction.reassembly.position(segment.sequence) + bool(segment.flags & SYN)
 
     def take_clients(self) -> list[ClientEvent]:
-        """What has become certain of dqlite's clients since this was last asked; nothing without `clients`."""
+        """Return the events of dqlite's clients since the last call; none without `clients`."""
         events, self._clients[:] = self._clients[:], ()
         return events
 
     def arriving(self) -> list[Arrival]:
-        """The messages of which the header is whole and the payload is still coming, with what has come of it."""
+        """Return the messages whose payload is still arriving, each with the bytes received so far."""
         found = []
         for direction in within_payloads(self._directions):
             message = direction.framer.arriving
@@ -233,27 +246,27 @@ class Engine:
         return found
 
     def tls_ports(self) -> Counter[int]:
-        """How many connections with TLS go to each port: unlike in `statistics` those that go on count as well.
+        """Count the TLS connections to each port. Unlike `statistics`, this includes the open ones.
 
-        Ports whose Raft was read are left out: what else is encrypted there is not what is missing.
+        Ports with readable Raft are left out, because their TLS connections carry something else.
         """
         found, read = self._ports_by_content()
         return Counter({port: count for port, count in found.items() if port not in read})
 
     def unread_beside_raft(self) -> int:
-        """How many connections with TLS go to ports whose Raft was read otherwise: some of that is missing."""
+        """Count the TLS connections to ports with readable Raft; they may hide some of its messages."""
         found, read = self._ports_by_content()
         return sum(count for port, count in found.items() if port in read)
 
     def _ports_by_content(self) -> tuple[Counter[int], set[int]]:
-        """By port the connections with TLS that go there, and the ports with Raft that could be read."""
-        going = [one for one in self._connections() if not one.closed]
-        found = self.statistics.tls_ports + Counter(one.port for one in going if one.kind == "tls")
-        read = self.statistics.raft_ports.union(one.port for one in going if one.kind == "raft")
+        """Return the number of TLS connections to each port, and the ports with readable Raft."""
+        open_ = [connection for connection in self._connections() if not connection.closed]
+        found = self.statistics.tls_ports + Counter(connection.port for connection in open_ if connection.kind == "tls")
+        read = self.statistics.raft_ports.union(connection.port for connection in open_ if connection.kind == "raft")
         return found, read
 
     def close(self) -> Sequence[Event]:
-        """The capture is over: give what was still waiting, and close every stream."""
+        """End the capture: close every stream, and return the events of the data that was still buffered."""
         self._waiting.clear()
         self._lingering.clear()
         self._fragments.close()
@@ -261,11 +274,11 @@ class Engine:
             self._end(connection, "capture_end")
             connection.forget()
         self._fast.forget()
-        self._batch.begin(b"", 0)  # what follows has use for the memory
+        self._batch.begin(b"", 0)  # release the last block for the later stages
         return self._take_events()
 
     def _connections(self) -> dict[Connection, None]:
-        """Every connection that is known, in the order in which they were opened."""
+        """Return all tracked connections, in the order in which they were opened."""
         return dict.fromkeys(direction.connection for direction in self._directions.values())
 
     def _count_packets(self, packets: int, size: int, time_ns: int) -> None:
@@ -275,15 +288,15 @@ class Engine:
         if statistics.first_ns is None:
             statistics.first_ns = time_ns
 
-    def _look_closer(self, index: int) -> None:
-        """Take a packet of the block that is being gone through."""
+    def _take_slowly(self, index: int) -> None:
+        """Take a packet of the current block that the fast path has declined."""
         assert self._block is not None
         self._fast.end_at_beat()
         self._packet(self._block.packet(index))
         self._fill()
 
     def _framed(self, direction: Direction, is_odd: bool) -> None:
-        """See what became of bytes that the fast path has given to a framer, which may make no sense."""
+        """Finish bytes that the fast path has given to a framer; `is_odd` if they are implausible."""
         self._fast.end_at_beat()
         if is_odd:
             self._doubt(direction)
@@ -291,8 +304,17 @@ class Engine:
         self._count_held(direction)
         self._fill()
 
+    def _reordered(self, direction: Direction) -> None:
+        """Finish an out-of-order segment that the fast path has given to the reassembly."""
+        self._fast.end_at_beat()
+        place = direction.last
+        self._enforce_limits(direction, place)
+        self._after(direction, place)
+        direction.connection.ease()
+        self._fill()
+
     def _doubt(self, direction: Direction) -> None:
-        """Look whether the last packet of a direction is damaged, which the fast path has taken."""
+        """Verify the checksum of a direction's last packet, which the fast path has taken."""
         block = self._block
         assert block is not None
         segment = decode_segment(block.packet(direction.last_frame - block.frame + block.begin))
@@ -309,7 +331,7 @@ class Engine:
         if len(packet.data) < packet.original_length:
             self.statistics.cut_packets += 1
         if self._fast.now >= self._fast.due:
-            self._settle()
+            self._run_timers()
         found: Segment | Fragment | str | None = decode_segment(packet)
         if isinstance(found, Fragment):
             found = self._fragments.segment(found, packet)
@@ -388,18 +410,18 @@ class Engine:
         connection.ease()
 
     def _await_answer(self, connection: Connection) -> None:
-        """Come back when whoever asks for a connection has given up, unless that is going to be anyway."""
+        """Set a timer for when the sender of a SYN will have given up, unless one is set already."""
         if not connection.awaited and not connection.given_up:
             connection.awaited = True
-            self._come_back(self._transport.given_up_ns(connection), connection, None)
+            self._set_timer(self._transport.given_up_ns(connection), connection, None)
 
     def _wait_for(self, connection: Connection, direction: Direction | None) -> None:
-        """Come back after a while, to see about the holes of a direction, or to end a connection."""
+        """Set a timer to give up the holes of a direction or, without one, to end a connection that was reset."""
         now = self._fast.now
         grace = LOSING_GRACE_NS if direction is not None and now <= self._losing_until else GRACE_NS
-        self._come_back(now + grace, connection, direction)
+        self._set_timer(now + grace, connection, direction)
 
-    def _come_back(self, time_ns: int, connection: Connection, direction: Direction | None) -> None:
+    def _set_timer(self, time_ns: int, connection: Connection, direction: Direction | None) -> None:
         if len(self._waiting) >= _MOST_WAITING * MAX_CONNECTIONS:
             self._waiting = [item for item in self._waiting if not item[2].closed]
             heapify(self._waiting)
@@ -407,11 +429,11 @@ class Engine:
         self._set_due()
 
     def _linger(self, connection: Connection) -> None:
-        """Come back when nothing more can come of a connection, to forget it."""
+        """Set a timer to forget a connection once no more of its segments can arrive."""
         if not connection.lingers:
             connection.lingers = True
             if len(self._lingering) >= 2 * MAX_CONNECTIONS:
-                self._lingering = deque(item for item in self._lingering if self._knows(*item[1:]))
+                self._lingering = deque(item for item in self._lingering if self._is_tracked(*item[1:]))
             self._lingering.append((self._fast.now + LINGER_NS, connection.there.key, connection))
             self._set_due()
 
@@ -421,16 +443,16 @@ class Engine:
         self._fast.due = min(waiting, lingering, NEVER)
 
     def _stray(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """See about a segment that cannot belong to this connection.
+        """Take a segment whose sequence number cannot belong to this connection.
 
-        A late one of the connection before is of no use, and a single one may be anybody's. Two that follow one another
-        are a new connection of which the SYN was not captured.
+        A late segment of the previous connection is ignored, and so is a single one. Two consecutive ones start a new
+        connection whose SYN was not captured.
         """
         sequence, stray, stray_place = segment.sequence, direction.stray, direction.stray_place
         if not segment.length or (direction.former != UNKNOWN and follows(direction.former, sequence, -FAR)):
             return
         if stray is None or not follows(stray.sequence, sequence, 1):
-            direction.stray = segment if self._held <= MAX_HELD else None
+            direction.stray = segment if self._fast.held <= MAX_HELD else None
             direction.stray_place = place
             self._count_held(direction)
             direction.connection.ease()
@@ -454,10 +476,13 @@ class Engine:
         if is_new and not direction.framer.is_raft:
             self._member_list(direction, chunk)
             self.turns.speak(direction, segment.data, 0, len(segment.data))
+        self._enforce_limits(direction, place)
+
+    def _enforce_limits(self, direction: Direction, place: Place) -> None:
         self._count_held(direction)
-        if self._held > MAX_HELD:
+        if self._fast.held > MAX_HELD:
             self._relieve(place)
-        if reassembly.limit_reached:
+        if direction.reassembly.limit_reached:
             self._limit(direction, f"more than {MAX_PENDING} bytes wait behind a gap", MAX_PENDING)
 
     def _member_list(self, direction: Direction, chunk: Chunk) -> None:
@@ -466,9 +491,9 @@ class Engine:
             self._events.append(found)
 
     def _relieve(self, place: Place) -> None:
-        """Give up what waits where most of it does, until half of the bound is free again."""
+        """Give up the holes of the streams that buffer most, until half of MAX_HELD is free."""
         for direction in sorted(self._directions.values(), key=lambda direction: direction.held, reverse=True):
-            if self._held <= MAX_HELD // 2:
+            if self._fast.held <= MAX_HELD // 2:
                 break
             direction.reassembly.flush(UNKNOWN, place, direction.last)
             direction.framer.give_up()
@@ -487,11 +512,11 @@ class Engine:
         held = direction.reassembly.pending_bytes + direction.framer.buffered
         if direction.stray is not None:
             held += len(direction.stray.data)
-        self._held += held - direction.held
+        self._fast.held += held - direction.held
         direction.held = held
 
     def _after(self, direction: Direction, place: Place) -> None:
-        """See what has changed: a stream that is over, or a hole that the receiver does not have."""
+        """End a stream that has reached its FIN, and set the timer for a hole that the receiver has acknowledged."""
         reassembly = direction.reassembly
         if direction.fin != UNKNOWN and reassembly.next == direction.fin and not direction.ended:
             direction.ended = True
@@ -503,20 +528,21 @@ class Engine:
             direction.acknowledged = reassembly.acknowledged
             self._wait_for(direction.connection, direction)
 
-    def _settle(self) -> None:
-        """Give up what has had its time."""
+    def _run_timers(self) -> None:
+        """Run the timers that have expired."""
         while self._waiting and self._waiting[0][0] <= self._fast.now:
             _, _, connection, direction = heappop(self._waiting)
             if connection.closed:
                 continue
             if direction is None:
                 connection.awaited = False
-                self._see_about(connection)
+                self._expire(connection)
                 continue
             direction.waiting = False
             is_midway = direction.reassembly.next == UNKNOWN
             direction.reassembly.give_up(direction.acknowledged)
             if is_midway:
+                self._transport.sees_acknowledgements |= self._fast.sees_acknowledgements
                 self._transport.unconfirmed(direction)
             self._transport.ended(connection)
             self._count_held(direction)
@@ -524,12 +550,12 @@ class Engine:
             connection.ease()
         while self._lingering and self._lingering[0][0] <= self._fast.now:
             _, key, connection = self._lingering.popleft()
-            if self._knows(key, connection):
-                self._see_off(connection)
+            if self._is_tracked(key, connection):
+                self._end_linger(connection)
         self._set_due()
 
-    def _see_about(self, connection: Connection) -> None:
-        """End a connection that was reset, or tell of one that was asked for in vain."""
+    def _expire(self, connection: Connection) -> None:
+        """End a connection that was reset, or report that its SYN got no response."""
         now = self._fast.now
         if connection.reset is not None and connection.reset.time_ns + GRACE_NS <= now:
             self._end(connection, "rst")
@@ -539,13 +565,13 @@ class Engine:
         elif connection.is_asking:
             self._await_answer(connection)
 
-    def _knows(self, key: bytes, connection: Connection) -> bool:
-        """Whether this is still the connection with a key."""
+    def _is_tracked(self, key: bytes, connection: Connection) -> bool:
+        """Whether a key still belongs to this connection."""
         direction = self._directions.get(key)
         return direction is not None and direction.connection is connection
 
-    def _see_off(self, connection: Connection) -> None:
-        """Forget a connection that is over by now, or that nobody has asked for again."""
+    def _end_linger(self, connection: Connection) -> None:
+        """Forget a connection that has ended, or whose SYN was not retransmitted."""
         connection.lingers = False
         if connection.is_over or (connection.is_asking and connection.again.time_ns <= self._fast.now - LINGER_NS):
             self._drop(connection, "limit")
@@ -559,7 +585,7 @@ class Engine:
         connection.forget()
 
     def _open(self, key: bytes, old: Direction | None, place: Place, number: int | None = None) -> Direction:
-        """Begin a connection; the one that had the same addresses and ports is over, and may leave it its number."""
+        """Open a connection, and end the `old` one with the same key. `number` reuses a stream number."""
         if old is not None:
             self._end(old.connection, "reused")
         elif len(self._directions) >= 2 * MAX_CONNECTIONS:
@@ -572,7 +598,7 @@ class Engine:
         there = new_direction(key, Stream(number, source, destination), self._options, self._events, place)
         back = new_direction(back_key, Stream(number + 1, destination, source), self._options, self._events, place)
         if self._options.clients:
-            from raft_dissect.streams.clients import join  # start-up counts: few runs need it
+            from raft_dissect.streams.clients import join  # imported late: few runs need it
 
             join(there.framer, back.framer, self._clients)
         if old is not None:
@@ -587,18 +613,18 @@ class Engine:
         return there
 
     def _host(self, direction: Direction) -> Host:
-        """What the connections of a direction's sender have in common."""
+        """Return the shared state of a direction's sender."""
         if len(self._hosts) > 2 * MAX_CONNECTIONS:
-            self._hosts = {host_of(one.key): one.host for one in self._directions.values()}
+            self._hosts = {host_of(key): known.host for key, known in self._directions.items()}
         return self._hosts.setdefault(host_of(direction.key), Host())
 
     def _heard_ns(self, address: bytes) -> int | None:
-        """When a segment last came from a host, in nanoseconds since the epoch."""
+        """Return the time of a host's last segment, in nanoseconds since the epoch."""
         host = self._hosts.get(address)
         return None if host is None else host.heard_ns or None
 
     def _forget(self, place: Place) -> None:
-        """Make room: forget half of the connections, those that are over first, then those that are not Raft."""
+        """Make room: forget half of the connections, first the closed ones, then those that are not Raft."""
         known = sorted(self._connections(), key=worth)
         for connection in known[: len(known) // 2]:
             self._drop(connection, "limit")

@@ -1,7 +1,7 @@
-"""Segments of known connections in their order, and ordinary messages in them, straight from the columns of a block.
+"""Processes the ordinary segments of known connections, and their messages, directly from the columns of a block.
 
-Everything else goes to the engine, packet by packet. What is done here is what the engine would do too, so the result
-does not depend on which of them a packet meets.
+All other packets go to the engine's slow path, one by one. Both paths update the same state in the same way, so the
+result does not depend on which of them takes a packet.
 """
 
 from __future__ import annotations
@@ -10,13 +10,14 @@ import struct
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams import directions as state
-from raft_dissect.streams import doubts, member_lists, segments
+from raft_dissect.streams import doubts, member_lists, reassembly, segments, tunnels
+from raft_dissect.streams.checksum import TcpHeader
 from raft_dissect.streams.link import LINK_TYPES
 from raft_dissect.streams.reassembly import Chunk
 from raft_dissect.streams.turns import Turns
 from raft_dissect.util import octets
 from raft_dissect.values.batches import WORDS
-from raft_dissect.values.messages import Message
+from raft_dissect.values.messages import Message, Place
 from raft_dissect.wire import Preamble, table
 
 if TYPE_CHECKING:
@@ -25,22 +26,29 @@ if TYPE_CHECKING:
     from raft_dissect.streams.directions import Direction
     from raft_dissect.streams.payload import Samples
     from raft_dissect.values.batches import MessageBatch, PacketBlock
+    from raft_dissect.values.heartbeats import ExpectedHeartbeats
 
 COMPILED = not __file__.endswith(".py")
 
-# What stands here under a name of its own is a C constant in the compiled form.
+# Private names are C constants in the compiled build.
 _NOTHING, _NO_DATA = state.NOTHING, state.NO_DATA
 _IN_ORDER, _IGNORED = state.IN_ORDER, state.IGNORED
 _MESSAGES, _PAYLOAD, _OTHER, _CLIENT = state.MESSAGES, state.PAYLOAD, state.OTHER, state.CLIENT
 _UNKNOWN = state.UNKNOWN
 _NO_STAMP = segments.NO_STAMP
+_FAR = reassembly.FAR
+_VXLAN_PORT, _LINUX_VXLAN_PORT = tunnels.VXLAN_PORTS
 _SERVERS, _TYPE_AT = member_lists.SERVERS, member_lists.TYPE_AT
 
 NEVER = state.NEVER
-_IPV4, _IPV6 = 0x0800, 0x86DD
+_IPV4, _IPV6, _VLAN = 0x0800, 0x86DD, 0x8100
 _PLAIN_IPV4 = 0x45
 """Version 4, and a header of five words: no options."""
-_TCP = 6
+_TCP, _UDP = 6, 17
+_VXLAN_HEADERS = 30
+"""Bytes of the UDP, VXLAN and inner Ethernet headers."""
+_MAX_WRAPPERS = 4
+"""VLAN tags and tunnels that are skipped; the slow path accepts more."""
 _IPV4_HEADER, _IPV6_HEADER, _TCP_HEADER = 20, 40, 20
 """Bytes of headers without options."""
 _CONTROL = 23
@@ -49,6 +57,8 @@ _SYN = 2
 _ACK = 16
 _MASK = 0xFFFFFFFF
 _HALF = 1 << 31
+_new_tuple = tuple.__new__
+"""Creates a named tuple without the Python call of its constructor."""
 
 _BY_VERSION = -1
 _LINKS: dict[str, tuple[int, int]] = {
@@ -60,7 +70,7 @@ _LINKS: dict[str, tuple[int, int]] = {
     "ipv4": (0, _BY_VERSION),
     "linux_sll2": (20, 0),
 }
-"""By kind of link: where the network header begins, and where the ethertype stands, if there is one."""
+"""By link type: the offset of the network header, and that of the ethertype if there is one."""
 _IPV4_HEADERS = struct.Struct(">BxHHHxB2x12sIIBBH").unpack_from
 """IPv4 and TCP: version, total length, identification, fragment bits, protocol, key, then as with IPv6."""
 _IPV6_HEADERS = struct.Struct(">BxxxHBx36sIIBBH").unpack_from
@@ -70,7 +80,7 @@ _STAMPED_WORDS = 8 << 4
 _WORDS_WITH_SACK = 11 << 4
 """A header of timestamps and one selective acknowledgement, which the engine must see."""
 _STAMP_OPTION = 0x0101080A
-"""The timestamps option where it stands alone, as in segments.Segment.stamp."""
+"""The start of a timestamps option that is the only option, as in `Segment.stamp`."""
 
 _PREAMBLE = 16
 _PREAMBLE_AND_WORDS = _PREAMBLE + 40
@@ -88,13 +98,13 @@ _START = struct.Struct("<IIQ").unpack_from
 _WORDS = [struct.Struct(f"<{count}Q").unpack_from for count in range(6)]
 _ENTRIES = struct.Struct("<8xB3xI").iter_unpack
 _LAST_SLOT = 1023
-"""Of a table of directions; a power of two less one."""
+"""The last index of the direction cache, and its bit mask."""
 
 
 def _ordinary_shapes() -> bytes:
-    """At type | version << 3 | words of the header << 6: whether a release writes such a message, of words alone.
+    """Return a table of the messages that some release writes and whose header consists of 64-bit words only.
 
-    AppendEntries, of any length, stand at no words.
+    The index is `type | version << 3 | words << 6`. AppendEntries, whose length varies, is listed with 0 words.
     """
     shapes = bytearray(1 << 9)
     for message in table.MESSAGES:
@@ -111,71 +121,89 @@ _ORDINARY = _ordinary_shapes()
 
 
 class FastPath:
-    """Goes through blocks of packets.
+    """Processes blocks of packets, and shares the directions and the current time with the engine.
 
-    `closer` is called with the index of each packet that needs a closer look, `framed` with each direction whose framer
-    was given bytes, and whether they make no sense. The directions of all connections and the time are shared with the
-    engine.
+    It calls back `slow` with the index of each packet that it cannot take. It calls `framed` with a direction whose
+    framer was given in-order bytes, and whether they are implausible; and `reordered` with one whose out-of-order
+    segment did more than join the queue or continue a payload.
     """
 
     __slots__ = (
         "_batch",
-        "_closer",
         "_data",
         "_digest_entries",
         "_framed",
+        "_heartbeats",
         "_keep_payload",
         "_layout",
+        "_limit",
+        "_reordered",
         "_slots",
+        "_slow",
+        "_until",
         "directions",
         "due",
         "every",
+        "held",
+        "max_held",
         "member_lists",
         "now",
         "order",
         "samples",
+        "sees_acknowledgements",
         "turns",
-        "until",
     )
 
     def __init__(
         self,
         layout: str | None,
-        closer: Callable[[int], None],
+        slow: Callable[[int], None],
         framed: Callable[[Direction, bool], None],
+        reordered: Callable[[Direction], None],
+        heartbeats: ExpectedHeartbeats,
         digest_entries: bool = False,
         keep_payload: bool = False,
     ) -> None:
         self._layout = layout
         self._keep_payload = keep_payload
         self._digest_entries = digest_entries
-        self._closer = closer
+        self._slow = slow
         self._framed = framed
+        self._reordered = reordered
+        self._heartbeats = heartbeats
         self.directions: dict[bytes, Direction] = {}
-        """By key, both of each connection."""
+        """Both directions of each connection, by key."""
         self.now = -NEVER
         """The latest time of any packet, in nanoseconds since the Unix epoch."""
         self.due = NEVER
-        """When the engine wants to look after what waits."""
+        """When the engine's next timer expires."""
+        self.held = self.max_held = 0
+        """The buffered bytes of all directions, and the number above which the engine must release some."""
+        self.sees_acknowledgements = False
+        """Whether it has taken an ACK for payload; `Transport` records the same for the slow path."""
         self.order = 0
-        """Counts the packets with payload that were looked at closely."""
+        """Counts the packets that became a `Chunk`."""
         self.samples: Samples | None = None
         """As long as there is room, messages with entries go to the framer, which keeps their payload."""
-        self.until = NEVER
-        """Packets of this time and later ones are left for another run."""
+        self._limit = NEVER
+        """Packets from this time on are left for another run."""
+        self._until = NEVER
+        """The same, or an earlier time at which the expected heartbeats are checked."""
         self.every = 0
         """Nanoseconds between the beats of capture time; 0 where there are none."""
         self.turns = Turns()
-        """Takes note of what is said that is no Raft."""
+        """Receives the payload that is not Raft."""
         self.member_lists = member_lists.MemberLists()
         self._slots: list[Direction | None] = [None] * (_LAST_SLOT + 1)
 
-    def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls cost more than all it does
-        """Go through the packets of a block, and give the index of the first that is left.
+    def stop_at(self, beat_ns: int, limit_ns: int, every_ns: int) -> None:
+        """Let the next run end at a beat, or continue up to `limit_ns` while only ordinary traffic arrives."""
+        self._limit, self.every = limit_ns, every_ns
+        self._until = beat_ns if self._heartbeats.senders else limit_ns
 
-        What becomes complete goes into the batch.
-        """
-        closer = self._closer
+    def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls cost more than all it does
+        """Process the packets of a block into a batch, and return the index of the first packet that is left."""
+        slow = self._slow
         begin, end = block.begin, block.end
         link = LINK_TYPES.get(block.link_type, "")
         network, type_at = _LINKS.get(link, (len(block.buffer), _BY_VERSION))
@@ -190,7 +218,7 @@ class FastPath:
         now = self.now
         for index in range(begin, end):
             time_ns = times[index]
-            if time_ns >= self.until:
+            if time_ns >= self._until and not self._extend(time_ns):
                 return index
             if time_ns > now:
                 now = self.now = time_ns
@@ -198,7 +226,7 @@ class FastPath:
                 self.end_at_beat()
             length = lengths[index]
             if length < least or length != originals[index] or now >= self.due:
-                closer(index)
+                slow(index)
                 continue
             start = starts[index]
             at = start + network
@@ -207,7 +235,13 @@ class FastPath:
                 ethertype = data[start + type_at] << 8 | data[start + type_at + 1]
             else:
                 ethertype = _IPV6 if data[at] >> 4 == 6 else _IPV4
-            if ethertype == _IPV6 and length >= least + _IPV6_HEADER - _IPV4_HEADER:
+            if not ((ethertype == _IPV4 and data[at + 9] == _TCP) or (ethertype == _IPV6 and data[at + 6] == _TCP)):
+                at = self._unwrap(at, stop, ethertype)
+                if at < 0:
+                    slow(index)
+                    continue
+                ethertype = _IPV6 if data[at] >> 4 == 6 else _IPV4
+            if ethertype == _IPV6 and at + _IPV6_HEADER + _TCP_HEADER <= stop:
                 version, total, protocol, key, sequence, acknowledgement, words, flags, window = _IPV6_HEADERS(data, at)
                 identification = 0
                 direction = directions.get(key)
@@ -215,7 +249,7 @@ class FastPath:
                 total = total + _IPV6_HEADER if total else 0
                 transport = at + _IPV6_HEADER
             elif ethertype != _IPV4:
-                closer(index)
+                slow(index)
                 continue
             elif COMPILED:
                 head = octets.u32be(data, at + 6)
@@ -246,26 +280,37 @@ class FastPath:
                 plain = plain and at + total <= stop
                 stop = at + total
             if direction is None or not plain or payload < transport + _TCP_HEADER or payload > stop:
-                closer(index)
+                slow(index)
                 continue
             ease = direction.ease
             if ease == _IGNORED and not flags & _SYN:
                 continue
             if ease == _NOTHING or flags & _CONTROL != direction.usual_flags or not window or words >= _WORDS_WITH_SACK:
-                closer(index)
+                slow(index)
                 continue
             expected = direction.reassembly.next
-            if (sequence != expected & _MASK and expected != _UNKNOWN) or (payload != stop and ease != _IN_ORDER):
-                closer(index)
+            is_next = sequence == expected & _MASK or expected == _UNKNOWN
+            is_reordered = (
+                payload != stop and direction.may_reorder and (direction.reassembly.pending_bytes != 0 or not is_next)
+            )
+            if not is_reordered and (not is_next or (payload != stop and ease != _IN_ORDER)):
+                slow(index)
                 continue
-            # An acknowledgement of what was delivered says nothing new.
+            if is_reordered and (sequence - expected + _FAR) & _MASK > 2 * _FAR:
+                slow(index)
+                continue
             peer = direction.peer
             known = peer.reassembly.next
             if flags & _ACK and known != _UNKNOWN:
-                if (known - acknowledgement) & _MASK >= _HALF:
-                    closer(index)
+                acknowledged = known + ((acknowledgement - known + _HALF) & _MASK) - _HALF
+                if (acknowledged > known or peer.reassembly.pending_bytes) and not self._early_ack(peer, acknowledged):
+                    slow(index)
                     continue
-                if peer.timed != _UNKNOWN and (acknowledgement - peer.timed) & _MASK < _HALF:
+                if not self.sees_acknowledgements:
+                    self.sees_acknowledgements = peer.stream.segments > 0
+                if acknowledged > peer.reassembly.acknowledged:
+                    peer.reassembly.acknowledged = acknowledged
+                if peer.timed != _UNKNOWN and acknowledged >= peer.timed:
                     peer.end_timing(time_ns)
             host = direction.host
             host.heard_ns = time_ns
@@ -275,7 +320,11 @@ class FastPath:
                 host.back_ns = time_ns
                 host.back_frame = frame + index
                 host.back_file = block.file
-            if payload != stop:
+            if is_reordered:
+                place = _new_tuple(Place, (time_ns, frame + index, block.file))
+                if not self._reorder(direction, sequence, identification, transport, payload, stop, place):
+                    slow(index)
+            elif payload != stop:
                 direction.stream.segments += 1
                 direction.sent = expected
                 expected += stop - payload
@@ -289,26 +338,109 @@ class FastPath:
                 direction.last_file = block.file
                 direction.activity.note(time_ns, frame + index, block.file)
                 if direction.records is not None:
-                    self._records(direction, payload, stop)
+                    self._records(direction, direction.sent, payload, stop)
                 if time_ns >= direction.timed_from:
                     direction.begin_timing(expected, time_ns)
                 self._payload(direction, payload, stop)
         return end
 
     def end_at_beat(self) -> None:
-        """Go on to the next beat at most: there is more than whole messages that come one after the other."""
+        """End the run at the next beat, because something other than whole, consecutive messages has arrived."""
         if self.every:
-            self.until = min(self.until, self.now - self.now % self.every + self.every)
+            self._limit = min(self._limit, self.now - self.now % self.every + self.every)
+            self._until = min(self._until, self._limit)
             if self._batch.ordinary < 0:
                 self._batch.ordinary = self._batch.rows
 
+    def _extend(self, time_ns: int) -> bool:
+        """Continue the run past a time if no expected heartbeat is overdue by then. Return whether it continues."""
+        if time_ns < self._limit:
+            self._until = min(self._limit, self._heartbeats.due_ns())
+        return time_ns < self._until
+
     def forget(self) -> None:
-        """Know no connection any more."""
+        """Drop all connections."""
         self.directions.clear()
         self._slots = [None] * len(self._slots)
 
+    def _unwrap(self, at: int, stop: int, ethertype: int) -> int:
+        """Skip VLAN tags and tunnel headers. Return the offset of the IP header that precedes TCP, or -1."""
+        data = self._data
+        for _ in range(_MAX_WRAPPERS + 1):
+            if at + _IPV4_HEADER + _TCP_HEADER > stop:
+                break
+            if ethertype == _VLAN:
+                ethertype = data[at + 2] << 8 | data[at + 3]
+                at += 4
+                continue
+            if ethertype == _IPV4 and data[at] == _PLAIN_IPV4 and not (data[at + 6] & 0x3F or data[at + 7]):
+                protocol, inner = data[at + 9], at + _IPV4_HEADER
+            elif ethertype == _IPV6 and data[at] >> 4 == 6:
+                protocol, inner = data[at + 6], at + _IPV6_HEADER
+            else:
+                break
+            if protocol == _TCP:
+                return at
+            if inner + _VXLAN_HEADERS > stop:
+                break
+            if protocol == _UDP and (data[inner + 2] << 8 | data[inner + 3]) in (_VXLAN_PORT, _LINUX_VXLAN_PORT):
+                at = inner + _VXLAN_HEADERS
+                ethertype = data[at - 2] << 8 | data[at - 1]
+                continue
+            found = tunnels.inside(protocol, data, inner)
+            if isinstance(found, str):
+                break
+            at, ethertype = found
+        return -1
+
+    def _early_ack(self, sender: Direction, acknowledged: int) -> bool:
+        """Prepare for an ACK while bytes of the sender are missing. Return False if the slow path must take it."""
+        known = sender.reassembly.next
+        if not sender.may_reorder or not -_FAR <= acknowledged - known <= _FAR:
+            return False
+        if sender.reassembly.pending_bytes and max(acknowledged, sender.reassembly.acknowledged) > known:
+            if not sender.waiting:
+                return False  # the engine sets the timer that gives up the hole
+            if sender.timed != _UNKNOWN and acknowledged >= sender.timed:
+                sender.give_up_timing()  # the capture may lack the first ACK too
+        return True
+
+    def _reorder(
+        self, direction: Direction, sequence: int, identification: int, transport: int, at: int, stop: int, place: Place
+    ) -> bool:
+        """Take a segment that is out of order or follows a hole. Return False if the slow path must take it."""
+        queue, time_ns, frame, file = direction.reassembly, place.time_ns, place.frame, place.file
+        position = queue.position(sequence)
+        end = position + stop - at
+        stamp = self._stamp(transport, self._data[transport + 12])
+        is_new = not queue.has(position, end)
+        later = direction.is_sent_later(position, stop - at, identification, stamp, time_ns, file)
+        if not is_new and (later or stop - at == 1 or direction.records is not None):
+            return False  # a retransmission or a keep-alive
+        direction.count_out_of_order(position, end, identification, stamp, is_new, later)
+        direction.catch_up()
+        pending = queue.pending_bytes
+        before = None if pending else direction.last
+        direction.last_ns, direction.last_frame, direction.last_file = time_ns, frame, file
+        if is_new:
+            if position > queue.next and not pending:
+                direction.activity.bridge(time_ns)
+            direction.activity.note(time_ns, frame, file)
+            if direction.records is not None:
+                self._records(direction, position, at, stop)
+        self.order += 1
+        chunk = Chunk(position, self._data[at:stop], end, self.order, place)
+        chunk.header = _new_tuple(TcpHeader, (direction.key[:-4], self._data[transport:at]))
+        has_framed = queue.take(chunk, before)
+        direction.held += queue.pending_bytes - pending
+        self.held += queue.pending_bytes - pending
+        is_overdue = queue.pending_bytes != 0 and queue.acknowledged > queue.next
+        if has_framed or self.held > self.max_held or (is_overdue and not direction.waiting):
+            self._reordered(direction)
+        return True
+
     def _find(self, hosts: int, ports: int, at: int) -> Direction | None:
-        """The direction with these addresses and ports, which stand at a place of the buffer."""
+        """Look up a direction by its addresses and ports, which are also at offset `at` of the buffer."""
         slot = (hosts % 8191 + ports % 8179 * 3) & _LAST_SLOT
         direction = self._slots[slot]
         if (
@@ -324,7 +456,7 @@ class FastPath:
         return direction
 
     def _stamp(self, transport: int, words: int) -> int:
-        """The sender's clock in the timestamps option of the TCP header at a place of the buffer."""
+        """Return the timestamp of the TCP header at an offset of the buffer, or NO_STAMP."""
         if words & 0xF0 != _STAMPED_WORDS:
             return _NO_STAMP
         if COMPILED:
@@ -335,10 +467,11 @@ class FastPath:
         return stamp if option == _STAMP_OPTION else _NO_STAMP
 
     def _payload(self, direction: Direction, at: int, stop: int) -> None:  # noqa: C901 - as in `run`
+        """Take the next bytes of a stream."""
         framer = direction.framer
         if framer.state >= _OTHER:
             if framer.state == _CLIENT:
-                self._said(direction, at, stop)
+                self._client_bytes(direction, at, stop)
             if self.turns.speak(direction, self._data, at, stop):
                 self.end_at_beat()
             if (stop - at > _TYPE_AT and self._data[at + _TYPE_AT] == _SERVERS) or direction.in_member_list:
@@ -361,12 +494,13 @@ class FastPath:
         if at < stop:
             self._rest(direction, at, stop)
 
-    def _records(self, direction: Direction, at: int, stop: int) -> None:
-        """Pass the payload of a TLS connection to its record follower."""
-        assert direction.records is not None
-        self.end_at_beat()
-        position = direction.reassembly.next - (stop - at)
-        direction.records.segment(position, self._data[at:stop], stop - at, direction.last)
+    def _records(self, direction: Direction, position: int, at: int, stop: int) -> None:
+        """Pass the payload of the direction's last packet to its TLS record follower."""
+        records = direction.records
+        assert records is not None
+        time_ns, frame, file = direction.last_ns, direction.last_frame, direction.last_file
+        if not records.segment(position, stop - at, self._data, at, stop, time_ns, frame, file):
+            self.end_at_beat()
 
     def _member_list(self, direction: Direction, at: int, stop: int) -> None:
         """Take a segment that may be a part of dqlite's response with the members of the cluster."""
@@ -376,7 +510,7 @@ class FastPath:
             self._batch.add(found)
 
     def _complete(self, direction: Direction) -> None:
-        """The payload that was passing is over."""
+        """Finish the message whose payload has just ended."""
         framer = direction.framer
         framer.remaining = 0
         framer.state = _MESSAGES
@@ -391,7 +525,7 @@ class FastPath:
             self._batch.add(message)
 
     def _messages(self, direction: Direction, at: int, stop: int) -> int:  # noqa: C901 - as above
-        """Take ordinary messages, the first of which begins at `at`; give the place after the last of them."""
+        """Take ordinary messages from offset `at` on, and return the offset after the last of them."""
         data, batch = self._data, self._batch
         before = direction.reassembly.next - direction.framer.origin - stop
         if direction.framer.origin == _UNKNOWN:
@@ -427,7 +561,7 @@ class FastPath:
                     break
                 if fourth:
                     if self._keep_payload:
-                        break  # the framer does
+                        break  # the framer keeps payloads
                     if self.samples is not None:
                         if self.samples.room:
                             break
@@ -472,7 +606,7 @@ class FastPath:
         return at
 
     def _sizes(self, at: int, entries: int) -> int:
-        """Bytes of all entries whose headers begin at `at`; -1 when one is a change, whose data is to be kept."""
+        """Return the total size of the entries whose headers start at `at`; -1 if one is a configuration change."""
         total = 0
         if COMPILED:
             for entry in range(at, at + entries * _ENTRY, _ENTRY):
@@ -501,14 +635,14 @@ class FastPath:
         framer.state = _PAYLOAD
 
     def _rest(self, direction: Direction, at: int, stop: int) -> None:
-        """Give the framer what is not ordinary, or not all of a message's header."""
+        """Pass an unusual message or an incomplete header to the framer."""
         is_odd = self._frame(direction, at, stop)
         if not direction.framer.is_raft:
             self.turns.speak(direction, self._data, at, stop)
         self._framed(direction, is_odd)
 
-    def _said(self, direction: Direction, at: int, stop: int) -> None:
-        """Give what a client of dqlite says, or hears, to who listens; nobody else is concerned while nothing waits."""
+    def _client_bytes(self, direction: Direction, at: int, stop: int) -> None:
+        """Pass the bytes of a dqlite client connection to its listener, bypassing the framer if nothing is buffered."""
         listener = direction.framer.listener
         if listener is not None and not direction.held:
             self.order += 1
@@ -520,7 +654,7 @@ class FastPath:
             self._framed(direction, is_odd)
 
     def _frame(self, direction: Direction, at: int, stop: int) -> bool:
-        """Give the framer some bytes; whether they make no sense."""
+        """Pass bytes to the framer, and return whether they are implausible."""
         position = direction.reassembly.next - (stop - at)
         data = self._data[at:stop]
         self.order += 1

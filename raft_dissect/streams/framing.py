@@ -77,7 +77,6 @@ class Framer(FramerState):
         "_gaps",
         "_held",
         "_judged",
-        "_last_order",
         "_options",
         "_quiet",
         "_sought",
@@ -97,7 +96,6 @@ class Framer(FramerState):
         self._believed = 0  # messages before this position are accepted even if suspicious
         self._doubts = False  # whether the next message must be verified before it is parsed
         self._judged = 0  # bytes of its header that have been checked
-        self._last_order = -1  # order of the latest packet of the current message
         self._held = False  # whether the current message awaits confirmation by what follows
         self._gaps = Gaps(stream, events)
         self._quiet = False  # whether framing was lost only to snaplen truncation
@@ -157,6 +155,12 @@ class Framer(FramerState):
         """Record that the SYN was not captured, so that only a handshake or a message can identify the stream."""
         if self.state == OPENING:
             self.state = MIDWAY
+
+    def recognise_tls(self) -> None:
+        """Stop searching a stream without a SYN for Raft messages: it has turned out to be TLS."""
+        if self.kind == "unknown" and self.state in (MIDWAY, LOST):
+            self.kind = "tls"
+            self._ignore()
 
     def data(self, chunk: Chunk) -> bool:
         """Process the next bytes, and return whether they look corrupted.
@@ -435,7 +439,7 @@ class Framer(FramerState):
         """Consume the `size` buffered bytes of a message, and expect `remaining` more."""
         self.message = message
         self._held = held
-        self._last_order = -1
+        self.last_order = -1
         for order, place in self._buffer.packets(size):
             self._needs(order, place)
         self._buffer.drop(size)
@@ -463,8 +467,8 @@ class Framer(FramerState):
 
     def _needs(self, order: int, place: Place) -> None:
         """Record that a packet carries part of the current message. The latest such packet completes it."""
-        if self.message is not None and order > self._last_order:
-            self._last_order = order
+        if self.message is not None and order > self.last_order:
+            self.last_order = order
             self.message.place = place
 
     def _hole_in_payload(self, size: int, cut: bool, hole: Hole | None) -> None:

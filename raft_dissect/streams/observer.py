@@ -1,4 +1,4 @@
-"""Writes `Observations` from the packets of the slow path; the fast path only updates their `Activity`."""
+"""Writes `Observations` from the packets of the slow path; the fast path updates only activity and TLS records."""
 
 from __future__ import annotations
 
@@ -21,6 +21,8 @@ _MANY_SEGMENTS = 20
 _HEARTBEAT_BYTES = 100
 """A heartbeat, inside TLS too, is no longer than this."""
 _LARGE_BYTES = 1000
+_TLS_PROOF = 8
+"""Consecutive record headers that prove a stream to be TLS, even if no segment holds a whole record."""
 _SYN_TIMEOUT_NS = 900_000_000
 """Linux retransmits a SYN after a second; an earlier repetition is a copy in the capture."""
 
@@ -73,9 +75,11 @@ class Observer:
         direction.activity.note(*place)
         records = self.observations.records
         if direction.records is None and records is not None and self._is_tls(direction, segment):
-            direction.records = RecordFollower(observed, by_client, records)
+            direction.records = RecordFollower(observed, direction.activity, records)
         if direction.records is not None:
-            direction.records.segment(position, segment.data, segment.length, place)
+            direction.records.segment(position, segment.length, segment.data, 0, len(segment.data), *place)
+            if direction.records.chained >= _TLS_PROOF:
+                direction.framer.recognise_tls()
 
     def stuck(self, direction: Direction, position: int, size: int, place: Place) -> None:
         """Take a retransmission. For the first large segment after many small ones, size is the likely cause."""

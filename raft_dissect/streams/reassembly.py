@@ -1,46 +1,55 @@
-"""From the TCP segments of one direction to its byte stream, in order, with holes as values."""
+"""Puts the TCP segments of one direction in order, and reports the holes between them."""
 
 from __future__ import annotations
 
-from bisect import bisect_left, insort
-from typing import TYPE_CHECKING, NamedTuple, Protocol, cast
+from typing import TYPE_CHECKING, cast
 
 from raft_dissect.streams.checksum import TcpHeader, differ, is_damaged, tcp_header, with_bytes_of
 from raft_dissect.streams.directions import UNKNOWN, ReassemblyState
 
 if TYPE_CHECKING:
+    from raft_dissect.streams.directions import FramerState
     from raft_dissect.streams.segments import Segment
+    from raft_dissect.streams.sinks import DoubtingSink, Sink
     from raft_dissect.values import Place
 
+_UNKNOWN = UNKNOWN  # a C constant in the compiled build
 _SEQUENCES = 1 << 32
 _HALF = 1 << 31
 MAX_PENDING = 16 * 1024 * 1024
-"""Bytes of one direction that are kept behind a hole; a TCP window is rarely larger."""
+"""Bytes of one direction that are queued behind a hole; a TCP window is rarely larger."""
+FAR = 64 * 1024 * 1024
+"""Bytes by which data can be out of place; data that is further away belongs to another connection."""
 _LONGEST_ON_THE_WIRE = 9000
-"""Bytes of a segment that one packet can hold; the card or the kernel has joined longer ones."""
+"""Bytes of the largest segment in one packet; longer ones were coalesced by the network card or the kernel."""
 _CHUNK_COST = 512
-"""Bytes that a waiting segment costs beside its data, so that many tiny ones are bounded too."""
-
-_NO_HEADERS: dict[int, TcpHeader] = {}
+"""Bytes that a queued segment counts in addition to its data, so that many tiny ones are bounded too."""
 
 
-class Chunk(NamedTuple):
-    """Bytes of a stream that one packet brought."""
+class Chunk:
+    """The bytes of a stream that one packet carried."""
 
-    position: int
-    """Sequence number of the first byte, unwrapped to more than 32 bits."""
-    data: bytes
-    end: int
-    """Position after the last byte on the wire; beyond the data when the snaplen cut the packet."""
-    order: int
-    """Counts the packets of the capture, so that the last packet of several is known."""
-    place: Place
+    __slots__ = ("data", "end", "header", "order", "place", "position")
+
+    def __init__(self, position: int, data: bytes, end: int, order: int, place: Place) -> None:
+        self.position = position
+        """Sequence number of the first byte, unwrapped to more than 32 bits."""
+        self.data = data
+        self.end = end
+        """Position after the last byte on the wire; beyond the data if the snaplen truncated the packet."""
+        self.order = order
+        """Increases with each packet of the capture, so that the last of several packets is known."""
+        self.place = place
+        self.header: TcpHeader | None = None
+        """Of the packet, to verify its checksum; None once the data have been changed."""
+
+    def with_data(self, data: bytes) -> Chunk:
+        """Return a copy with other bytes at the same position."""
+        return Chunk(self.position, data, self.end, self.order, self.place)
 
 
 _NO_CHUNKS: list[Chunk] = []
-"""What waits, as `_NO_HEADERS`, of all streams of which nothing ever did, as nearly all are."""
-FAR = 64 * 1024 * 1024
-"""Bytes by which data of one connection can be out of place; further away it belongs to another connection."""
+"""The shared queue of all streams that never had a hole, which are nearly all."""
 
 
 def follows(first: int, second: int, least: int) -> bool:
@@ -48,88 +57,61 @@ def follows(first: int, second: int, least: int) -> bool:
     return (second - first - least) % _SEQUENCES <= FAR - least
 
 
-class Sink(Protocol):
-    """What takes the stream: every byte of it once, in order, either as data or as part of a hole."""
-
-    def start(self, position: int) -> None:
-        """Know the position of the stream's first byte."""
-
-    def midway(self) -> None:
-        """Know that the stream's first bytes are not in the capture, and that how many is unknown."""
-
-    def data(self, chunk: Chunk) -> bool | None:
-        """Take the next bytes; whether they make so little sense that they may be damaged.
-
-        Then `believe` or `retract` follows; who never says so does without them.
-        """
-
-    def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:
-        """Take note of bytes missing between the packets `before` and `place`; `cut` if the snaplen is to blame."""
-
-
-class DoubtingSink(Sink, Protocol):
-    """One that may be told that bytes it has taken were damaged."""
-
-    def believe(self) -> None:
-        """Know that the last bytes are as they were sent."""
-
-    def retract(self, position: int) -> int:
-        """Forget the bytes from a position on; give the position of those that must come next."""
-
-
 class Reassembly(ReassemblyState):
     """One direction of a TCP connection (RFC 9293).
 
-    Positions are sequence numbers that do not wrap. Bytes behind a hole wait until the hole is filled or `skip_hole` is
-    called, which the owner does when it is certain that the bytes will not come.
+    Positions are sequence numbers that do not wrap. Bytes behind a hole are queued until the hole is filled, or until
+    the owner is certain that the missing bytes will not arrive and calls `skip_hole`, `give_up` or `flush`.
     """
 
     __slots__ = (
         "_before",
         "_doubted",
+        "_has_called",
         "_has_true_sums",
-        "_headers",
         "_longest",
         "_pending",
         "_reference",
         "_sink",
-        "acknowledged",
+        "framer",
         "limit_reached",
         "origin",
-        "pending_bytes",
     )
 
     def __init__(self, sink: Sink) -> None:
         super().__init__()
         self._sink = sink
-        self._reference = UNKNOWN
-        self._pending = _NO_CHUNKS
-        self._headers = _NO_HEADERS  # of the packets of those that wait, by their order
-        self._doubted: Chunk | None = None  # taken only if no good copy of it comes
-        self._has_true_sums = True  # some network cards join segments, and leave the checksum of one
-        self._before: Place | None = None  # the last packet before the hole behind which bytes wait
-        self._longest = 0  # bytes of the longest chunk that ever waited
-        self.pending_bytes = 0
-        self.origin = UNKNOWN
+        self._has_called = False  # whether the sink got anything during the current `take`
+        self._reference = _UNKNOWN  # the highest position received, for unwrapping
+        self._pending = _NO_CHUNKS  # ordered by position
+        self._doubted: Chunk | None = None  # has a wrong checksum; used only if no good copy arrives
+        self._has_true_sums = True  # some network cards coalesce segments and keep the checksum of one
+        self._before: Place | None = None  # the last packet before the first hole
+        self._longest = 0  # bytes of the longest chunk that was ever queued
+        self.framer: FramerState | None = None
+        """The sink, once it is a framer that knows its protocol: bytes that it would only count then bypass it."""
+        self.origin = _UNKNOWN
         """Position of the stream's first byte, known from its SYN."""
-        self.acknowledged = UNKNOWN
-        """Position up to which the receiver has acknowledged, where that is beyond what was delivered."""
         self.limit_reached = False
-        """Whether MAX_PENDING ever made it skip a hole."""
+        """Whether MAX_PENDING ever forced it to skip a hole."""
 
     def position(self, sequence: int) -> int:
-        """Unwrap a sequence number: the position nearest to the last one seen."""
-        if self._reference == UNKNOWN:
+        """Unwrap a sequence number to the position nearest to the last one seen."""
+        if self._reference == _UNKNOWN:
             self._reference = sequence + _SEQUENCES
-        # In-order bytes that were passed over at once have moved only `next`.
+        # The fast path advances only `next`.
         reference = max(self._reference, self.next)
-        distance = (sequence - reference + _HALF) % _SEQUENCES - _HALF
-        return reference + distance
+        return reference + ((sequence - reference + _HALF) & (_SEQUENCES - 1)) - _HALF
 
     @property
     def is_waiting(self) -> bool:
-        """Whether bytes wait behind a hole, or for a better copy."""
+        """Whether bytes are queued behind a hole, or await a better copy."""
         return bool(self._pending) or self._doubted is not None
+
+    @property
+    def is_doubting(self) -> bool:
+        """Whether a chunk with a wrong checksum awaits a better copy."""
+        return self._doubted is not None
 
     @property
     def has_data(self) -> bool:
@@ -137,80 +119,107 @@ class Reassembly(ReassemblyState):
 
     @property
     def is_overdue(self) -> bool:
-        """Whether bytes wait for others that the receiver has acknowledged, or for a start that was not seen."""
-        if not self.is_waiting:
-            return False
-        return self.next == UNKNOWN or self.acknowledged > self.next
+        """Whether bytes wait for others that the receiver has acknowledged, or for a start that was not captured."""
+        return self.is_waiting and (self.next == _UNKNOWN or self.acknowledged > self.next)
 
     @property
     def is_midway(self) -> bool:
-        """Whether data was delivered although the stream's start was not seen."""
-        return self.next != UNKNOWN and self.origin == UNKNOWN
+        """Whether data was delivered although the stream's start was not captured."""
+        return self.next != _UNKNOWN and self.origin == _UNKNOWN
 
     def contradicts_start(self, sequence: int) -> bool:
-        """Whether a SYN with this sequence number cannot be that of this stream."""
+        """Whether a SYN with this sequence number cannot belong to this stream."""
         start = self.position(sequence) + 1
-        if self.origin != UNKNOWN:
+        if self.origin != _UNKNOWN:
             return start != self.origin
-        if self.next == UNKNOWN and self._pending:
+        if self.next == _UNKNOWN and self._pending:
             return not 0 <= self._pending[0].position - start < FAR
         return self.is_midway
 
     def is_far(self, sequence: int) -> bool:
         """Whether data with this sequence number cannot belong to this stream."""
-        return self.next != UNKNOWN and not -FAR <= self.position(sequence) - self.next <= FAR
+        return self.next != _UNKNOWN and not -FAR <= self.position(sequence) - self.next <= FAR
 
     def has(self, position: int, end: int) -> bool:
-        """Whether all of these bytes were delivered or wait behind a hole."""
+        """Whether all of these bytes were delivered or are queued."""
         position = max(position, self.next)
-        first = bisect_left(self._pending, (position - self._longest,))
-        for number in range(first, len(self._pending)):  # a copy of all that waits would take long
+        for number in range(self._first_from(position - self._longest), len(self._pending)):
             chunk = self._pending[number]
             if position >= end or chunk.position > position:
                 break
             position = max(position, chunk.end)
         return position >= end
 
+    def _first_from(self, position: int) -> int:
+        """The index of the first queued chunk at or after a position."""
+        low, high = 0, len(self._pending)
+        middle = high - 2 if high > 2 else 0  # behind a lost packet, each new one belongs at the end
+        while low < high:
+            chunk = self._pending[middle]
+            if chunk.position < position:
+                low = middle + 1
+            else:
+                high = middle
+            middle = (low + high) >> 1
+        return low
+
     def start(self, sequence: int) -> None:
-        """Take a SYN with this sequence number, which may be another one as long as there was no data."""
+        """Take a SYN. A later one may replace it as long as there was no data."""
         is_new = not self.has_data
         self.origin = self.position(sequence) + 1
         self._sink.start(self.origin)
-        if is_new or self.next == UNKNOWN:
+        if is_new or self.next == _UNKNOWN:
             self.next = self.origin
             self._drain()
 
     def acknowledge(self, sequence: int) -> None:
-        if self._reference != UNKNOWN:
+        """Take the receiver's acknowledgement number."""
+        if self._reference != _UNKNOWN:
             self.acknowledged = max(self.acknowledged, self.position(sequence))
 
     def receive(self, received: Chunk, segment: Segment, before: Place) -> None:
-        """Take the bytes of a segment, deliver what is contiguous; `before` is the last packet that brought bytes."""
+        """Take the bytes of a segment, and deliver what is contiguous. `before` is the previous packet with data."""
+        received.header = tcp_header(segment)
+        self.take(received, before)
+
+    def take(self, received: Chunk, before: Place | None) -> bool:
+        """Like `receive`, for a chunk that has its header. Return whether the sink was called.
+
+        `before` may be None while other chunks are queued.
+        """
+        self._has_called = False
         self._reference = max(self._reference, received.position)
-        chunk = self._agreed(received, segment) if self._pending else received
+        chunk = self._agreed(received) if self._pending else received
         if chunk is None:
-            return
-        if self.next == UNKNOWN or chunk.position > self.next:
+            return False
+        if self.next == _UNKNOWN or chunk.position > self.next:
             if not self._pending:
                 self._before = before
                 self._pending = []
-            insort(self._pending, chunk)
-            if chunk is received:
-                if not self._headers:
-                    self._headers = {}
-                self._headers[chunk.order] = tcp_header(segment)
-            self._longest = max(self._longest, len(chunk.data))
-            self.pending_bytes += len(chunk.data) + _CHUNK_COST
-            while self.pending_bytes > MAX_PENDING:
-                self.limit_reached = True
-                self.skip_hole()
+            self._queue(chunk)
         elif chunk.end > self.next:
-            self._deliver(chunk, tcp_header(segment))
+            self._deliver(chunk, received.header)
             self._before = chunk.place
             self._drain()
+        return self._has_called
+
+    def _queue(self, chunk: Chunk) -> None:
+        """Insert a chunk. Of those at the same position the shortest comes first, and then the earliest."""
+        number = self._first_from(chunk.position + 1)
+        while number:
+            other = self._pending[number - 1]
+            if other.position < chunk.position or (len(other.data), other.end) <= (len(chunk.data), chunk.end):
+                break
+            number -= 1
+        self._pending.insert(number, chunk)
+        self._longest = max(self._longest, len(chunk.data))
+        self.pending_bytes += len(chunk.data) + _CHUNK_COST
+        while self.pending_bytes > MAX_PENDING:
+            self.limit_reached = True
+            self.skip_hole()
 
     def doubt(self, chunk: Chunk, header: TcpHeader | None) -> None:
-        """See about a chunk that was delivered and makes no sense: what is damaged gives way to a good copy."""
+        """Verify a delivered chunk whose content is implausible. If it is damaged, wait for a good copy."""
         sink = cast("DoubtingSink", self._sink)
         size = chunk.end - chunk.position
         if not self._has_true_sums or size > _LONGEST_ON_THE_WIRE or not is_damaged(header, chunk.data, size):
@@ -218,16 +227,17 @@ class Reassembly(ReassemblyState):
             return
         self.next = sink.retract(chunk.position)
         self._before = chunk.place
+        self._forget_doubted()
         self._doubted = chunk
         self.pending_bytes += len(chunk.data)
 
     def _take_doubted(self) -> bool:
-        """Believe a damaged chunk after all, as no good copy has come; whether there was one."""
+        """Deliver the damaged chunk after all, because no good copy has arrived. Return whether there was one."""
         chunk = self._forget_doubted()
         if chunk is None:
             return False
         if self.acknowledged >= chunk.end:
-            self._has_true_sums = False  # whoever received it has taken it
+            self._has_true_sums = False  # the receiver has accepted it
         self._deliver(chunk, None)
         self._drain()
         return True
@@ -238,52 +248,58 @@ class Reassembly(ReassemblyState):
             self.pending_bytes -= len(chunk.data)
         return chunk
 
-    def _agreed(self, chunk: Chunk, segment: Segment) -> Chunk | None:
-        """The chunk with the bytes of those that wait where they differ; a damaged one gives way to one that is not."""
-        pending = self._pending
-        first = bisect_left(pending, (chunk.position - self._longest,))
-        last = bisect_left(pending, (chunk.position + len(chunk.data),))
-        others = [other for other in pending[first:last] if differ(other, chunk)]
-        damaged = bool(others) and is_damaged(tcp_header(segment), segment.data, segment.length)
+    def _agreed(self, received: Chunk) -> Chunk | None:
+        """Resolve conflicts with queued chunks: the earlier bytes win, unless only they have a wrong checksum.
+
+        Return None if the received chunk is dropped.
+        """
+        others = []
+        for number in range(
+            self._first_from(received.position - self._longest + 1),
+            self._first_from(received.position + len(received.data)),
+        ):
+            other = self._pending[number]
+            if other.end > received.position and differ(other, received):
+                others.append(other)
+        if not others:
+            return received
+        chunk, damaged = received, _is_damaged(received)
         for other in others:
-            other_damaged = is_damaged(self._headers.get(other.order), other.data, other.end - other.position)
+            other_damaged = _is_damaged(other)
             if damaged and not other_damaged:
                 return None
             if damaged or not other_damaged:
                 chunk = with_bytes_of(chunk, other)
             else:
-                pending.remove(other)
-                self._forget(other)
+                self._pending.remove(other)
+                self.pending_bytes -= len(other.data) + _CHUNK_COST
         return chunk
 
-    def _forget(self, chunk: Chunk) -> None:
-        self.pending_bytes -= len(chunk.data) + _CHUNK_COST
-        self._headers.pop(chunk.order, None)
-
     def skip_hole(self) -> None:
-        """Give up the bytes before the first waiting ones, and deliver those."""
+        """Give up the first hole, and deliver the bytes behind it."""
         if not self._take_doubted() and self._pending:
             self._skip_to(self._pending[0].position, self._pending[0].place)
 
     def give_up(self, acknowledged: int) -> None:
-        """Give up the stream's start if it was not seen, and all holes up to the position that was acknowledged."""
-        if self.next == UNKNOWN:
+        """Give up the stream's start if it was not captured, and all holes up to an acknowledged position."""
+        if self.next == _UNKNOWN:
             self.skip_hole()
         while self.is_waiting and self.next < acknowledged:
             if not self._take_doubted():
                 self._skip_to(min(acknowledged, self._pending[0].position), self._pending[0].place)
 
     def flush(self, fin: int, place: Place, before: Place) -> None:
-        """Give up all holes, up to the FIN at position `fin` in the packet `place`; `before` brought the last bytes."""
+        """Give up all holes, up to the FIN at position `fin` in the packet `place`. `before` carried the last bytes."""
         if not self._pending:
             self._before = before
         while self.is_waiting:
             self.skip_hole()
-        if self.next != UNKNOWN and 0 < fin - self.next <= FAR:
+        if self.next != _UNKNOWN and 0 < fin - self.next <= FAR:
             self._skip_to(fin, place)
 
     def _skip_to(self, position: int, place: Place) -> None:
-        if self.next == UNKNOWN:
+        self._has_called = True
+        if self.next == _UNKNOWN:
             self._sink.midway()
         else:
             self._sink.hole(self.next, position - self.next, self._before or place, place, cut=False)
@@ -291,28 +307,38 @@ class Reassembly(ReassemblyState):
         self._drain()
 
     def _drain(self) -> None:
+        """Deliver the queued chunks that have become contiguous."""
         pending = self._pending
         count = 0
-        while count < len(pending) and pending[count].position <= self.next:
+        while count < len(pending):
             chunk = pending[count]
+            if chunk.position > self.next:
+                break
             count += 1
-            header = self._headers.get(chunk.order)
-            self._forget(chunk)
+            self.pending_bytes -= len(chunk.data) + _CHUNK_COST
             if chunk.end > self.next:
-                self._deliver(chunk, header)
+                self._deliver(chunk, chunk.header)
                 self._before = chunk.place
-        del pending[:count]
+        if count:
+            del pending[:count]
 
     def _deliver(self, chunk: Chunk, header: TcpHeader | None) -> None:
-        position, data, end, order, place = chunk
-        known = position + len(data)
-        if position < self.next:
-            data = data[self.next - position :]
-            position = min(self.next, known)
-        hole, self.next = max(self.next, known), end
-        if data and self._sink.data(Chunk(position, data, end, order, place)):
-            self.doubt(chunk, header)
-        if end > known:
-            self._sink.hole(hole, end - hole, place, place, cut=True)
+        """Pass the new bytes of a chunk to the sink, and then the hole that the snaplen left."""
+        known = chunk.position + len(chunk.data)
+        part, skipped = chunk, self.next - chunk.position
+        if skipped > 0:
+            part = Chunk(min(self.next, known), chunk.data[skipped:], chunk.end, chunk.order, chunk.place)
+        hole, self.next = max(self.next, known), chunk.end
+        if part.data and (self.framer is None or not self.framer.passes(part.data, part.order, part.place)):
+            self._has_called = True
+            if self._sink.data(part):
+                self.doubt(chunk, header)
+        if chunk.end > known:
+            self._has_called = True
+            self._sink.hole(hole, chunk.end - hole, chunk.place, chunk.place, cut=True)
         if self._doubted is not None and self.next >= self._doubted.end:
             self._forget_doubted()
+
+
+def _is_damaged(chunk: Chunk) -> bool:
+    return is_damaged(chunk.header, chunk.data, chunk.end - chunk.position)

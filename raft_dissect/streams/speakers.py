@@ -132,7 +132,7 @@ class Speaker:
         return message
 
     def _pieces(self, chunk: Chunk) -> None:
-        position, content, _, order, place = chunk
+        position, content, order, place = chunk.position, chunk.data, chunk.order, chunk.place
         end = position + len(content)
         while content:
             if self._message is None:

@@ -5,16 +5,22 @@ from __future__ import annotations
 import re
 from typing import TYPE_CHECKING
 
-from raft_dissect.streams.tls_handshakes import APPLICATION_DATA, ENCRYPTED_ALERT
+from raft_dissect.streams import tls_handshakes
+from raft_dissect.values.messages import Place
 from raft_dissect.values.observations import End, TlsRecord
 from raft_dissect.values.saturation import Saturation
 
 if TYPE_CHECKING:
-    from raft_dissect.values import Place
+    from raft_dissect.values.activity import Activity
     from raft_dissect.values.observations import ObservedConnection
 
+# Private names are C constants in the compiled build.
+_APPLICATION_DATA, _ENCRYPTED_ALERT = tls_handshakes.APPLICATION_DATA, tls_handshakes.ENCRYPTED_ALERT
+_HEARTBEAT_RECORD = 88
+"""Bytes of the largest record that holds a heartbeat or its response."""
 _HEADER = 5
-_CONTENT_TYPES = range(20, 25)
+_NO_RECORD = 0
+_UNKNOWN = -1
 _MAX_LENGTH = (1 << 14) + 2048
 """RFC 5246, section 6.2.3."""
 _DATA_HEADER = re.compile(rb"\x17\x03\x03[\x00-\x40].", re.DOTALL)
@@ -22,21 +28,23 @@ _LARGE = 1000
 """Bytes; a shorter segment was not cut off by TCP."""
 _TURN_NS = 20_000_000
 """A record that starts a segment after this pause is a new message, not part of a bulk transfer."""
+_new_tuple = tuple.__new__
+"""Creates a named tuple without the Python call of its constructor."""
 
 
 def starts_record(data: bytes) -> bool:
     """Whether the bytes start with a plausible TLS record header."""
     if len(data) < _HEADER:
         return False
-    return data[0] in _CONTENT_TYPES and data[1] == 3 and data[2] <= 4 and 0 < (data[3] << 8 | data[4]) <= _MAX_LENGTH
+    return 20 <= data[0] <= 24 and data[1] == 3 and data[2] <= 4 and 0 < (data[3] << 8 | data[4]) <= _MAX_LENGTH
 
 
-def next_record(data: bytes, at: int = 0) -> int | None:
-    """Return where the next record of application data seems to start; None if nowhere.
+def next_record(data: bytes, at: int = 0, stop: int | None = None) -> int | None:
+    """Return where the next record of application data seems to start in `data[at:stop]`; None if nowhere.
 
     On a saturated connection segments are cut regardless of records, so none may ever start with a header.
     """
-    found = _DATA_HEADER.search(data, at)
+    found = _DATA_HEADER.search(data, at, len(data) if stop is None else stop)
     return None if found is None else found.start()
 
 
@@ -44,87 +52,113 @@ class RecordFollower:
     """Appends a `TlsRecord` to `records` for each complete record of application data."""
 
     __slots__ = (
+        "_activity",
         "_body",
         "_by_client",
         "_connection",
         "_header",
+        "_is_turn",
+        "_kind",
         "_last_ns",
         "_next",
-        "_open",
         "_records",
         "_remaining",
+        "_senders",
+        "_size",
+        "chained",
     )
 
-    def __init__(self, connection: ObservedConnection, by_client: bool, records: list[TlsRecord]) -> None:
-        self._connection, self._by_client, self._records = connection, by_client, records
-        self._next: int | None = None
+    def __init__(self, connection: ObservedConnection, activity: Activity, records: list[TlsRecord]) -> None:
+        """`activity` is the connection's `sent` or `served`, and identifies the direction."""
+        self._connection, self._activity, self._records = connection, activity, records
+        self._by_client = activity is connection.sent
+        self._senders = connection.observations.heartbeats.senders
+        self._next = _UNKNOWN
         self._header = b""
+        """The start of a header that continues in the next segment."""
+        self._kind, self._size, self._is_turn = _NO_RECORD, 0, False
+        """Of the current record."""
         self._remaining = 0
-        self._open: tuple[int, int, bool] | None = None
-        """Content type, size and `is_turn` of the record that is passing."""
         self._body = b""
-        """What was captured of it so far, if it is clear text of a handshake."""
+        """What was captured of the current record so far, if it is clear text of a handshake."""
         self._last_ns = 0
+        self.chained = 0
+        """Consecutive headers that stood where the previous record ended."""
 
-    def segment(self, position: int, data: bytes, length: int, place: Place) -> None:
-        """Take a segment of `length` bytes, of which `data` was captured. Retransmitted bytes are ignored."""
-        if self._next is not None and position + length <= self._next:
-            return
-        at = 0 if self._next is None else self._next - position
-        if at < 0:
-            at = self._skip(-at)
-        is_turn = place.time_ns - self._last_ns >= _TURN_NS
-        self._next, self._last_ns = position + length, place.time_ns
-        completed = 0
-        while at < length:
+    def segment(
+        self, position: int, length: int, data: bytes, start: int, stop: int, time_ns: int, frame: int, file: int
+    ) -> bool:
+        """Take a segment of `length` bytes, of which `data[start:stop]` was captured. Repeated bytes are ignored.
+
+        Return whether it is one of the `ExpectedHeartbeats`.
+        """
+        at, end = start, start + length
+        if self._next != _UNKNOWN:
+            if position + length <= self._next:
+                return False
+            if position > self._next:
+                self._skip(position - self._next)
+            else:
+                at += self._next - position
+        is_heartbeat = length == _HEADER + self._size and self._size <= _HEARTBEAT_RECORD and not self._remaining
+        is_expected = is_heartbeat and self._activity in self._senders
+        if self._senders and not is_expected:
+            self._connection.observations.heartbeats.is_met = False
+        is_turn = time_ns - self._last_ns >= _TURN_NS
+        self._next, self._last_ns = position + length, time_ns
+        completed = start
+        while at < end:
             if not self._remaining:
-                at = self._begin(data, at, length, is_turn and not at)
-            taken = min(self._remaining, length - at)
-            if self._open is not None and self._open[0] != APPLICATION_DATA and self._connection.handshake:
-                self._body += data[at : at + taken]
+                at = self._begin(data, at, stop, end, is_turn and at == start)
+            taken = min(self._remaining, end - at)
+            if self._kind != _APPLICATION_DATA and self._kind != _NO_RECORD and self._connection.handshake:
+                self._body += data[at : min(at + taken, stop)]
             self._remaining -= taken
             at += taken
-            if not self._remaining and self._open is not None:
-                self._complete(*self._open, place)
+            if not self._remaining and self._kind != _NO_RECORD:
+                self._complete(_new_tuple(Place, (time_ns, frame, file)))
                 completed = at
         if self._by_client and (length >= _LARGE or self._connection.saturation is not None):
-            # In a cut packet a boundary may have been missed, which must not look like a backlog.
-            self._note_usage(length, place, completed == length or length < _LARGE or len(data) < length)
+            # In a truncated packet a boundary may have been missed, which must not look like a backlog.
+            ends_record = completed == end or length < _LARGE or stop < end
+            self._note_usage(length, _new_tuple(Place, (time_ns, frame, file)), ends_record)
+        return is_expected
 
     def _note_usage(self, length: int, place: Place, ends_record: bool) -> None:
         connection = self._connection
-        connection.saturation = connection.saturation or Saturation(place)
+        if connection.saturation is None:
+            connection.saturation = Saturation(place)
         connection.saturation.segment(length, place, ends_record)
 
-    def _complete(self, kind: int, size: int, is_turn: bool, place: Place) -> None:
-        connection, body = self._connection, self._body
-        self._open, self._body = None, b""
+    def _complete(self, place: Place) -> None:
+        connection, kind, body = self._connection, self._kind, self._body
+        self._kind, self._body = _NO_RECORD, b""
         if connection.handshake is not None:
-            connection.handshake.record(self._by_client, kind, size, body, place)
+            connection.handshake.record(self._by_client, kind, self._size, body, place)
             if not connection.handshake.is_open:
                 connection.handshake = None
-        if kind == APPLICATION_DATA:
-            self._records.append(TlsRecord(connection, self._by_client, size, place, is_turn))
-            if size == ENCRYPTED_ALERT:
+        if kind == _APPLICATION_DATA:
+            self._records.append(_new_tuple(TlsRecord, (connection, self._by_client, self._size, place, self._is_turn)))
+            if self._size == _ENCRYPTED_ALERT:
                 connection.note_alert(End(place, self._by_client))
 
-    def _skip(self, missing: int) -> int:
+    def _skip(self, missing: int) -> None:
         """Pass over a hole. If it hides a header, the next one that is found resynchronizes."""
         self._header = self._body = b""
         if missing < self._remaining:
             self._remaining -= missing
         else:
-            self._remaining, self._open = 0, None
-        return 0
+            self._remaining, self._kind, self.chained = 0, _NO_RECORD, 0
 
-    def _begin(self, data: bytes, at: int, length: int, is_turn: bool) -> int:
-        """Read a header, which may span segments; return the position after it, or else where to try next."""
+    def _begin(self, data: bytes, at: int, stop: int, end: int, is_turn: bool) -> int:
+        """Read a header, which may span segments; return the offset after it, or else where to try next."""
         needed = _HEADER - len(self._header)
-        header, self._header = self._header + data[at : at + needed], b""
-        if len(header) < _HEADER and len(data) == length:
-            self._header = header
+        header = self._header + data[at : min(at + needed, stop)]
+        self._header = header if len(header) < _HEADER and stop == end else b""
         if not starts_record(header):
-            return next_record(data, at + 1) or length
-        self._remaining = header[3] << 8 | header[4]
-        self._open = header[0], self._remaining, is_turn
+            self.chained = 0
+            return next_record(data, at + 1, stop) or end
+        self.chained += 1
+        self._kind, self._is_turn = header[0], is_turn
+        self._remaining = self._size = header[3] << 8 | header[4]
         return at + needed

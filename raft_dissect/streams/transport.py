@@ -10,7 +10,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.streams.directions import UNKNOWN
+from raft_dissect.streams.directions import MIN_RTO_NS, UNKNOWN, is_later
 from raft_dissect.streams.segments import ACK, FIN, NO_STAMP, RST, SYN
 from raft_dissect.values import ConnectionOpening, Place, TransportEvent
 
@@ -21,8 +21,6 @@ if TYPE_CHECKING:
     from raft_dissect.streams.segments import Segment
     from raft_dissect.values import Event
 
-_MIN_RTO_NS = 200_000_000
-"""Linux's minimum retransmission timeout. Capture duplicates are closer together."""
 _UNANSWERED_NS = 1_000_000_000
 """The initial retransmission timeout of a SYN (RFC 6298, section 2)."""
 _ASKING_NS = 4_000_000_000
@@ -33,7 +31,6 @@ _NEXT_ATTEMPT_NS = 5_000_000_000
 The retransmission interval doubles. If the latest SYN came `t` after the first, the second next comes at 4t + 3 s. Two
 more seconds allow for delays.
 """
-_IDENTIFICATIONS = 1 << 16
 _STAMPS = 1 << 32
 
 
@@ -71,7 +68,7 @@ class Transport:
     def __init__(self, events: list[Event], observer: Observer) -> None:
         self._events = events
         self._observer = observer
-        self._sees_acknowledgements = False
+        self.sees_acknowledgements = False
         """Whether any payload was acknowledged: a capture of one direction shows that nothing ever is."""
 
     def answers(self, direction: Direction, segment: Segment, place: Place) -> None:
@@ -107,7 +104,7 @@ class Transport:
             return
         connection.again = place
         connection.attempts += 1
-        _remember(direction, segment)
+        direction.remember(segment.identification, segment.stamp)
         if _is_syn_overdue(connection):
             heard_ns = direction.peer.host.heard_ns
             event = TransportEvent(
@@ -124,7 +121,7 @@ class Transport:
     def acknowledges(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Process a segment that acknowledges data of `direction`."""
         acknowledgement = segment.acknowledgement
-        self._sees_acknowledgements |= direction.stream.segments > 0
+        self.sees_acknowledgements |= direction.stream.segments > 0
         if direction.timed != UNKNOWN and (acknowledgement - direction.timed) % _STAMPS < _STAMPS // 2:
             if direction.reassembly.is_overdue:
                 direction.give_up_timing()  # the first ACK may be missing from the capture, like its data
@@ -158,7 +155,7 @@ class Transport:
         is_open = reassembly.acknowledged == UNKNOWN or reassembly.acknowledged <= direction.sent < direction.sent_end
         is_alone = stream.segments == 1 and not direction.peer.stream.segments and is_open
         is_alone = is_alone and (stream.observed is None or stream.observed.end is None)  # a FIN or RST is a response
-        if is_alone and self._sees_acknowledgements and not stream.synthesized and direction.unacknowledged is None:
+        if is_alone and self.sees_acknowledgements and not stream.synthesized and direction.unacknowledged is None:
             place, size = direction.last, direction.sent_end - direction.sent
             waits = direction.unacknowledged = Unacknowledged(direction.sent, place, NO_STAMP)
             waits.is_told = True
@@ -174,7 +171,7 @@ class Transport:
         elif position == reassembly.next and not reassembly.is_waiting:
             direction.stream.segments += 1
             direction.sent = position
-            _remember(direction, segment)
+            direction.remember(segment.identification, segment.stamp)
             if place.time_ns >= direction.timed_from:
                 direction.begin_timing(end, place.time_ns)
                 direction.timed_frame, direction.timed_file = place.frame, place.file
@@ -202,7 +199,7 @@ class Transport:
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
             waits.is_told = True
             host = direction.peer.host
-            if host.heard_ns < waits.since.time_ns + _MIN_RTO_NS:
+            if host.heard_ns < waits.since.time_ns + MIN_RTO_NS:
                 host.back_ns = 0
             self._events.append(
                 TransportEvent(direction.stream, "unacknowledged", waits.since, place, waits.times, size, host.heard_ns)
@@ -216,18 +213,11 @@ class Transport:
     def _out_of_order(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
         end = position + segment.length
         is_new = not direction.reassembly.has(position, end)
-        later = _is_later(segment, _last_of(direction), direction.last, place) and not _is_part(
-            direction, segment, position
-        )
+        identification, stamp = segment.identification, segment.stamp
+        later = direction.is_sent_later(position, segment.length, identification, stamp, place.time_ns, place.file)
         if later and not is_new:
             self._retransmitted(direction, segment, position, place)
-        if later is not False and position < direction.timed:
-            direction.give_up_timing()
-        if later or (is_new and later is None):
-            direction.sent, direction.sent_end = position, end
-            _remember(direction, segment)
-        if later or is_new:
-            direction.stream.segments += 1
+        direction.count_out_of_order(position, end, identification, stamp, is_new, later)
         if later and not is_new and direction.framer.is_raft:
             self._events.append(TransportEvent(direction.stream, "retransmission", place, place))
 
@@ -307,31 +297,7 @@ def _last_of(direction: Direction) -> tuple[int, int]:
     return direction.identification, direction.stamp
 
 
-def _remember(direction: Direction, segment: Segment) -> None:
-    """Store the segment's identification or timestamp, to recognize later transmissions."""
-    if segment.identification:
-        direction.identification = segment.identification
-    else:
-        direction.stamp = segment.stamp
-
-
 def _is_later(segment: Segment, last: tuple[int, int], last_place: Place, place: Place) -> bool | None:
     """Whether a segment was sent after the one with the identification and timestamp `last`; None if unknown."""
-    identification, stamp = last
-    if segment.identification and identification:
-        return 0 < (segment.identification - identification) % _IDENTIFICATIONS < _IDENTIFICATIONS // 2
-    if segment.stamp != NO_STAMP and stamp != NO_STAMP:
-        return 0 < (segment.stamp - stamp) % _STAMPS < _STAMPS // 2
-    return True if place.file == last_place.file and place.time_ns - last_place.time_ns >= _MIN_RTO_NS else None
-
-
-def _is_part(direction: Direction, segment: Segment, position: int) -> bool:
-    """Whether a segment may be a piece of the previous packet, which was captured before segmentation offload.
-
-    Each piece increments the identification by one.
-    """
-    if not segment.identification or not direction.identification:
-        return False
-    end = direction.sent_end if direction.sent_end > direction.sent else direction.reassembly.next
-    number = (segment.identification - direction.identification) % _IDENTIFICATIONS
-    return direction.sent < position < end and number * segment.length <= position - direction.sent
+    elapsed_ns = place.time_ns - last_place.time_ns if place.file == last_place.file else 0
+    return is_later(segment.identification, segment.stamp, *last, elapsed_ns)

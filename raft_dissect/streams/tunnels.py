@@ -10,7 +10,7 @@ _IPV6_IN_IP = 41
 _GRE = 47
 _ETHERNET = 0x6558
 """Transparent Ethernet bridging: the protocol type of an Ethernet frame in GRE and Geneve."""
-_VXLAN_PORTS = (4789, 8472)
+VXLAN_PORTS = (4789, 8472)
 """The port of RFC 7348, and Linux's default, which Flannel, Cilium and Ubuntu's fan use."""
 _GENEVE_PORT = 6081
 _GTP_PORT = 2152
@@ -30,7 +30,7 @@ def inside(protocol: int, data: bytes, offset: int) -> Network | str:
         return _gre(data, offset)
     if protocol == _UDP:
         port = int.from_bytes(data[offset + 2 : offset + 4], "big")
-        if port in _VXLAN_PORTS:
+        if port in VXLAN_PORTS:
             return ethernet(data, offset + _UDP_LENGTH + _VXLAN_LENGTH)
         if port == _GENEVE_PORT:
             return _geneve(data, offset + _UDP_LENGTH)

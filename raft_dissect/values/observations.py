@@ -17,6 +17,7 @@ from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values.activity import PAUSE_NS, Activity, Timeline
 from raft_dissect.values.client_activity import ClientActivity
 from raft_dissect.values.hardware import HardwareAddresses
+from raft_dissect.values.heartbeats import ExpectedHeartbeats
 
 if TYPE_CHECKING:
     from collections.abc import Iterable, Iterator
@@ -369,6 +370,7 @@ class Observations:
         self.drops = Timeline()
         """When the capture itself dropped packets."""
         self.clients = ClientActivity()
+        self.heartbeats = ExpectedHeartbeats()
         self.records: list[TlsRecord] | None = None
         """TLS records that have not been consumed yet; None if records are not collected."""
 

@@ -6,12 +6,13 @@ import itertools
 import json
 from collections import Counter
 from functools import lru_cache
-from typing import TYPE_CHECKING, Any, NamedTuple
+from typing import TYPE_CHECKING, Any, NamedTuple, get_args
 
 from raft_dissect.capture import open_capture
 from raft_dissect.streams import Engine, Statistics
 from raft_dissect.values import Diagnostic, HostNotice, MemberList, Message, Packet, ProcessEvent
 from raft_dissect.values.batches import PacketBlock, PacketColumns
+from raft_dissect.values.observations import Sign
 from tests.support.build.packets import Address
 from tests.support.effort import EVERY
 from tests.support.paths import PCAPS, TEST_DATA
@@ -20,6 +21,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Sequence
 
     from raft_dissect.values import DiagnosticKind, Event
+    from raft_dissect.values.observations import Observations
 
 RUNS = sorted((path.name.removesuffix(".truth.json") for path in PCAPS.glob("*.truth.json")), key=len, reverse=True)
 """Names of all runs; `NAME.truth.json` is what the servers logged, `NAME.pcap` the whole traffic if it is there."""
@@ -62,9 +64,10 @@ def packets(*files: str) -> list[Packet]:
 class Result:
     """The stream engine's output for some packets."""
 
-    def __init__(self, events: Sequence[Event], statistics: Statistics) -> None:
+    def __init__(self, events: Sequence[Event], engine: Engine) -> None:
         self.events = events
-        self.statistics = statistics
+        self.statistics = engine.statistics
+        self.observations = engine.observations
         self.messages = [event for event in events if isinstance(event, Message)]
         self.diagnostics = [event for event in events if isinstance(event, Diagnostic)]
 
@@ -84,19 +87,26 @@ def run(source: Iterable[Packet], ports: Iterable[int] | None = None, **options:
     """
     packets = list(source)
     in_blocks = run_blocks(packets, ports, **options)
-    engine = Engine(None if ports is None else frozenset(ports), **options)
+    engine = _engine(ports, **options)
     events = [event for packet in packets for event in engine.feed(packet)] + list(engine.close())
     assert list(map(told, in_blocks.events)) == list(map(told, events))
     assert carried(in_blocks.events) == carried(events)
+    assert observed(in_blocks.observations) == observed(engine.observations)
     for name in Statistics.__slots__:
         of_blocks, one = getattr(in_blocks.statistics, name), getattr(engine.statistics, name)
         assert of_blocks == one, f"{name}: {of_blocks} in blocks, {one} one by one"
-    return Result(events, engine.statistics)
+    return Result(events, engine)
+
+
+def _engine(ports: Iterable[int] | None, **options: Any) -> Engine:
+    engine = Engine(None if ports is None else frozenset(ports), **options)
+    engine.observations.records = []
+    return engine
 
 
 def run_blocks(packets: Iterable[Packet], ports: Iterable[int] | None = None, **options: Any) -> Result:
     """Run the stream engine over packets in blocks of several sizes, which is how it reads captures."""
-    engine = Engine(None if ports is None else frozenset(ports), **options)
+    engine = _engine(ports, **options)
     events: list[Event] = []
     waiting: list[Packet] = []
     sizes = itertools.cycle([1, 20, 3, 300])
@@ -110,7 +120,7 @@ def run_blocks(packets: Iterable[Packet], ports: Iterable[int] | None = None, **
     if waiting:
         events += engine.feed_block(block(waiting))
     events += engine.close()
-    return Result(events, engine.statistics)
+    return Result(events, engine)
 
 
 def _follows(before: Packet, packet: Packet) -> bool:
@@ -153,6 +163,17 @@ def carried(events: Iterable[Event]) -> list[tuple[object, ...]]:
         (stream.number, stream.opening, stream.segments, stream.round_trips and stream.round_trips.spread())
         for stream in streams.values()
     ]
+
+
+def observed(observations: Observations) -> dict[object, object]:
+    """The evidence below Raft, as comparable values: TLS records, and the activity and faults of each route."""
+    found: dict[object, object] = {host: activity.timeline().edges for host, activity in observations.hosts.items()}
+    found["records"] = [(record.connection.client, *record[1:]) for record in observations.records or ()]
+    for client, address, route in observations.all_routes():
+        for sign in get_args(Sign):
+            found[client, address, sign] = [timeline.edges for timeline in route.timelines(sign)]
+        found[client, address] = route.losses, route.aborts, route.ended(0), [t.spread() for t in route.round_trips()]
+    return found
 
 
 @lru_cache(maxsize=8)

@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections import Counter, deque
+from collections import deque
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.tls.estimates.roles import is_response
+from raft_dissect.tls.estimates.roles import MIN_MESSAGE, is_response
 from raft_dissect.tls.estimates.throughput import Throughput
 from raft_dissect.values.activity import PAUSE_NS, Activity
 from raft_dissect.values.observations import Connections
 
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Callable, Iterable, Iterator
 
     from raft_dissect.values import Endpoint, Place
     from raft_dissect.values.observations import ObservedConnection, TlsRecord
@@ -20,6 +20,9 @@ MAX_KEPT = 10_000
 """Runs of requests, and bursts, that are kept for one link; the oldest are dropped."""
 _MAX_INTERVALS = 1000
 _MAX_LISTED = 1000
+_MIN_MESSAGE, _PAUSE_NS = MIN_MESSAGE, PAUSE_NS  # C constants in the compiled build
+_IN_USE = 6
+"""Records after which a connection does not count as short."""
 _MIN_INTERVAL_NS = 1_000_000
 _MIN_REQUESTS = 3
 _MIN_RUN_NS = 900_000_000
@@ -34,18 +37,18 @@ _MIN_CUT = 1200
 class Run:
     """Requests without a pause between them."""
 
-    __slots__ = ("answered", "first", "last", "turns")
+    __slots__ = ("_first_ns", "_last_ns", "answered", "first", "last", "turns")
 
     def __init__(self, place: Place) -> None:
         self.first = self.last = place
+        self._first_ns = self._last_ns = place.time_ns
         self.turns = 0
         """Requests that followed a pause; the records of a bulk transfer are not counted."""
         self.answered = 0
 
-    @property
     def is_leading(self) -> bool:
         """Whether only a leader sends like this."""
-        span_ns, requests = self.last.time_ns - self.first.time_ns, max(self.turns, self.answered)
+        span_ns, requests = self._last_ns - self._first_ns, max(self.turns, self.answered)
         return requests >= _MIN_REQUESTS and _MIN_RUN_NS <= span_ns <= (requests - 1) * _MAX_MEAN_NS
 
 
@@ -63,12 +66,44 @@ class Burst(NamedTuple):
 class EncryptedLink:
     """The Raft connections from one host to one listening address."""
 
-    def __init__(self, sender: str, receiver: Endpoint, first: Place) -> None:
+    __slots__ = (
+        "_burst_bytes",
+        "_burst_first",
+        "_burst_sizes",
+        "_bursts",
+        "_last_ns",
+        "_leading_ns",
+        "_run",
+        "_was_response",
+        "bytes",
+        "candidates",
+        "connections",
+        "first",
+        "intervals",
+        "last",
+        "last_turn_ns",
+        "latest",
+        "opened",
+        "proven",
+        "receiver",
+        "records",
+        "responses",
+        "reverse",
+        "runs",
+        "sender",
+        "source",
+        "throughput",
+    )
+
+    def __init__(self, sender: str, receiver: Endpoint, first: Place, leading_ns: dict[str, int]) -> None:
+        """`leading_ns` is shared by all links, which record in it when each host last sent a request as leader."""
         self.sender, self.receiver = sender, receiver
         self.source = sender
         """The host that its connections come from; `aliases.py` may replace `sender` by the one that listens."""
         self.candidates: tuple[str, ...] = ()
         """The listening hosts that the source may belong to, if there are several ways to pair them."""
+        self.reverse: EncryptedLink | None = None
+        """The link on which its records are answered, or whose records it answers."""
         self.connections = Connections()
         self.latest: deque[ObservedConnection] = deque(maxlen=_MAX_LISTED)
         """The connections that are listed in the results."""
@@ -77,66 +112,85 @@ class EncryptedLink:
         """Connections that carried more than a few records."""
         self.records = self.bytes = 0
         self.first = self.last = first
-        self.last_turn_ns = first.time_ns
+        self.last_turn_ns = self._last_ns = first.time_ns
         self.responses = Activity()
         self.throughput = Throughput()
         """Of its requests."""
         self.runs: deque[Run] = deque(maxlen=MAX_KEPT)
         self.intervals: deque[int] = deque(maxlen=_MAX_INTERVALS)
         """Nanoseconds between the latest requests within runs."""
+        self._run: Run | None = None
+        """The last of `runs`."""
+        self._leading_ns = leading_ns
         self._was_response: bool | None = None
         self._bursts: deque[Burst] = deque(maxlen=MAX_KEPT)
         self._burst_first = first
-        self._burst_sizes: Counter[int] = Counter()
+        self._burst_bytes = 0
+        self._burst_sizes: dict[int, int] = {}
+        """The number of records of each size in the current burst."""
 
-    def take(self, record: TlsRecord, reverse: EncryptedLink | None) -> None:
-        """Take the next record; `reverse` is the link on which it is answered, or which it answers."""
-        place = record.place
-        self._burst(record)
+    def __copy__(self) -> EncryptedLink:
+        """Return a shallow copy; `copy` cannot make one of a compiled class by itself."""
+        other = EncryptedLink.__new__(EncryptedLink)
+        for name in self.__slots__:
+            setattr(other, name, getattr(self, name))
+        return other
+
+    def _take(self, size: int, place: Place, is_turn: bool) -> None:
+        time_ns = place.time_ns
+        self._burst(size, place, time_ns, is_turn)
         self.records += 1
-        self.bytes += record.size
-        is_tail = not record.is_turn and self._was_response is False and place.time_ns == self.last.time_ns
-        self._was_response = not is_tail and is_response(record.size, self._was_response)
+        self.bytes += size
+        is_tail = not is_turn and self._was_response is False and time_ns == self._last_ns
+        self._was_response = False if is_tail else is_response(size, self._was_response)
         if not self._was_response:
-            self._request(record)
+            self._request(size, place, time_ns, is_turn)
         else:
-            self.responses.note(*place)
-            if reverse is not None and reverse.runs and place.time_ns - reverse.runs[-1].last.time_ns <= PAUSE_NS:
-                reverse.runs[-1].answered += 1
-        self.last = max(self.last, place)
-        if record.is_turn or self._was_response:
-            self.last_turn_ns = place.time_ns
+            self.responses.note(time_ns, place.frame, place.file)
+            run = None if self.reverse is None else self.reverse._run
+            if run is not None and time_ns - run._last_ns <= _PAUSE_NS:
+                run.answered += 1
+        if time_ns > self._last_ns or place > self.last:
+            self.last, self._last_ns = place, time_ns
+        if is_turn or self._was_response:
+            self.last_turn_ns = time_ns
+        run = self._run
+        if run is not None and run._last_ns == time_ns and run.last == place and run.is_leading():
+            self._leading_ns[self.sender] = place.time_ns
 
-    def _request(self, record: TlsRecord) -> None:
-        place, runs = record.place, self.runs
-        self.throughput.add(record.size, place)
-        interval_ns = place.time_ns - runs[-1].last.time_ns if runs else PAUSE_NS + 1
-        if interval_ns > PAUSE_NS:
-            if runs and not runs[-1].is_leading:
-                runs.pop()
-            runs.append(Run(place))
+    def _request(self, size: int, place: Place, time_ns: int, is_turn: bool) -> None:
+        self.throughput.add(size, place)
+        run = self._run
+        interval_ns = 0 if run is None else time_ns - run._last_ns
+        if run is None or interval_ns > _PAUSE_NS:
+            if run is not None and not run.is_leading():
+                self.runs.pop()
+            run = self._run = Run(place)
+            self.runs.append(run)
         elif interval_ns >= _MIN_INTERVAL_NS:
             self.intervals.append(interval_ns)
-        runs[-1].last = max(runs[-1].last, place)
-        runs[-1].turns += record.is_turn
+        if time_ns > run._last_ns or place > run.last:
+            run.last, run._last_ns = place, time_ns
+        run.turns += is_turn
 
-    def _burst(self, record: TlsRecord) -> None:
+    def _burst(self, size: int, place: Place, time_ns: int, is_turn: bool) -> None:
         # On a slow link the records of one message are far apart too, but none of them follows a pause.
-        pause_ns = record.place.time_ns - self.last.time_ns
-        if pause_ns > _BURST_PAUSE_NS and (record.is_turn or record.size < _MIN_CUT):
-            self._bursts.extend(self._current_burst())
-            self._burst_first = record.place
+        if time_ns - self._last_ns > _BURST_PAUSE_NS and (is_turn or size < _MIN_CUT):
+            if self._burst_bytes >= _MIN_BURST:
+                self._bursts.extend(self._current_burst())
+            self._burst_first, self._burst_bytes = place, 0
             self._burst_sizes.clear()
-        self._burst_sizes[record.size] += 1
+        self._burst_bytes += size
+        self._burst_sizes[size] = self._burst_sizes.get(size, 0) + 1
 
     def _current_burst(self) -> list[Burst]:
-        totals = {size: size * count for size, count in self._burst_sizes.items()}
-        total = sum(totals.values())
-        if total < _MIN_BURST:
+        if self._burst_bytes < _MIN_BURST:
             return []
+        totals = {size: size * count for size, count in self._burst_sizes.items()}
         usual = max(totals, key=totals.__getitem__)
-        is_one_message = usual >= _MIN_CUT and 2 * totals[usual] >= total
-        return [Burst(self._burst_first, self.last, self._burst_sizes.total(), total, is_one_message)]
+        is_one_message = usual >= _MIN_CUT and 2 * totals[usual] >= self._burst_bytes
+        records = sum(self._burst_sizes.values())
+        return [Burst(self._burst_first, self.last, records, self._burst_bytes, is_one_message)]
 
     def bursts(self) -> list[Burst]:
         """Return the bursts of 8 KiB or more, in the order of time."""
@@ -148,7 +202,7 @@ class EncryptedLink:
 
     def leading(self) -> list[Run]:
         """Return the runs in which the sender acted as leader, in the order of time."""
-        return [run for run in self.runs if run.is_leading]
+        return [run for run in self.runs if run.is_leading()]
 
     def forget(self, before_ns: int) -> None:
         """Drop what ended before a time, except the last run."""
@@ -160,3 +214,24 @@ class EncryptedLink:
             self.latest.popleft()
         self.responses.timeline().forget(before_ns)
         self.connections.forget(before_ns)
+
+
+def feed_links(
+    records: Iterable[TlsRecord],
+    links: dict[ObservedConnection, tuple[EncryptedLink, int]],
+    unknown: Callable[[TlsRecord], None],
+) -> None:
+    """Add each record to the link of its connection, or pass it to `unknown`, which may add to `links`.
+
+    Beside its link, each connection has the number of records that the link had before it.
+    """
+    for record in records:
+        known = links.get(record.connection)
+        if known is None:
+            unknown(record)
+            continue
+        size = record.size
+        if record.by_client and size >= _MIN_MESSAGE:
+            link, before = known
+            link._take(size, record.place, record.is_turn)
+            link.proven += link.records - before == _IN_USE

@@ -66,6 +66,11 @@ class Candidate:
             self.records.append(record)
             del self.records[:-_MAX_HELD]
 
+    @property
+    def is_long_enough(self) -> bool:
+        """Whether `is_raft` can be true at all; this is much cheaper."""
+        return len(self.records) >= _PROOF
+
     def is_raft(self, *, sender_leads: bool, is_answered: bool) -> bool:
         """Whether it carries Raft. An upload looks like log entries, which count only where a leader is expected.
 

@@ -5,20 +5,19 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, TypeVar
 
 from raft_dissect.tls.estimates.aliases import attributed
-from raft_dissect.tls.estimates.links import EncryptedLink
-from raft_dissect.tls.estimates.roles import MIN_MESSAGE, Candidate
+from raft_dissect.tls.estimates.links import EncryptedLink, feed_links
+from raft_dissect.tls.estimates.roles import Candidate
 from raft_dissect.values.activity import PAUSE_NS
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterable, Mapping
 
+    from raft_dissect.values import Endpoint, Place
     from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 _T = TypeVar("_T")
 MAX_CONNECTIONS = 10_000
 """TLS connections that are followed at a time; beyond that, finished and then the oldest ones are dropped."""
-_IN_USE = 6
-"""Records after which a connection does not count as short."""
 _SATURATED_NS = 6_000_000_000
 MAX_LINKS = 10_000
 """Pairs of hosts with encrypted Raft traffic; the records of further pairs are counted as dropped."""
@@ -41,18 +40,7 @@ class EncryptedTraffic:
 
     def feed(self, records: Iterable[TlsRecord]) -> None:
         """Take records in the order of the capture."""
-        for record in records:
-            known = self._raft.get(record.connection)
-            if known is None:
-                self._classify(record)
-            elif record.by_client and record.size >= MIN_MESSAGE:
-                self._take(*known, record)
-
-    def _take(self, link: EncryptedLink, before: int, record: TlsRecord) -> None:
-        link.take(record, self.links.get((link.receiver.host, link.sender)))
-        link.proven += link.records - before == _IN_USE
-        if link.runs and link.runs[-1].last == record.place and link.runs[-1].is_leading:
-            self._leading_ns[link.sender] = record.place.time_ns
+        feed_links(records, self._raft, self._classify)
 
     def _classify(self, record: TlsRecord) -> None:
         connection = record.connection
@@ -61,23 +49,33 @@ class EncryptedTraffic:
             return  # servers on one host cannot be told apart
         candidate = self._candidates.get(connection)
         if candidate is None:
-            self._candidates = _bounded(self._candidates)
+            _bound(self._candidates)
             candidate = self._candidates[connection] = Candidate()
         candidate.take(record)
-        if not record.by_client or not self._has_proof(candidate, pair, record.place.time_ns):
+        if (
+            not record.by_client
+            or not candidate.is_long_enough
+            or not self._has_proof(candidate, pair, record.place.time_ns)
+        ):
             return
         if pair not in self.links and len(self.links) >= MAX_LINKS:
             self.dropped += 1
             return
-        link = self.links.setdefault(pair, EncryptedLink(pair[0], connection.server, candidate.records[0].place))
+        link = self.links.get(pair) or self._add_link(pair, connection.server, candidate.records[0].place)
         self._routes = connection.observations.routes
         link.connections.add(connection)
         link.latest.append(connection)
         link.opened += 1
-        self._raft = _bounded(self._raft)
-        known = self._raft[connection] = link, link.records
-        for held in self._candidates.pop(connection).records:
-            self._take(*known, held)
+        _bound(self._raft)
+        self._raft[connection] = link, link.records
+        self.feed(self._candidates.pop(connection).records)
+
+    def _add_link(self, pair: tuple[str, str], receiver: Endpoint, first: Place) -> EncryptedLink:
+        link = self.links[pair] = EncryptedLink(pair[0], receiver, first, self._leading_ns)
+        link.reverse = self.links.get(pair[::-1])
+        if link.reverse is not None:
+            link.reverse.reverse = link
+        return link
 
     def _has_proof(self, candidate: Candidate, pair: tuple[str, str], now_ns: int) -> bool:
         """A leader has one connection to each follower: large records beside one that is in use are something else."""
@@ -138,7 +136,8 @@ def _has_answered_leader(links: list[EncryptedLink]) -> bool:
     return any((link.sender, link.receiver.host) in answered and link.leading() for link in links)
 
 
-def _bounded(known: dict[ObservedConnection, _T]) -> dict[ObservedConnection, _T]:
-    if len(known) < MAX_CONNECTIONS:
-        return known
-    return dict([item for item in known.items() if not item[0].is_over][-MAX_CONNECTIONS // 2 :])
+def _bound(known: dict[ObservedConnection, _T]) -> None:
+    if len(known) >= MAX_CONNECTIONS:
+        kept = [item for item in known.items() if not item[0].is_over][-MAX_CONNECTIONS // 2 :]
+        known.clear()
+        known.update(kept)

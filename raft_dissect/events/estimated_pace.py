@@ -1,0 +1,64 @@
+"""Decides when to poll encrypted clusters: every second, and less often while only heartbeats arrive."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+from raft_dissect.util.units import SECOND_NS
+from raft_dissect.values.heartbeats import OVERDUE_NS
+
+if TYPE_CHECKING:
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic
+    from raft_dissect.values.batches import MessageBatch
+    from raft_dissect.values.observations import Observations
+
+POLL_NS = SECOND_NS
+_IDLE_NS = 60 * SECOND_NS
+"""Polls become rarer after this long with nothing but heartbeats; every timeout of the diagnosis is shorter."""
+_MAX_INTERVAL_NS = 300 * SECOND_NS
+"""Even an idle cluster is polled this often, because its round-trip times may change."""
+
+
+class EstimatedPace:
+    """The schedule depends only on the packets, so that a file gives the same events as the live capture."""
+
+    def __init__(self, observations: Observations) -> None:
+        self._observations = observations
+        self._heartbeats = observations.heartbeats
+        self._changes = 0, 0
+        self._poll_ns = 0
+        self._active_ns = 0
+        """The last poll before which anything but heartbeats had happened."""
+
+    def note(self, batch: MessageBatch) -> None:
+        """Take a batch. Anything but the expected heartbeats restores the usual interval."""
+        changes = self._observations.changes, self._observations.clients.changed_ns
+        if batch.others or changes != self._changes or not self._heartbeats.is_met:
+            self._changes = changes
+            self.cancel()
+
+    def cancel(self) -> None:
+        """Expect no heartbeats until the next poll."""
+        self._heartbeats.expect([], 0)
+
+    def due_ns(self) -> int:
+        """Return the time before which `is_due` need not be called, as long as the heartbeats continue."""
+        return self._heartbeats.due_ns()
+
+    def is_due(self, now_ns: int) -> bool:
+        """Whether to poll at this beat."""
+        if self._heartbeats.is_overdue(now_ns):
+            self.cancel()
+        if not self._heartbeats.senders:
+            self._poll_ns = min(self._poll_ns, now_ns + -now_ns % POLL_NS)
+        return now_ns >= self._poll_ns
+
+    def polled(self, now_ns: int, traffic: EncryptedTraffic | None, *, is_settled: bool) -> None:
+        """Schedule the next poll. `is_settled` says that this one left nothing open."""
+        if not is_settled or not self._heartbeats.senders:
+            self._active_ns = now_ns
+        next_ns = now_ns + max(POLL_NS, min(now_ns - self._active_ns - _IDLE_NS, _MAX_INTERVAL_NS))
+        self._poll_ns = next_ns - next_ns % POLL_NS
+        links = () if traffic is None or not is_settled else traffic.links.values()
+        senders = (connection.sent for link in links for connection in link.connections.open)
+        self._heartbeats.expect([sent for sent in senders if now_ns - sent.last_ns < OVERDUE_NS], self._poll_ns)

@@ -1,0 +1,47 @@
+# C types for tls_records.py.
+
+import cython
+
+cdef int _APPLICATION_DATA, _NO_RECORD
+cdef Py_ssize_t _ENCRYPTED_ALERT, _HEARTBEAT_RECORD, _HEADER, _MAX_LENGTH, _LARGE
+cdef long long _UNKNOWN, _TURN_NS
+cdef object _new_tuple
+
+
+cpdef bint starts_record(bytes data) except -1
+
+
+cdef class RecordFollower:
+    cdef object _activity
+    cdef bytes _body
+    cdef bint _by_client
+    cdef object _connection
+    cdef bytes _header
+    cdef bint _is_turn
+    cdef int _kind
+    cdef long long _last_ns
+    cdef long long _next
+    cdef list _records
+    cdef Py_ssize_t _remaining
+    cdef Py_ssize_t _size
+    cdef list _senders
+    cdef readonly long long chained
+
+    @cython.locals(
+        at=Py_ssize_t, end=Py_ssize_t, is_turn=bint, completed=Py_ssize_t, taken=Py_ssize_t, ends_record=bint,
+        is_heartbeat=bint, is_expected=bint,
+    )
+    cpdef bint segment(
+        self, long long position, Py_ssize_t length, bytes data, Py_ssize_t start, Py_ssize_t stop,
+        long long time_ns, long long frame, long file,
+    ) except -1
+
+    cdef _note_usage(self, Py_ssize_t length, object place, bint ends_record)
+
+    @cython.locals(kind=int)
+    cdef _complete(self, object place)
+
+    cdef _skip(self, long long missing)
+
+    @cython.locals(needed=Py_ssize_t, header=bytes)
+    cdef Py_ssize_t _begin(self, bytes data, Py_ssize_t at, Py_ssize_t stop, Py_ssize_t end, bint is_turn) except -1

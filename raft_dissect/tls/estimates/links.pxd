@@ -1,0 +1,62 @@
+# C types for links.py.
+
+import cython
+
+from raft_dissect.values.activity cimport Activity
+
+cdef long long _MIN_INTERVAL_NS, _MIN_REQUESTS, _MIN_RUN_NS, _MAX_MEAN_NS, _BURST_PAUSE_NS, _MIN_BURST, _MIN_CUT
+cdef long long _IN_USE, _MIN_MESSAGE, _PAUSE_NS
+
+
+cdef class Run:
+    cdef long long _first_ns
+    cdef long long _last_ns
+    cdef readonly long long answered
+    cdef readonly object first
+    cdef readonly object last
+    cdef readonly long long turns
+
+    @cython.locals(span_ns="long long", requests="long long")
+    cpdef bint is_leading(self) except -1
+
+
+cdef class EncryptedLink:
+    cdef public long long _burst_bytes
+    cdef public object _burst_first
+    cdef public dict _burst_sizes
+    cdef public object _bursts
+    cdef public long long _last_ns
+    cdef public dict _leading_ns
+    cdef public Run _run
+    cdef public object _was_response
+    cdef public long long bytes
+    cdef public object candidates
+    cdef public object connections
+    cdef public object first
+    cdef public object intervals
+    cdef public object last
+    cdef public long long last_turn_ns
+    cdef public object latest
+    cdef public object opened
+    cdef public long long proven
+    cdef public object receiver
+    cdef public long long records
+    cdef public Activity responses
+    cdef public EncryptedLink reverse
+    cdef public object runs
+    cdef public object sender
+    cdef public object source
+    cdef public object throughput
+
+    @cython.locals(time_ns="long long", is_tail=bint, run=Run)
+    cdef _take(self, long long size, object place, bint is_turn)
+
+    @cython.locals(run=Run, interval_ns="long long")
+    cdef _request(self, long long size, object place, long long time_ns, bint is_turn)
+
+    cdef _burst(self, long long size, object place, long long time_ns, bint is_turn)
+    cdef list _current_burst(self)
+
+
+@cython.locals(link=EncryptedLink, before="long long", size="long long", known=tuple)
+cpdef feed_links(object records, dict links, object unknown)

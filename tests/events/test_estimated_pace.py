@@ -1,0 +1,99 @@
+"""An idle encrypted cluster is polled rarely, and its events are the same as with a poll every second."""
+
+from __future__ import annotations
+
+from typing import TYPE_CHECKING
+
+import pytest
+
+from raft_dissect.cluster import Analysis, Clusters
+from raft_dissect.dissection import Dissection
+from raft_dissect.events import Watch, estimated_pace, findings
+from raft_dissect.events.following import Following
+from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.values import Packet
+from tests.support.build.packets import MILLISECOND, SECOND, START, Address, Connection
+from tests.support.drive.runs import InBlocks
+
+if TYPE_CHECKING:
+    from collections.abc import Iterator
+
+IDLE = 30
+"""Seconds before anything happens."""
+REQUEST, RESPONSE = 81, 65
+
+
+@pytest.fixture(autouse=True)
+def _soon_idle(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(estimated_pace, "_IDLE_NS", 4 * SECOND)
+
+
+def rounds(fault: str, seconds: int) -> Iterator[tuple[int, int, int, int]]:
+    """Milliseconds, sender, receiver and size of each TLS record of a cluster of two followers."""
+    for time in range(0, seconds * 1000, 500):
+        is_faulty = IDLE * 1000 <= time < (IDLE + 8) * 1000
+        leader = 2 if fault == "transfer" and time >= IDLE * 1000 else 1
+        for follower in sorted({1, 2, 3} - {leader}):
+            if not (is_faulty and fault == "silence"):
+                size = 40_000 if is_faulty and fault == "surplus" and follower == 3 else REQUEST
+                yield from (
+                    (time + 3 * follower, leader, follower, min(size, 16_000)) for _ in range(1 + size // 16_000)
+                )
+            if not (is_faulty and (fault == "silence" or (fault == "hang" and follower == 3))):
+                yield time + 3 * follower + 1, follower, leader, RESPONSE
+
+
+def encrypted(fault: str, seconds: int = IDLE + 14) -> list[Packet]:
+    packets: list[Packet] = []
+    offsets: dict[tuple[int, int], int] = {}
+    for time, sender, receiver, size in rounds(fault, seconds):
+        connection = Connection(Address(f"10.0.0.{sender}", 40_000 + receiver), Address(f"10.0.0.{receiver}", 9001))
+        offset = offsets.get((sender, receiver), 0)
+        offsets[sender, receiver] = offset + 5 + size
+        record = b"\x17\x03\x03" + size.to_bytes(2, "big") + bytes(size)
+        for frame in (connection.data(offset, record), connection.ack(offset + 5 + size)):
+            packets.append(Packet(frame, START + (time + 230) * MILLISECOND, 1, len(frame), len(packets) + 1))
+    return packets
+
+
+def watching(packets: list[Packet]) -> tuple[Dissection, Clusters[Analysis], Watch]:
+    dissection, clusters = Dissection(InBlocks(packets), watch_sealed=True), Clusters(Analysis)
+    return dissection, clusters, Watch(clusters, dissection)
+
+
+def from_file(packets: list[Packet]) -> list[tuple[int, object]]:
+    dissection, clusters, watch = watching(packets)
+    following = Following(clusters, watch, dissection)
+    looks = (look for beat in dissection.beats(BEAT_NS, together=True) for look in following.take(*beat))
+    return [(now_ns, event) for now_ns, events in looks for event in events]
+
+
+def live(packets: list[Packet]) -> Iterator[tuple[int, list, Watch]]:
+    dissection, _, watch = watching(packets)
+    for batch, beat_ns in dissection.beats(BEAT_NS):
+        watch.note(batch)
+        if beat_ns is not None:
+            yield beat_ns, watch.look(beat_ns), watch
+
+
+@pytest.mark.parametrize("fault", ["hang", "silence", "transfer", "surplus"])
+def test_a_fault_after_a_long_idle_time_is_reported_without_delay(fault: str, monkeypatch: pytest.MonkeyPatch) -> None:
+    packets = encrypted(fault)
+    found = from_file(packets)
+    monkeypatch.setattr(estimated_pace, "_IDLE_NS", 1000 * SECOND)
+    assert found == [(now_ns, event) for now_ns, events, _ in live(packets) for event in events]
+    assert found[-1][0] > START + IDLE * SECOND
+
+
+def test_ten_idle_minutes_take_few_polls(monkeypatch: pytest.MonkeyPatch) -> None:
+    polls: list[object] = []
+    diagnose = findings.of_cluster
+    monkeypatch.setattr(findings, "of_cluster", lambda *arguments: polls.append(None) or diagnose(*arguments))
+    assert len(from_file(encrypted("none", 600))) == 1  # the leader
+    assert 4 < len(polls) < 30
+
+
+def test_live_views_have_current_facts_between_the_polls() -> None:
+    *_, (now_ns, _, watch) = live(encrypted("none", IDLE))
+    (cluster,) = watch.estimated.clusters.values()
+    assert all(now_ns - server.last_seen.time_ns < 2 * SECOND for server in cluster.facts.servers)
