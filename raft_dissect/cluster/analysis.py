@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from functools import partial
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
@@ -306,12 +307,16 @@ class Analysis:
 
     def evidence(self, end_ns: int) -> Evidence:
         """Return the observations of this cluster up to a time, in nanoseconds since the epoch."""
-        return Evidence(self.paths.observations, self.paths.topology(), Place(end_ns, 0), self._is_bulk)
+        return Evidence(
+            self.paths.observations, self.paths.topology(), Place(end_ns, 0), partial(self._is_bulk, end_ns)
+        )
 
-    def _is_bulk(self, sender: ServerName, receiver: ServerName) -> bool:
+    def _is_bulk(self, end_ns: int, sender: ServerName, receiver: ServerName) -> bool:
         """Whether a leader is sending a follower one long message, or is waiting for it to install a snapshot."""
         links = [link for link in self.paths.topology().links[sender] if link[:2] == (sender, receiver)]
-        sent_ns = max((found.sent.last_ns for link in links for found in link.connections.open), default=0)
+        # In a file, the observations can be ahead of the messages that were fed.
+        sent = (found.sent.timeline().last_until(end_ns) for link in links for found in link.connections.open)
+        sent_ns = max((place.time_ns for place in sent if place is not None), default=0)
         return any(
             progress.pending or sent_ns - progress.last_ns > UNANSWERED_NS
             for progress in self.replication.progresses()

@@ -18,6 +18,7 @@ from tests.support.build.heartbeats import heartbeats
 from tests.support.build.scripts import Script
 from tests.support.drive.events import told
 from tests.support.effort import EVERY
+from tests.support.paths import TEST_DATA
 
 if TYPE_CHECKING:
     from pathlib import Path
@@ -98,3 +99,11 @@ def test_damage_before_the_first_packet_does_not_start_the_ticks_in_1970(tmp_pat
     looks = (look for beat in dissection.beats(BEAT_NS, together=True) for look in following.take(*beat))
     times = [now_ns for now_ns, _ in islice(looks, 1000)]
     assert packets[0].time_ns <= times[0]
+
+
+def test_heartbeats_that_are_read_ahead_do_not_hide_a_hung_server() -> None:
+    """The former leader hangs throughout, and the new one's heartbeats to it fill batches of many seconds."""
+    path = TEST_DATA / "drills" / "0126-go-tls-3-hang-leader" / "at3.process.late.pcapng.gz"
+    found, _ = followed(path)
+    assert "server_missing" in [event.kind for event, _ in found]
+    assert found == told(path)
