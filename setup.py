@@ -31,11 +31,15 @@ DIRECTIVES = {
 """What the compiled form does as Python does it."""
 SUPPORT = "raft_dissect._cython"
 """The module with what Cython's code needs everywhere; without it each module would have a copy."""
-OPTIONS = ["-g0", "-O1", "-finline-small-functions", '-DCYTHON_SMALL_CODE=__attribute__((optimize("O0")))']
-"""For the C compiler. -O3 takes three times as long and gains nothing, and symbols make the files far larger.
-
-The macro marks the code that runs once at import, which is not worth optimizing. Clang ignores the attribute.
-"""
+OPTIONS = [
+    "-g0",  # symbols make the files far larger
+    "-O1",  # -O3 takes three times as long and gains nothing
+    "-finline-small-functions",
+    '-DCYTHON_SMALL_CODE=__attribute__((optimize("O0")))',  # code that runs once at import; Clang ignores it
+    "--param=ggc-min-heapsize=262144",  # GCC collects its garbage only above 256 MiB
+    "-w",  # warnings about generated code cost time, and nobody can act on them
+]
+"""For the C compiler: a short installation matters more than the last few percent of speed."""
 
 
 def wanted_form() -> str:
