@@ -59,7 +59,7 @@ def add(commands: Commands) -> None:
 
 def run(options: argparse.Namespace) -> int:
     from raft_dissect.audit.builder import AuditBuilder  # imported late to keep start-up fast
-    from raft_dissect.report.audit.words import Audited, fails
+    from raft_dissect.report.audit.words import Audited, fails, with_names
 
     if wants_each(options, ("--rules", "--explain", "--full", "--sarif", "--junit", "--trace")):
         from raft_dissect.commands.each import audit_each
@@ -93,7 +93,7 @@ def run(options: argparse.Namespace) -> int:
     with ignore_broken_pipe():
         printer.finish(audited)
     for output in outputs:
-        output.write(audited, run.clock)
+        output.write(with_names(audited, run.names), run.clock)
     code = run.finish()
     if not audited.verdicts.messages:
         run.explain_empty_output(0)

@@ -297,6 +297,12 @@ def test_explain_says_all_about_every_rule(rule: Rule, capsys: pytest.CaptureFix
         assert " ".join(text.split()) in " ".join(out.split())
 
 
+@pytest.mark.parametrize("output", [(), ("--junit", "-"), ("--sarif", "-")], ids=["text", "junit", "sarif"])
+def test_findings_use_the_given_server_name(output: tuple[str, ...], tmp_path: Path) -> None:
+    file = write(falling_term(), tmp_path)
+    assert "Server db2 sent term 4" in words(run("audit", file, "--name", "2=db2", *output))
+
+
 def test_explain_names_the_known_defects() -> None:
     assert "B19: a demoted or removed leader does not step down" in words(run("audit", "--explain", "MEM-04"))
     (record,) = run("audit", "--explain", "MEM-04", "--json").records

@@ -11,6 +11,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.audit import AuditFinding, Rule, Tally, Verdicts
+    from raft_dissect.report.names import ServerNames
 
 Level = Literal["violation", "suspect", "warning", "note", "chat"]
 """A finding's verdict if its severity is `error`, and otherwise its severity."""
@@ -53,6 +54,12 @@ class Audited(NamedTuple):
     first_ns: int | None
     """Nanoseconds since the Unix epoch; None when there was no packet."""
     last_ns: int | None
+
+
+def with_names(audited: Audited, names: ServerNames) -> Audited:
+    """Return the audit with server names instead of ids in its messages. The id fields are unchanged."""
+    findings = (finding._replace(message=names.shortened(finding.message)) for finding in audited.verdicts.findings)
+    return audited._replace(verdicts=audited.verdicts._replace(findings=tuple(findings)))
 
 
 def level(finding: AuditFinding) -> Level:
