@@ -97,7 +97,7 @@ class ClusterAudit:
 
     def _evaluate_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Evaluate `row` and the following rows that are not worth the fast path, and return the next row."""
-        until = row if self._hosts.active else lasting(batch, row, end)
+        until = row if self._hosts.active else max(self._fast_path.paused_until(row, end), lasting(batch, row, end))
         if until == row:
             self._message(batch.shared(row))
             return row + 1

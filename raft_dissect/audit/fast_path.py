@@ -44,6 +44,11 @@ _COMMAND = table.COMMAND
 _APPEND_ENTRIES = table.APPEND_ENTRIES
 _APPEND_ENTRIES_RESULT = table.APPEND_ENTRIES_RESULT
 _STEADY = _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT
+_SETUP_COST = 2
+"""Setting up a stream costs about as much as evaluating this many messages."""
+_MAX_BALANCE = 128
+_MIN_PAUSE, _MAX_PAUSE = 64, 2048
+"""Messages evaluated in full once setups have cost `_MAX_BALANCE` more than they saved. Repeated pauses double."""
 
 
 class FastPath:
@@ -80,6 +85,24 @@ class FastPath:
 
         Later messages on other connections have been recorded by now, so evaluating it can give a different kind.
         """
+        self._balance = _MAX_BALANCE
+        """Bypassed messages minus the cost of setups, capped so that a long steady phase is soon forgotten."""
+        self._paused_rows = 0
+        self._next_pause = _MIN_PAUSE
+
+    def paused_until(self, row: int, end: int) -> int:
+        """Return the row before which messages should be evaluated without sampling; `row` if there is no pause.
+
+        Frequent reconnects or membership changes end each steady run before its setup has paid off.
+        """
+        if self._balance < -_MAX_BALANCE:
+            self._balance, self._paused_rows = 0, self._next_pause
+            self._next_pause = min(2 * self._next_pause, _MAX_PAUSE)
+        elif self._balance == _MAX_BALANCE:
+            self._next_pause = _MIN_PAUSE
+        rows = min(self._paused_rows, end - row)
+        self._paused_rows -= rows
+        return row + rows
 
     def take_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Consume steady rows from `row` up to `end`, and return the first row that is not steady.
@@ -102,6 +125,7 @@ class FastPath:
         )
         for steady in streams:
             if steady.bypassed:
+                self._balance = min(self._balance + steady.bypassed, _MAX_BALANCE)
                 steady.learn(batch)
                 self._count(batch, steady)
         waiting = [(steady.row, steady.kind, steady.samples[steady.kind]) for steady in streams]
@@ -183,6 +207,7 @@ class FastPath:
     def _start(self) -> None:
         """Start the fast path on all ready connections, now that one of them has a second message."""
         ready, self._ready = self._ready, {}
+        self._balance -= _SETUP_COST * len(ready)
         for stream, (step, kind, sample, known) in ready.items():
             steady = self._begin(step)
             if steady is not None:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.wire.errors import MalformedError
@@ -13,6 +14,8 @@ if TYPE_CHECKING:
 
 _HEAD = struct.Struct("<BQ")
 _ID = struct.Struct("<Q")
+_MAX_CACHED = 4096
+"""Size in bytes of the largest configuration whose decoding is cached."""
 _SMALLEST_SERVER = _ID.size + 2
 
 
@@ -48,12 +51,17 @@ def decode_configuration(data: bytes) -> tuple[ConfigurationServer, ...]:
     returned unchanged: real servers reject them, but a dissector must show them. Raises MalformedError if the data is
     truncated or in another format.
     """
-    return _decode(data)[0]
+    return _decode_cached(data)[0]
 
 
 def configuration_length(data: bytes) -> int:
     """Return the size of a configuration in bytes, without its padding. Raises as `decode_configuration` does."""
-    return _decode(data)[1]
+    return _decode_cached(data)[1]
+
+
+def _decode_cached(data: bytes) -> tuple[tuple[ConfigurationServer, ...], int]:
+    """Each follower is sent the same bytes, and the analysis and several audit rules decode every copy."""
+    return _decode_recent(bytes(data)) if len(data) <= _MAX_CACHED else _decode(data)
 
 
 def _decode(data: bytes) -> tuple[tuple[ConfigurationServer, ...], int]:
@@ -70,6 +78,9 @@ def _decode(data: bytes) -> tuple[tuple[ConfigurationServer, ...], int]:
         server, offset = _decode_server(data, offset)
         servers.append(server)
     return tuple(servers), offset
+
+
+_decode_recent = lru_cache(maxsize=8)(_decode)
 
 
 def _decode_server(data: bytes, offset: int) -> tuple[ConfigurationServer, int]:

@@ -7,14 +7,15 @@ from __future__ import annotations
 
 from operator import attrgetter
 from typing import TYPE_CHECKING
+from unittest.mock import Mock
 
 import pytest
 
 from raft_dissect.api import audit
-from raft_dissect.audit import auditor
+from raft_dissect.audit import auditor, fast_path
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.step import Step
-from raft_dissect.wire.table import COMMAND
+from raft_dissect.wire.table import COMMAND, STANDBY
 from tests.support import captures
 from tests.support.build.capture_files import pcap
 from tests.support.build.elections import beat, elect
@@ -125,6 +126,31 @@ def test_heartbeats_are_bypassed_at_any_interval(
     verdicts = audit(str(path))
     assert len(evaluated) < 100
     assert verdicts == audit(packets)
+
+
+def test_the_fast_path_pauses_during_membership_churn_and_then_resumes(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """100 membership changes, each followed by one round of heartbeats, and then 1200 steady messages."""
+    script = busy(rounds=2)
+    index = 10
+    for number in range(500):
+        is_change = number < 200 and number % 2 == 0
+        entries = [change(2, {1: VOTER, 2: VOTER, 3: VOTER if number % 4 else STANDBY})] if is_change else []
+        fields = {"term": 2, "prev_log_term": 2, "prev_log_index": index, "leader_commit": index}
+        index += len(entries)
+        for follower in (2, 3):
+            script.at(200 + number * 100 + follower / 100).say(1, follower, "AppendEntries", fields, entries=entries)
+            script.wait(0.1).result(follower, 1, 2, index)
+    path = tmp_path / "churn.pcap"
+    path.write_bytes(pcap(*script.packets()))
+    evaluated, setups = Mock(wraps=Step), Mock(wraps=fast_path.template)
+    monkeypatch.setattr(auditor, "Step", evaluated)
+    monkeypatch.setattr(fast_path, "template", setups)
+    verdicts = audit(str(path))
+    assert setups.call_count < 4 * 100  # without the pause, each change restarts all four streams
+    assert evaluated.call_count < verdicts.messages - 400
+    assert verdicts == audit(script.packets())
 
 
 def test_a_leader_with_one_of_four_followers_is_reported_at_the_same_message(tmp_path: Path) -> None:
@@ -243,7 +269,7 @@ def test_a_busy_leader_without_responses_is_reported_at_the_same_message(tmp_pat
         for follower in (2, 3):
             script.at(100 + number * 100 + follower / 10).append(1, follower, 2, (2, 8))
             script.wait(0.5).result(follower, 1, 2, 8)
-    for number in range(400):
+    for number in range(500):
         for follower in (2, 3):
             script.at(1300 + number * 10 + follower / 100)
             fields = {"term": 2, "prev_log_term": 2, "prev_log_index": 8 + number, "leader_commit": 8}

@@ -115,5 +115,7 @@ class Configurations:
 
     def before(self, index: int) -> Configuration | None:
         """Return the latest known configuration before `index`. A later one may not have been captured."""
+        if self.latest is not None and self.latest.conf_index < index:
+            return self.latest
         before = (seen for seen in self._seen.values() if seen.conf_index < index)
         return max(before, default=None, key=attrgetter("conf_index"))
