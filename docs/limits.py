@@ -199,6 +199,12 @@ LIMITS = {
             _count,
             "all TCP is captured, and `--write` keeps it",
         ),
+        Limit(
+            "packets and plaintext that wait to be matched",
+            "tls.carrying:MAX_QUEUED",
+            _size,
+            "the oldest are analyzed early, perhaps without their TCP timing",
+        ),
     ),
     "TLS": (
         Limit(

@@ -84,7 +84,7 @@ def title(cluster: ClusterPicture | None, count: int, now_ns: int, width: int) -
     if cluster is None:
         return Text("no Raft messages yet", style="bold")
     text = _leader(cluster, cluster_label(cluster, count), now_ns)
-    entries = "" if cluster.rates.entries is None else f", {rate(cluster.rates.entries)} entries/s"
+    entries = "" if cluster.rates.entries is None else f"  {rate(cluster.rates.entries)} entries/s"
     for part in (*_members(cluster), entries):
         if len(text) + len(part) <= width:
             text.append(part, style="not bold default")
