@@ -33,6 +33,7 @@ _LEADER, _VICTIM = 1, 3
 _MAX_RESIDENT = 250_000_000
 _KILL_RESIDENT = 4 * _MAX_RESIDENT
 _MAX_STOP_CPU_SECONDS = 2.0
+_KILL_SECONDS = 60
 _WARM_UP_SECONDS = 5
 _TICKS = os.sysconf("SC_CLK_TCK")
 _SPIN = 'while kill -0 "$0"; do i=0; while [ $((i += 1)) -lt 100000 ]; do :; done; done 2>/dev/null'
@@ -65,7 +66,9 @@ def main() -> int:
     parser.add_argument("--rate", type=int, default=25, help="limit of the resent MB/s (default: 25)")
     parser.add_argument("--row", type=int, default=3_000_000, help="bytes of the rejected row (default: 3000000)")
     parser.add_argument("--nice", type=int, default=0, help="yield the CPU to other programs (default: 0)")
-    parser.add_argument("--wait", type=float, default=120, help="seconds until a late command is killed (default: 120)")
+    parser.add_argument(
+        "--wait", type=float, default=10, help="seconds after the deadline at which the loops stop (default: 10)"
+    )
     parser.add_argument("--signal", action="store_true", help="end the command with SIGTERM instead of --for")
     parser.add_argument("--no-interface", action="store_true", help="leave out -i")
     parser.add_argument("--keep", type=Path, metavar="DIR", help="copy the output and the files to this directory")
@@ -127,9 +130,13 @@ def _run(options: argparse.Namespace, cluster: GoCluster, folder: Path) -> Resul
         resent = (_sent(leader.pid) - sent) / (time.monotonic() - begun)
         if options.signal:
             process.send_signal(signal.SIGTERM)
-        last_peak, last_cpu = _sample(process, deadline + options.wait)
+        samples = [(peak, cpu), _sample(process, deadline + options.wait)]
+        if process.poll() is None:
+            _relieve(process.pid)
+            samples.append(_sample(process, time.monotonic() + _KILL_SECONDS))
+        peak, last_cpu = map(max, zip(*samples, strict=True))
         late = time.monotonic() - deadline
-    return Result(process.returncode, resent, max(peak, last_peak), max(cpu, last_cpu), late, max(last_cpu - cpu, 0))
+    return Result(process.returncode, resent, int(peak), last_cpu, late, last_cpu - cpu)
 
 
 @contextmanager
@@ -151,6 +158,14 @@ def _weigh(session: int, nice: int) -> None:
     """With autogroups, processes compete within their session, and the sessions with each other."""
     with suppress(FileNotFoundError):
         Path(f"/proc/{session}/autogroup").write_text(str(nice))
+
+
+def _relieve(session: int) -> None:
+    """Stop the loops, so that the command gets the CPU."""
+    with suppress(ProcessLookupError):
+        _weigh(session, 0)
+        os.killpg(session, signal.SIGSTOP)
+        os.kill(session, signal.SIGCONT)
 
 
 def _sample(process: subprocess.Popen[bytes], until: float) -> tuple[int, float]:
