@@ -83,7 +83,8 @@ def main() -> int:
         f"exit code {result.code}; leader sent {result.resent / 1e6:.1f} MB/s; peak {result.peak / 1e6:.0f} MB; "
         f"{result.cpu:.1f} CPU s; ended {result.late:.1f} s after the deadline, using {result.late_cpu:.2f} CPU s"
     )
-    return int(result.code != 0 or result.peak > _MAX_RESIDENT or result.late_cpu > _MAX_STOP_CPU_SECONDS)
+    has_failed = result.code != 0 or result.late < -1
+    return int(has_failed or result.peak > _MAX_RESIDENT or result.late_cpu > _MAX_STOP_CPU_SECONDS)
 
 
 @contextmanager
@@ -117,8 +118,8 @@ def _run(options: argparse.Namespace, cluster: GoCluster, folder: Path) -> Resul
     arguments += () if options.signal else ("--for", str(options.seconds))
     command = [*cluster.network.command(_LEADER), sys.executable, "-m", "raft_dissect", *arguments]
     with _session(command, options, folder) as process:
-        while process.poll() is None and _status(process.pid, "NoNewPrivs") != 1:
-            time.sleep(0.02)  # it gives up its privileges just before --for starts to count
+        while process.poll() is None and not _has_started(process.pid, stays_root="root" in arguments):
+            time.sleep(0.02)
         deadline = time.monotonic() + options.seconds
         time.sleep(_WARM_UP_SECONDS)
         storage.fill(_data(cluster))
@@ -152,6 +153,11 @@ def _session(command: Sequence[str], options: argparse.Namespace, folder: Path) 
         finally:
             with suppress(ProcessLookupError):
                 os.killpg(process.pid, signal.SIGKILL)
+
+
+def _has_started(pid: int, *, stays_root: bool) -> bool:
+    """The command lowers its priority, and then drops root, just before --for starts to count."""
+    return os.getpriority(os.PRIO_PROCESS, pid) > os.nice(0) if stays_root else _status(pid, "NoNewPrivs") == 1
 
 
 def _weigh(session: int, nice: int) -> None:
