@@ -1,4 +1,4 @@
-"""From a capture to its events: capture files or packets on their way through the stream engine."""
+"""Run a capture through the stream engine, from files or packets to messages and other events."""
 
 from __future__ import annotations
 
@@ -48,25 +48,24 @@ Path = str | os.PathLike[str]
 
 @runtime_checkable
 class PacketSource(Protocol):
-    """Gives packets in blocks, such as a live capture; a block is valid until the next item is asked for."""
+    """A source of packet blocks, such as a live capture. A block is valid until the next item is requested."""
 
     def blocks(self) -> Iterator[PacketBlock | CaptureProblem | TimePassed | ProcessEvent]:
-        """Yield packets, what is wrong with their source, and when nothing came, that time has passed."""
+        """Yield packet blocks, capture problems, process events, and `TimePassed` during silence."""
 
     def close(self) -> None:
-        """Nothing more will be asked for."""
+        """Release the source. No more items will be requested."""
 
 
 Source = Path | Iterable[Path] | Iterable[Packet] | PacketSource
-"""The path of a capture file, several paths that are one capture, or packets; `-` is standard input."""
+"""A capture: one path, several paths to merge, packets, or a `PacketSource`. The path `-` is standard input."""
 
 
 class Dissection:
-    """One capture on its way through the stream engine.
+    """One pass of the stream engine over a capture.
 
-    Iterating gives every event: messages, streams that open and close, and diagnostics of what is missing. The
-    arguments are those of `messages`, and so are the errors; what is damaged inside a file is a diagnostic. It can be
-    iterated over once.
+    Iterating yields every event: messages, streams that open and close, and diagnostics for missing or damaged data. It
+    can be iterated over only once. Errors, and the arguments that both have, are as for `messages`.
     """
 
     def __init__(
@@ -91,22 +90,24 @@ class Dissection:
         members: MemberList | None = None,
         large_payloads: LargePayloads | None = None,
     ) -> None:
-        """With `digest_data` each message has the CRC-32 of the data of each of its entries.
+        """Open a capture. These arguments are in addition to those of `messages`:
 
-        `largest_payload` is how many bytes a payload may have to be kept, 64 MiB unless it is given. With `samples` the
-        first messages with new entries have their payload, up to so many bytes together. Without a word about
-        `via_tshark`, as None, tshark is asked where the first packets show that it would help. With `clients` dqlite's
-        clients are listened to, see `take_clients`; with `waits` only where they waited long, see `waited`. With
-        `watch_sealed` what TLS shows without its keys is known in the
-        end, see `sealed`. `time` gives times that run on when the clock of the capture is set back; without it they are
-        those of the capture. Of what is before a `period` there is only who is who, and what is after it is not read.
-        `large_payloads` returns the consumer of a payload that is too large to keep.
-        `members` is only stored, for the analysis.
+        - `largest_payload`: maximum size in bytes of a payload that is kept (default: 64 MiB).
+        - `large_payloads`: returns the consumer of a payload that is too large to keep.
+        - `digest_data`: attach the CRC-32 of each entry's data to its message.
+        - `samples`: keep the payloads of the first messages with new entries, up to this many bytes in total.
+        - `clients`: parse all traffic of dqlite clients; see `take_clients`.
+        - `waits`: parse client traffic only around long waits; see `waited`.
+        - `via_tshark=None`: use tshark only if the first packets show that it would help.
+        - `watch_sealed`: estimate from TLS traffic that cannot be decrypted; see `sealed`.
+        - `time`: converts times so that they continue when the capture clock is set back.
+        - `period`: a time range. Earlier packets only identify the servers, and later ones are not read.
+        - `members`: a member list, which is only stored for the analysis.
         """
         self.members = members
-        """The list of members that the user supplied, if any; lists that servers send are events."""
+        """The member list that the user supplied, if any. Lists that servers send are events."""
         self._period = period
-        self._waits = period is not None and not period.has_begun
+        self._is_before_period = period is not None and not period.has_begun
         self._samples = samples
         self._engine = Engine(
             ports,
@@ -116,7 +117,7 @@ class Dissection:
             large_payloads=large_payloads,
             hash_payload=hash_payload,
             digest_data=digest_data,
-            samples=0 if self._waits else samples,
+            samples=0 if self._is_before_period else samples,
             clients=clients,
         )
         self._long_waits = LongWaits(ports) if waits else None
@@ -126,7 +127,7 @@ class Dissection:
         self._unwrapping: Unwrapping | None = None
         self._may_unwrap = via_tshark is None
         self.observations = self._engine.observations
-        """What the packets show of hosts and connections so far, for the analysis."""
+        """The evidence about hosts and connections so far, for the analysis."""
         self.observations.supplied_members = members
         self.observations.records = [] if watch_sealed else None
         self._encrypted: EncryptedTraffic | None = None
@@ -141,78 +142,78 @@ class Dissection:
         self._time = time
         self._time_ns = 0
         self._begun = False
-        self._nothing = MessageBatch.of([])  # what most beats of capture time give
+        self._nothing = MessageBatch.of([])  # the result of most ticks
 
     @property
     def capture(self) -> Capture | None:
-        """The opened files; None when the packets come from elsewhere."""
+        """The opened files; None if the source is not a file."""
         return self._items if isinstance(self._items, Capture) else None
 
     @property
     def files(self) -> tuple[str, ...]:
-        """The paths that `Place.file` counts; empty when the packets come from elsewhere."""
+        """The paths that `Place.file` indexes; empty if the source is not a file."""
         return () if self.capture is None else tuple(self.capture.files)
 
     @property
     def decryption(self) -> Decryption | None:
-        """What decrypts TLS; None when there are no secrets, so far, that could."""
+        """The TLS decryption stage; None as long as there are no secrets."""
         return self._decryption
 
     @property
     def statistics(self) -> Statistics:
-        """What the engine has seen so far."""
+        """The engine's counters so far."""
         return self._engine.statistics
 
     def __iter__(self) -> Iterator[Event]:
         return chain.from_iterable(self.batches())
 
     def batches(self) -> Iterator[MessageBatch]:
-        """The same events many at a time, as columns; each batch is valid until the next one is asked for.
+        """Iterate over the same events in columnar batches, each valid until the next is requested.
 
-        This is how the fields of all messages are had at little cost: no object is made for a message.
+        This is the cheapest way to read the fields of all messages, because it creates no message objects.
         """
         beats = self.beats(0)
         return (batch for batch, _ in beats)
 
     def beats(self, every_ns: int, *, together: bool = False) -> Iterator[tuple[MessageBatch, int | None]]:
-        """The same, with the time at which a multiple of so many nanoseconds of capture time has passed, else None.
+        """Iterate over (batch, tick), where tick is a multiple of `every_ns` of capture time, or None between ticks.
 
-        At such a time everything is known that packets before it say, also what waited for packets that did not come;
-        where packets and their order are the same, so are the events up to it, from whatever the packets come. Packets
-        out of order belong to the beat in which they come.
+        At a tick, all earlier packets and expired timers have been processed. The same packets in the same order give
+        the same events up to each tick, whatever their source. A reordered packet belongs to the tick in which it
+        arrives.
 
-        With `together` a batch may go on over beats, which are then not given, while only whole messages come, one
-        after the other. Up to `statistics.last_ns` whoever takes it can find them by the times of its messages.
+        With `together`, a batch of complete, consecutive messages may span several ticks, which are then not yielded.
+        The caller can recover them from the message times, up to `statistics.last_ns`.
         """
         if self._begun:
-            raise RuntimeError("a Dissection can be gone through once; make another")
+            raise RuntimeError("a Dissection can be iterated over only once; create another")
         self._begun = True
         return self._beats(every_ns, together=together)
 
     def take_clients(self) -> Sequence[ClientEvent]:
-        """What dqlite's clients asked, and were answered, in what was gone through since this was last called."""
+        """Return the events of dqlite clients since the last call; none without `clients`."""
         return self._engine.take_clients()
 
     def waited(self) -> Waited:
-        """What dqlite's clients waited for longest; nothing unless it was asked for."""
+        """Return the longest waits of dqlite clients; none without `waits`."""
         return Waited() if self._long_waits is None else self._long_waits.waited(self.observations.clients)
 
     def arriving(self) -> Sequence[Arrival]:
-        """The messages that are still coming, such as a large snapshot."""
+        """Return the messages that are still being received, such as a large snapshot."""
         return self._engine.arriving()
 
     def wrappers(self) -> tuple[str, ...]:
-        """What packets were wrapped in so that they could not be read, and tshark, which was not asked, may unwrap."""
+        """Return the encapsulations whose packets were skipped, and which `via_tshark` may be able to unwrap."""
         if self._unwrapping is not None:
             return ()
         return wrappers(self.statistics.skipped)
 
     def tls_ports(self) -> Sequence[int]:
-        """The ports that connections with TLS go to, which cannot be read, those with most of them first."""
+        """Return the destination ports of undecrypted TLS connections, most frequent first."""
         return [port for port, _ in self._engine.tls_ports().most_common()]
 
     def unread_beside_raft(self) -> int:
-        """How many connections with TLS could not be read although others to the same ports could."""
+        """Return the number of TLS connections that were not decrypted, although others to the same ports were."""
         return self._engine.unread_beside_raft()
 
     def _beats(self, every_ns: int, *, together: bool) -> Iterator[tuple[MessageBatch, int | None]]:
@@ -225,8 +226,8 @@ class Dissection:
             items = self._in_clear(items if self._time is None else self._time.run(items))
             for item in items:
                 self._count_removed()
-                if self._waits and self._period is not None and self._period.has_begun:
-                    self._waits = False
+                if self._is_before_period and self._period is not None and self._period.has_begun:
+                    self._is_before_period = False
                     self._engine.sample(self._samples)
                     self._engine.turns.reset()
                     self.observations.since_ns = self._time_ns + 1
@@ -237,8 +238,8 @@ class Dissection:
                 if isinstance(item, TimePassed):
                     engine.recorded_until(item.time_ns)
             yield self._inside(MessageBatch.of(engine.close())), None
-            if self._waits:
-                self.statistics.begin_anew()  # there was nothing in the period
+            if self._is_before_period:
+                self.statistics.begin_anew()  # the period had no packets
         finally:
             self.close()
 
@@ -251,7 +252,7 @@ class Dissection:
             self._items.close()
 
     def _take(self, item: Item, beats: Beats | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
-        """Feed one item, with the beats that pass before it and inside it."""
+        """Feed one item, and emit the ticks before and inside it."""
         if beats is None:
             yield self._feed(item), item.time_ns if isinstance(item, TimePassed) else None
         elif isinstance(item, PacketBlock):
@@ -263,7 +264,7 @@ class Dissection:
                 yield self._feed(item), None
 
     def _in_beats(self, block: PacketBlock, beats: Beats, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
-        """Feed a block beat by beat, or with `every_ns` over those in which only messages come."""
+        """Feed a block tick by tick. With `every_ns`, ticks with only ordinary messages are merged."""
         times, begin = block.columns.times, block.begin
         while begin < block.end:
             yield from self._pass(beats, times[begin])
@@ -273,43 +274,40 @@ class Dissection:
             yield batch, None
 
     def _pass(self, beats: Beats, time_ns: int) -> Iterator[tuple[MessageBatch, int]]:
-        """Let the time pass up to a packet, or without one."""
+        """Emit the ticks up to `time_ns`."""
         for passed in beats.pass_to(time_ns):
             yield self._feed(passed), passed.time_ns
 
     def _inside(self, batch: MessageBatch) -> MessageBatch:
-        """What a batch has for the period that is looked at: all, or before that only who is who."""
-        if not self._waits:
+        """Return the batch unchanged inside the period; before it, only the events that identify servers."""
+        if not self._is_before_period:
             return batch
         return MessageBatch.of([event for _, event in batch.others if _identifies(event)])
 
     @property
     def encrypted(self) -> EncryptedTraffic | None:
-        """The Raft links inside TLS that was not decrypted; None without TLS, or unless `watch_sealed` was given."""
+        """The Raft links inside undecrypted TLS; None without TLS, or without `watch_sealed`."""
         is_opened = self._decryption is not None and self._decryption.counts["decrypted"]
         return None if is_opened else self._encrypted
 
     def sealed(self) -> tuple[SealedFacts, ...]:
-        """What is estimated so far of servers inside TLS that was not decrypted.
-
-        Nothing unless it was asked for.
-        """
+        """Return the current estimates for servers inside undecrypted TLS; none without `watch_sealed`."""
         traffic, statistics = self.encrypted, self.statistics
         if traffic is None:
             return ()
-        from raft_dissect.tls.estimates.estimates import estimate  # few captures are of TLS
+        from raft_dissect.tls.estimates.estimates import estimate  # imported lazily: few captures have TLS
 
         times = statistics.first_ns or 0, statistics.last_ns or 0
         return tuple(estimate(links, *times, traffic.dropped) for links in traffic.groups())
 
     def forget(self, before_ns: int) -> None:
-        """Drop the observations that ended before a time, in nanoseconds since the epoch."""
+        """Drop the observations that ended before `before_ns` (nanoseconds since the epoch)."""
         self.observations.forget(before_ns)
         if self._encrypted is not None:
             self._encrypted.forget(before_ns)
 
     def _observe(self, batch: MessageBatch) -> None:
-        """Record what belongs to no single cluster, and pass the TLS records on."""
+        """Record the events that belong to no single cluster, and forward the TLS records."""
         observations = self.observations
         for _, event in batch.others:
             if isinstance(event, MemberList):
@@ -318,25 +316,25 @@ class Dissection:
                 observations.process(event)
         if observations.records:
             self._encrypted = self._encrypted or _begin_encrypted()
-            self._encrypted.feed(() if self._waits else observations.records)
+            self._encrypted.feed(() if self._is_before_period else observations.records)
             observations.clients.take_records(observations.records)
             observations.records.clear()
 
     def _begin_decryption(self, keys: Path | KeyLog | None = None, grows: bool = False) -> Decryption:
-        from raft_dissect.tls.decryption import Decryption  # start-up counts: few captures are of TLS
+        from raft_dissect.tls.decryption import Decryption  # imported lazily: few captures have TLS
         from raft_dissect.tls.keylog import KeyLog
 
         log = KeyLog(os.fspath(keys), grows=grows) if isinstance(keys, (str, os.PathLike)) else keys
         return Decryption(log, self._ports)
 
     def _unwrapped(self, items: Iterable[Item]) -> Iterator[Item]:
-        """The same items, with what is inside link types and tunnels that only tshark knows."""
-        looked_at = 0
+        """Yield the items, with the link types and tunnels unwrapped that only tshark knows."""
+        examined = 0
         for item in items:
-            if self._unwrapping is None and isinstance(item, PacketBlock) and looked_at < FEW:
-                looked_at += len(item)
+            if self._unwrapping is None and isinstance(item, PacketBlock) and examined < FEW:
+                examined += len(item)
                 if is_wrapped(item):
-                    with suppress(UnavailableError):  # the report names what helps
+                    with suppress(UnavailableError):  # the report suggests installing tshark
                         self._unwrapping = _begin_unwrapping()
             if self._unwrapping is None:
                 yield item
@@ -344,7 +342,7 @@ class Dissection:
                 yield from self._unwrapping.feed(item)
 
     def _in_clear(self, items: Iterable[Item]) -> Iterator[Item]:
-        """The same items, with what is inside TLS connections for which there are secrets."""
+        """Yield the items, with the TLS connections decrypted for which there are secrets."""
         if self._unwrapping is not None or self._may_unwrap:
             items = self._unwrapped(items)
         for item in items:
@@ -367,7 +365,7 @@ class Dissection:
         if isinstance(item, PacketBlock):
             self._time_ns = item.columns.times[item.end - 1]
             batch = engine.feed_block(item)
-            if self._long_waits is not None and engine.turns.are_taken and not self._waits:
+            if self._long_waits is not None and engine.turns.are_taken and not self._is_before_period:
                 self._long_waits.take(item, engine.turns.waits)
                 engine.turns.waits.clear()
             return batch
@@ -380,7 +378,7 @@ class Dissection:
         return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
 
     def _count_removed(self) -> None:
-        """Count the bytes that other stages have taken off the packets."""
+        """Add the bytes that earlier stages removed from the packets back to the statistics."""
         for stage in (self._unwrapping, self._decryption):
             if stage is not None:
                 self._engine.statistics.bytes += stage.take_removed()
@@ -395,20 +393,20 @@ class Dissection:
 
 
 def _identifies(event: Event) -> bool:
-    """Whether an event says who is who, or which followed processes run."""
+    """Whether an event identifies a server, or shows which traced processes run."""
     if isinstance(event, ProcessEvent):
         return event.kind != "connect_failed"
     return isinstance(event, (StreamOpened, MemberList))
 
 
 def _begin_encrypted() -> EncryptedTraffic:
-    from raft_dissect.tls.estimates.traffic import EncryptedTraffic  # few captures are of TLS
+    from raft_dissect.tls.estimates.traffic import EncryptedTraffic  # imported lazily: few captures have TLS
 
     return EncryptedTraffic()
 
 
 def _begin_unwrapping() -> Unwrapping:
-    from raft_dissect.capture.tshark.unwrapping import Unwrapping  # few captures need it
+    from raft_dissect.capture.tshark.unwrapping import Unwrapping  # imported lazily: few need it
 
     return Unwrapping()
 
@@ -421,7 +419,7 @@ def _open(source: Source, follow: bool) -> PacketSource | Iterable[Packet | Capt
     items = iter(source)
     first = next(items, None)
     if first is None:
-        raise ValueError("no capture: there is neither a path nor a packet")
+        raise ValueError("no capture: the source has neither a path nor a packet")
     if isinstance(first, Packet):
         return chain((first,), (item for item in items if isinstance(item, (Packet, CaptureProblem))))
     paths = [os.fspath(path) for path in (first, *items) if not isinstance(path, Packet)]
@@ -439,20 +437,20 @@ def messages(
     tls_keys: Path | None = None,
     via_tshark: bool = False,
 ) -> Iterator[Message]:
-    """Give the RPC messages of a capture in the order in which they are complete.
+    """Iterate over the RPC messages of a capture, in the order in which they are completed.
 
-    `source` is the path of a capture file, several paths that are one capture (parts of a rotation, or several capture
-    points), or packets from anywhere; `-` is standard input. `ports` are the TCP ports that carry Raft, at either end;
-    by default Raft is recognised by its content on any port. `layout` is the label of a layout of the wire table, to
-    prefer where the same bytes belong to several. With `keep_payload` each message has its payload (up to 64 MiB),
-    with `hash_payload` its SHA-256. With `follow` a plain file, one alone, is waited for at its end until it is
-    removed; pipes and packets come as they come without it. `tls_keys` is a TLS key log, with which tshark decrypts;
-    secrets inside a pcapng file are used without it. With `via_tshark` tshark unwraps packets of link types and tunnels
-    that are not understood otherwise.
-    Raises CaptureError when a file cannot be read or followed, its kind UnavailableError when the key log cannot be
-    read or tshark is missing, and ValueError for a port or layout that does not
-    exist, or when there is nothing to read at all. Gaps, and damage inside a file, are passed over in silence here:
-    iterate over a `Dissection` to be told of them.
+    - `source`: the path of a capture file, several paths to merge (parts of a rotation, or several capture points), or
+      packets. `-` is standard input.
+    - `ports`: the TCP ports that carry Raft, at either end. By default Raft is recognised by its content on any port.
+    - `layout`: the wire layout to assume when a message is ambiguous.
+    - `keep_payload`, `hash_payload`: attach each message's payload (up to 64 MiB), or its SHA-256.
+    - `follow`: tail a single uncompressed file until it is removed. Pipes and packets are not affected.
+    - `tls_keys`: a TLS key log, with which tshark decrypts. Secrets inside a pcapng file are used without it.
+    - `via_tshark`: let tshark unwrap the link types and tunnels that are not supported otherwise.
+
+    Raises CaptureError if a file cannot be read or followed, and its subclass UnavailableError if the key log cannot be
+    read or tshark is missing. Raises ValueError for an invalid port, an unknown layout, or an empty source. Gaps and
+    file damage are skipped silently; iterate over a `Dissection` to get their diagnostics.
     """
     dissection = Dissection(
         source,

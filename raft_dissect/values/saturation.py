@@ -1,4 +1,4 @@
-"""For how long the sender on a connection has had more to send than the path delivers."""
+"""Measure how long a sender has been backlogged, with more data to send than the path delivers."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ if TYPE_CHECKING:
     from raft_dissect.values.messages import Place
 
 _IDLE_NS = 200_000_000
-"""A pause this long after a complete message shows that nothing was waiting."""
+"""A pause this long after a complete message shows that no data was queued."""
 
 
 class Saturation:
-    """The current run of segments between which the sender was hardly ever idle.
+    """The current run of segments during which the sender was almost never idle.
 
-    TCP cuts waiting data into segments regardless of messages, so a pause inside a message is not idle time.
+    TCP segments queued data regardless of message boundaries, so a pause inside a message is not idle time.
     """
 
     __slots__ = ("_idle_ns", "_is_drained", "_resent", "bytes", "first", "last_ns")
@@ -26,7 +26,7 @@ class Saturation:
         self._is_drained = True
 
     def segment(self, size: int, place: Place, ends_message: bool) -> None:
-        """Take a segment with new bytes."""
+        """Record a segment with new data."""
         pause_ns = place.time_ns - self.last_ns
         self._idle_ns += pause_ns * self._is_drained
         if self._is_drained and (pause_ns >= _IDLE_NS or 3 * self._idle_ns > place.time_ns - self.first.time_ns):
@@ -35,7 +35,7 @@ class Saturation:
         self.last_ns, self._is_drained = place.time_ns, ends_message
 
     def retransmission(self, position: int, place: Place) -> None:
-        """Take a retransmission. A blocked connection repeats its first segment, so a later one shows progress."""
+        """Record a retransmission. A blocked connection repeats the same segment, so a later one shows progress."""
         if position > self._resent > 0 and not self._is_drained:
             self.last_ns = place.time_ns
         self._resent = position
