@@ -226,7 +226,7 @@ class HostAudit:
         self._fast_path.end()
 
     def step(self, message: Message) -> Step | None:
-        """Return the message with hosts as its sender and receiver; None if the hosts cannot stand for servers."""
+        """Return the message with hosts as its sender and receiver; None if the hosts do not identify servers."""
         if message.stream.handshake is not None:
             return None
         ends = self._hosts.ends(message.stream)

@@ -80,7 +80,7 @@ class Step:
         self.leadership: LeaderTerm | None = None
         """The leader's state before this message. The leader is the sender or, for a response, the receiver."""
         self.sent: SentState | None = None
-        """What that leader sent to this follower before this message."""
+        """A summary of that leader's earlier messages to this follower."""
         self.idle = False
         """In RequestVote: whether the sender is a non-voter, which cannot win, so that its term is ignored."""
         self._runs: list[tuple[int, int, int]] | None = None

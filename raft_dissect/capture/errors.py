@@ -15,7 +15,7 @@ class CaptureError(Exception):
         self.path = path
         """The path as the user gave it; `-` for standard input."""
         self.problem = problem
-        """What is wrong and what to do about it, in one line."""
+        """The problem and its remedy, in one line."""
 
     def __str__(self) -> str:
         name = "standard input" if self.path == "-" else self.path

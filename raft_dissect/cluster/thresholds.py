@@ -41,7 +41,7 @@ FAILING_NS = 5 * SECOND_NS
 STALE_NS = 10 * SECOND_NS
 """A client with a timeout has found the new leader after this long."""
 WRITING_NS = 15 * SECOND_NS
-"""A write says something about the present for this long. An idle LXD writes every 10 s."""
+"""A write counts as evidence of the current state for this long. An idle LXD writes every 10 s."""
 RECENT_NS = 15 * SECOND_NS
 """A poll re-evaluates the evidence of this long before the previous poll."""
 

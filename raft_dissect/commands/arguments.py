@@ -171,7 +171,7 @@ def add_statement_selection(command: argparse.ArgumentParser) -> None:
 
 
 def add_server(filters: Options, text: str) -> None:
-    """Add `--server`; `text` says what it filters."""
+    """Add `--server`; `text` describes what it filters."""
     text += " (id, host, address or name); comma-separated"
     filters.add_argument(
         "--server", action="extend", type=argument_types.names, default=[], metavar="ID[,ID]", help=text

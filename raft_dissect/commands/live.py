@@ -249,7 +249,7 @@ def _announce(options: argparse.Namespace, capture: Capturing) -> None:
 def _ended_by_signals(capture: Capturing, lines: LiveLines) -> Iterator[None]:
     """Let Ctrl-C, SIGTERM and SIGHUP stop the capture and print the summary; a second Ctrl-C aborts.
 
-    After SIGTERM or SIGHUP nobody may be there to abort, so output that blocks for a few seconds ends the run. Under
+    After SIGTERM or SIGHUP no user may be present to abort, so output that blocks for a few seconds ends the run. Under
     nohup, SIGHUP stays ignored.
     """
 

@@ -39,9 +39,9 @@ class Finding(NamedTuple):
     kind: str
     """One of `KINDS` in `kinds.py`."""
     text: str
-    """What happened, in one sentence that names servers, times and numbers."""
+    """A one-sentence summary that names servers, times and numbers."""
     advice: str
-    """What to check or do next."""
+    """The recommended next step."""
     servers: tuple[ServerName, ...]
     evidence: tuple[Place, ...]
     """The packets that prove it, oldest first; empty if the evidence is the absence of packets."""

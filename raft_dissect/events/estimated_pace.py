@@ -54,7 +54,7 @@ class EstimatedPace:
         return now_ns >= self._poll_ns
 
     def polled(self, now_ns: int, traffic: EncryptedTraffic | None, *, is_settled: bool) -> None:
-        """Schedule the next poll. `is_settled` says that this one left nothing open."""
+        """Schedule the next poll. `is_settled` is true if this one left no condition open."""
         if not is_settled or not self._heartbeats.senders:
             self._active_ns = now_ns
         next_ns = now_ns + max(POLL_NS, min(now_ns - self._active_ns - _IDLE_NS, _MAX_INTERVAL_NS))

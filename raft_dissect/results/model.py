@@ -20,7 +20,7 @@ SCHEMA = 1
 
 
 class CaptureFacts(NamedTuple):
-    """What was captured, and how much of it could be used."""
+    """A summary of the capture, and of how much of it could be used."""
 
     files: tuple[str, ...]
     packets: int
@@ -58,7 +58,7 @@ class Report(NamedTuple):
     capture: CaptureFacts
     clusters: tuple[ClusterFacts, ...]
     findings: tuple[Finding, ...] = ()
-    """What went wrong: the root causes, most severe first, and then their effects."""
+    """The findings: the root causes, most severe first, and then their effects."""
     sealed: tuple[SealedFacts, ...] = ()
     """Estimates for the servers whose TLS traffic was not decrypted."""
     unreached: tuple[Unreached, ...] = ()

@@ -112,7 +112,7 @@ class Connection:
 
     @property
     def kind(self) -> str:
-        """What the connection carries; `empty` when there was no payload in it."""
+        """The protocol that the connection carries; `empty` if it had no payload."""
         found = [d.framer.kind for d in self.directions if d.reassembly.has_data]
         for kind in ("raft", "dqlite_client", "http", "upgrade", "tls", "unknown"):
             if kind in found:

@@ -70,13 +70,13 @@ def is_later(
 
 
 class ReassemblyState:
-    """How far a stream has been put in order."""
+    """The progress of a stream's TCP reassembly."""
 
     __slots__ = ("acknowledged", "next", "pending_bytes")
 
     def __init__(self) -> None:
         self.next = UNKNOWN
-        """Position of the next byte to deliver; unknown until the start is known or given up."""
+        """Position of the next byte to deliver; unknown until the stream's start is seen or skipped."""
         self.acknowledged = UNKNOWN
         """The highest position that the receiver has acknowledged."""
         self.pending_bytes = 0
@@ -210,7 +210,7 @@ class Direction:
         self.records: RecordFollower | None = None
         """Follows its TLS records, if it has any and they are wanted."""
         self.first_position = 0
-        """Of the first payload that was captured."""
+        """Position of the first payload that was captured."""
         self.segments_at_loss = 0
         self.ease = NOTHING
         """Which of its segments the fast path may take."""
@@ -228,9 +228,9 @@ class Direction:
         self.held = 0
         """Its buffered bytes, as included in the engine's total."""
         self.waiting = False
-        """Whether a timer is set to give up its holes."""
+        """Whether a timer is set to skip its holes."""
         self.acknowledged = UNKNOWN
-        """The position up to which that timer gives up holes."""
+        """The position up to which that timer skips holes."""
         self.stray: Segment | None = None
         """A segment that cannot belong to this connection, and may be the first of a new one."""
         self.stray_place = place

@@ -47,11 +47,11 @@ if TYPE_CHECKING:
 GRACE_NS = 1_000_000_000
 """Nanoseconds of capture time by which a packet may be late.
 
-Bytes that the receiver has acknowledged can still arrive only if the capture is out of order, so their hole is given up
+Bytes that the receiver has acknowledged can still arrive only if the capture is out of order, so their hole is skipped
 this long after the ACK. A connection is closed this long after its RST.
 """
 LOSING_GRACE_NS = 10_000_000
-"""The same while the capture is known to drop packets.
+"""The grace period while the capture is known to drop packets.
 
 The missing bytes were probably dropped, and waiting for them costs time in which more packets are dropped.
 """
@@ -66,7 +66,7 @@ MAX_CONNECTIONS = 50_000
 """Connections that are tracked at a time, at about 4 KiB each. A port scan opens many that carry nothing."""
 
 _MOST_BEATS = 500
-"""Beats of capture time that one batch may span."""
+"""Ticks of capture time that one batch may span."""
 _MOST_WAITING = 6
 """Timers per connection at which those of closed connections are purged; an open one has at most four."""
 
@@ -103,9 +103,9 @@ class Engine:
         large_payloads: payload.LargePayloads | None = None,
     ) -> None:
         if layout is not None and layout not in {known.label for known in LAYOUTS}:
-            raise ValueError(f"no layout is called {layout!r}; there are {', '.join(known.label for known in LAYOUTS)}")
+            raise ValueError(f"unknown layout {layout!r}; choose from {', '.join(known.label for known in LAYOUTS)}")
         if ports is not None and not all(0 < port < 65536 for port in ports):
-            raise ValueError(f"TCP ports are 1 to 65535, not {sorted(ports)}")
+            raise ValueError(f"TCP ports must be 1 to 65535, not {sorted(ports)}")
         self.statistics = Statistics()
         self._ports = frozenset(ports) if ports is not None else None
         kept = Samples(0)
@@ -168,7 +168,7 @@ class Engine:
     def feed_until(self, block: PacketBlock, until_ns: int, every_ns: int = 0) -> tuple[MessageBatch, int]:
         """Take the packets before a time. Return their events, and the index of the first packet that is left.
 
-        If `every_ns` is given, that time is a beat of this interval. The batch then continues over further beats while
+        If `every_ns` is given, that time is a tick of this interval. The batch then continues over further ticks while
         only whole, consecutive messages or expected heartbeats arrive, and no timer expires.
         """
         batch, fast = self._batch, self._fast
@@ -368,7 +368,7 @@ class Engine:
         elif self._transport.asks_after_refusal(direction, segment, place):
             direction = self._open(segment.key, direction, place, direction.connection.there.stream.number)
         connection = direction.connection
-        # A followed process also sees a connection end when it times out, which is no sign of its peer's host.
+        # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (segment.flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
             direction.host.hear(place)
         direction.catch_up()
@@ -416,7 +416,7 @@ class Engine:
             self._set_timer(self._transport.given_up_ns(connection), connection, None)
 
     def _wait_for(self, connection: Connection, direction: Direction | None) -> None:
-        """Set a timer to give up the holes of a direction or, without one, to end a connection that was reset."""
+        """Set a timer to skip the holes of a direction or, without one, to end a connection that was reset."""
         now = self._fast.now
         grace = LOSING_GRACE_NS if direction is not None and now <= self._losing_until else GRACE_NS
         self._set_timer(now + grace, connection, direction)
@@ -483,7 +483,7 @@ class Engine:
         if self._fast.held > MAX_HELD:
             self._relieve(place)
         if direction.reassembly.limit_reached:
-            self._limit(direction, f"more than {MAX_PENDING} bytes wait behind a gap", MAX_PENDING)
+            self._limit(direction, f"more than {MAX_PENDING} bytes are buffered behind a gap", MAX_PENDING)
 
     def _member_list(self, direction: Direction, chunk: Chunk) -> None:
         found = self._fast.member_lists.take(direction, chunk.position, chunk.data)
@@ -491,7 +491,7 @@ class Engine:
             self._events.append(found)
 
     def _relieve(self, place: Place) -> None:
-        """Give up the holes of the streams that buffer most, until half of MAX_HELD is free."""
+        """Skip the holes of the streams that buffer most, until half of MAX_HELD is free."""
         for direction in sorted(self._directions.values(), key=lambda direction: direction.held, reverse=True):
             if self._fast.held <= MAX_HELD // 2:
                 break
@@ -500,12 +500,12 @@ class Engine:
             direction.stray = None
             self._count_held(direction)
             direction.connection.ease()
-            self._limit(direction, f"more than {MAX_HELD} bytes of all streams wait for what is missing", MAX_HELD)
+            self._limit(direction, f"more than {MAX_HELD} bytes are buffered across all streams", MAX_HELD)
 
     def _limit(self, direction: Direction, detail: str, size: int) -> None:
         if not direction.limited:
             direction.limited = True
-            detail += ": it is given up before its time"
+            detail += "; stopped waiting for the missing data"
             self._events.append(Diagnostic("limit", direction.last, direction.stream, None, size, detail))
 
     def _count_held(self, direction: Direction) -> None:
@@ -624,13 +624,13 @@ class Engine:
         return None if host is None else host.heard_ns or None
 
     def _forget(self, place: Place) -> None:
-        """Make room: forget half of the connections, first the closed ones, then those that are not Raft."""
+        """Evict half of the connections, first the closed ones, then those that are not Raft."""
         known = sorted(self._connections(), key=worth)
         for connection in known[: len(known) // 2]:
             self._drop(connection, "limit")
         if not self._forgot:
             self._forgot = True
-            detail = f"more than {MAX_CONNECTIONS} connections: those without data for the longest time are forgotten"
+            detail = f"more than {MAX_CONNECTIONS} connections; the longest idle ones are no longer tracked"
             self._events.append(Diagnostic("limit", place, None, None, None, detail))
 
     def _end(self, connection: Connection, reason: StreamEnd) -> None:

@@ -188,16 +188,16 @@ class FastPath:
         self._limit = NEVER
         """Packets from this time on are left for another run."""
         self._until = NEVER
-        """The same, or an earlier time at which the expected heartbeats are checked."""
+        """`_limit`, or an earlier time at which the expected heartbeats are checked."""
         self.every = 0
-        """Nanoseconds between the beats of capture time; 0 where there are none."""
+        """Nanoseconds between the ticks of capture time; 0 where there are none."""
         self.turns = Turns()
         """Receives the payload that is not Raft."""
         self.member_lists = member_lists.MemberLists()
         self._slots: list[Direction | None] = [None] * (_LAST_SLOT + 1)
 
     def stop_at(self, beat_ns: int, limit_ns: int, every_ns: int) -> None:
-        """Let the next run end at a beat, or continue up to `limit_ns` while only ordinary traffic arrives."""
+        """Let the next run end at a tick, or continue up to `limit_ns` while only ordinary traffic arrives."""
         self._limit, self.every = limit_ns, every_ns
         self._until = beat_ns if self._heartbeats.senders else limit_ns
 
@@ -345,7 +345,7 @@ class FastPath:
         return end
 
     def end_at_beat(self) -> None:
-        """End the run at the next beat, because something other than whole, consecutive messages has arrived."""
+        """End the run at the next tick, because something other than whole, consecutive messages has arrived."""
         if self.every:
             self._limit = min(self._limit, self.now - self.now % self.every + self.every)
             self._until = min(self._until, self._limit)
@@ -400,7 +400,7 @@ class FastPath:
             return False
         if sender.reassembly.pending_bytes and max(acknowledged, sender.reassembly.acknowledged) > known:
             if not sender.waiting:
-                return False  # the engine sets the timer that gives up the hole
+                return False  # the engine sets the timer that skips the hole
             if sender.timed != _UNKNOWN and acknowledged >= sender.timed:
                 sender.give_up_timing()  # the capture may lack the first ACK too
         return True

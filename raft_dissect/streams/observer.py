@@ -89,7 +89,7 @@ class Observer:
             self._route(observed).mark("selective", place)
 
     def lost(self, direction: Direction, place: Place) -> None:
-        """A segment of this direction arrived only after a retransmission."""
+        """Record that a segment of this direction arrived only after a retransmission."""
         observed, segments = direction.stream.observed, direction.stream.segments
         if observed is not None:
             since = segments - direction.segments_at_loss if direction.segments_at_loss else 0
@@ -98,7 +98,7 @@ class Observer:
             self.observations.changes += 1
 
     def over(self, direction: Direction) -> None:
-        """A connection has ended, or the engine has forgotten it."""
+        """Record that a connection has ended, or that the engine has evicted it."""
         if direction.stream.observed is not None:
             direction.stream.observed.is_over = True
 

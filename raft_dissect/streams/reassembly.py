@@ -41,7 +41,7 @@ class Chunk:
         """Increases with each packet of the capture, so that the last of several packets is known."""
         self.place = place
         self.header: TcpHeader | None = None
-        """Of the packet, to verify its checksum; None once the data have been changed."""
+        """The packet's TCP header, to verify its checksum; None once the data have been changed."""
 
     def with_data(self, data: bytes) -> Chunk:
         """Return a copy with other bytes at the same position."""
@@ -276,12 +276,12 @@ class Reassembly(ReassemblyState):
         return chunk
 
     def skip_hole(self) -> None:
-        """Give up the first hole, and deliver the bytes behind it."""
+        """Skip the first hole, and deliver the bytes behind it."""
         if not self._take_doubted() and self._pending:
             self._skip_to(self._pending[0].position, self._pending[0].place)
 
     def give_up(self, acknowledged: int) -> None:
-        """Give up the stream's start if it was not captured, and all holes up to an acknowledged position."""
+        """Stop waiting for a start that was not captured, and skip all holes up to an acknowledged position."""
         if self.next == _UNKNOWN:
             self.skip_hole()
         while self.is_waiting and self.next < acknowledged:
@@ -289,7 +289,7 @@ class Reassembly(ReassemblyState):
                 self._skip_to(min(acknowledged, self._pending[0].position), self._pending[0].place)
 
     def flush(self, fin: int, place: Place, before: Place) -> None:
-        """Give up all holes, up to the FIN at position `fin` in the packet `place`. `before` carried the last bytes."""
+        """Skip all holes, up to the FIN at position `fin` in the packet `place`. `before` carried the last bytes."""
         if not self._pending:
             self._before = before
         while self.is_waiting:

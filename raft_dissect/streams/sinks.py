@@ -29,7 +29,7 @@ class DoubtingSink(Sink, Protocol):
     """A sink that can undo a chunk. After `data` has returned True, one of these methods is called."""
 
     def believe(self) -> None:
-        """Continue: the last bytes are as they were sent."""
+        """Accept the last bytes as undamaged, and continue."""
 
     def retract(self, position: int) -> int:
         """Drop the bytes from a position on, and return the position of those that must come next."""

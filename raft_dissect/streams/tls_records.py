@@ -77,13 +77,13 @@ class RecordFollower:
         self._header = b""
         """The start of a header that continues in the next segment."""
         self._kind, self._size, self._is_turn = _NO_RECORD, 0, False
-        """Of the current record."""
+        """The current record's content type and size, and whether it followed a pause."""
         self._remaining = 0
         self._body = b""
-        """What was captured of the current record so far, if it is clear text of a handshake."""
+        """The captured part of the current record, if it is an unencrypted handshake record."""
         self._last_ns = 0
         self.chained = 0
-        """Consecutive headers that stood where the previous record ended."""
+        """Consecutive headers that began exactly where the previous record ended."""
 
     def segment(
         self, position: int, length: int, data: bytes, start: int, stop: int, time_ns: int, frame: int, file: int
@@ -143,7 +143,7 @@ class RecordFollower:
                 connection.note_alert(End(place, self._by_client))
 
     def _skip(self, missing: int) -> None:
-        """Pass over a hole. If it hides a header, the next one that is found resynchronizes."""
+        """Skip a hole. If it hides a header, the next one that is found resynchronizes."""
         self._header = self._body = b""
         if missing < self._remaining:
             self._remaining -= missing

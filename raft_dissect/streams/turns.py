@@ -41,7 +41,7 @@ _SCHEMA_AT = 56
 _S = ord("s")
 _MEMBERS_POLL_NS = 10_000_000_000
 
-# What a statement does to the write lock.
+# The effect of a statement on the write lock.
 _OTHER, _WRITE, _BEGIN, _BEGIN_LOCKED, _COMMIT, _ROLLBACK = range(6)
 _FIRST_WORD = re.compile(rb"(?:\s|--[^\n]*\n|/\*.*?\*/)*([a-zA-Z]*)", re.DOTALL)
 _VERBS = {
@@ -62,7 +62,7 @@ _STORAGE = (7, 8, 10, 11, 13, 14, 26)
 
 
 def _effect(body: bytes) -> int:
-    """What the statements of a request do to the write lock."""
+    """The effect of a request's statements on the write lock."""
     text = body[_HEAD:].partition(b"\0")[0].upper()
     first = _FIRST_WORD.match(text)
     effect = _OTHER if first is None else _VERBS.get(first[1], _OTHER)

@@ -1,4 +1,4 @@
-"""What dqlite's clients experience at each server: successful writes, repeated failures and long waits.
+"""The activity of dqlite clients at each server: successful writes, repeated failures and long waits.
 
 `streams/turns.py` writes it for every command, from the first bytes of each request and response. SQL texts and error
 messages are kept as they were sent, with their values: only `clients/observed.py` may turn them into output.

@@ -527,7 +527,7 @@ class Gap(NamedTuple):
     before: Place
     """The stream's last packet before the gap. The diagnostic's own `place` is the first packet after it."""
     cost: GapCost
-    """What was lost.
+    """The extent of the loss.
 
     - `partial`, `handshake`: only part of one message, or of the handshake.
     - `framing`: the message boundary, and possibly whole messages, until the stream was resynchronized.

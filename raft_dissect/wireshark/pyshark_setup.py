@@ -158,7 +158,7 @@ def _preferences(
     preferences = {"craft.heuristic": "TRUE"}
     for name, numbers in (("craft.tcp_ports", ports), ("craft.tls_ports", tls_ports)):
         if not all(0 < number < 65536 for number in numbers):
-            raise ValueError(f"TCP ports are 1 to 65535, not {sorted(numbers)}")
+            raise ValueError(f"TCP ports must be 1 to 65535, not {sorted(numbers)}")
         if numbers:
             preferences[name] = ",".join(map(str, sorted(numbers)))
     if tls_keys is not None:

@@ -1,6 +1,6 @@
 """ENC rules: messages that no release sends, and messages that some releases cannot decode.
 
-The invalid bytes come from sections 2, 3, 4 and 8.3 of the protocol document.
+The invalid bytes violate the wire format in docs/reference/fields.md.
 """
 
 from __future__ import annotations

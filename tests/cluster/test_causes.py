@@ -417,7 +417,7 @@ PAIRS = [
 
 @pytest.mark.parametrize(("writer", "reader", "expected"), PAIRS)
 def test_incompatible_pair_is_reported(writer: str, reader: str, expected: tuple[str, bool] | None) -> None:
-    """Protocol document section 8.1, which was measured with the decoder of each release."""
+    """The expected results were measured with the decoder of each release."""
     found = [pair for pair in mixed(writer, reader).facts().incompatible if pair.writer == 1 and pair.reader == 2]
     if expected is None:
         assert found == []

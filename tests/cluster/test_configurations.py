@@ -63,7 +63,7 @@ def test_configuration_is_committed_once_leader_commit_covers_it() -> None:
 
 
 def test_acknowledgements_alone_do_not_prove_a_commit() -> None:
-    """With three voters, the majority needs the leader's own disk write too (protocol document, section 7.6)."""
+    """With three voters, the majority needs the leader's own disk write too."""
     assert judged(proposed().result(2, 1, 2, 2).wait(500).facts()) == [(2, 2, None, None)]
 
 

@@ -22,7 +22,7 @@ FILE = "s9-canon0.18.1+cowsql0.22.1.pcap"
 
 
 REFUSED = ("RequestVote", "RequestVoteResult", "AppendEntriesResult")
-"""What releases before 0.17.1 refuse when it has a version byte (protocol document, section 8.1)."""
+"""The messages that releases before 0.17.1 reject if they have a version byte."""
 
 
 def said() -> list[tuple[int, int, Message]]:

@@ -1,4 +1,4 @@
-"""Why leadership transfers fail. Section 7.8 of the protocol document lists the conditions for the target."""
+"""Why leadership transfers fail. The target must be a voter that follows the leader and has its whole log."""
 
 from __future__ import annotations
 

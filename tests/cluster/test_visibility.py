@@ -86,7 +86,7 @@ def test_period_between_two_captured_leaders_is_leaderless() -> None:
 
 
 def test_response_without_a_log_index_proves_no_leader() -> None:
-    """A newer cowsql server answers an old leader with its own later term and index 0 (protocol document, 7.7)."""
+    """A newer cowsql server answers an old leader with its own later term and index 0."""
     assert elect(Script(), 1, 2).at(3000).result(3, 1, 7, 0).facts().unseen_leaders == ()
 
 

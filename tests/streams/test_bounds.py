@@ -146,7 +146,7 @@ def test_excess_half_open_connections_are_evicted_before_the_working_one(
     outcome = Outcome(beside(half_open(400), working(), 2))
     assert_all_found(outcome)
     assert outcome.limits == {
-        "more than 50 connections: those without data for the longest time are forgotten",
+        "more than 50 connections; the longest idle ones are no longer tracked",
     }
     assert outcome.peak < MEBIBYTE
 
@@ -217,7 +217,7 @@ def test_segments_that_are_never_completed_do_not_disturb_a_working_connection(
     outcome = Outcome(beside(never_completed([kind], 10, 20_000), working(), 2))
     assert_all_found(outcome)
     assert outcome.limits == {
-        "more than 65536 bytes of all streams wait for what is missing: it is given up before its time"
+        "more than 65536 bytes are buffered across all streams; stopped waiting for the missing data"
     }
     assert outcome.peak < 500 * KIBIBYTE
 
@@ -254,7 +254,7 @@ def test_buffering_by_many_connections_does_not_slow_the_others(monkeypatch: pyt
     )
     outcome = Outcome(chain(islice(attack, 750), beside(attack, working(), 1)))
     assert outcome.limits == {
-        "more than 32768 bytes of all streams wait for what is missing: it is given up before its time"
+        "more than 32768 bytes are buffered across all streams; stopped waiting for the missing data"
     }
     assert_all_found(outcome)
 

@@ -186,7 +186,7 @@ def test_data_buffered_after_a_gap_is_bounded_and_the_limit_is_reported(monkeypa
     assert peak(packets_of(frames(bytes(30000), 25))) < MEBIBYTE // 2
     assert peak(packets_of(frames(b"x", 1000))) < MEBIBYTE // 2
     (limit,) = captures.run(packets_of(frames(bytes(30000), 25))).of_kind("limit")
-    assert limit.detail == "more than 262144 bytes wait behind a gap: it is given up before its time"
+    assert limit.detail == "more than 262144 bytes are buffered behind a gap; stopped waiting for the missing data"
 
 
 def test_the_total_buffered_data_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -207,7 +207,7 @@ def test_the_total_buffered_data_is_bounded(monkeypatch: pytest.MonkeyPatch) -> 
     assert peak(packets_of(frames())) < 2 * MEBIBYTE
     limits = captures.run(packets_of(frames())).of_kind("limit")
     assert {limit.detail for limit in limits} == {
-        "more than 1048576 bytes of all streams wait for what is missing: it is given up before its time"
+        "more than 1048576 bytes are buffered across all streams; stopped waiting for the missing data"
     }
     assert len({limit.stream for limit in limits}) == len(limits)
 
@@ -243,7 +243,7 @@ def test_the_number_of_connections_is_bounded_and_raft_is_evicted_last(monkeypat
     result = captures.run(packets_of(frames()))
     assert [message.offset for message in result.messages] == [part.start for part in stream.parts]
     (limit,) = result.diagnostics
-    assert limit.detail == "more than 40 connections: those without data for the longest time are forgotten"
+    assert limit.detail == "more than 40 connections; the longest idle ones are no longer tracked"
     assert result.statistics.streams == {"raft": 1, "empty": 400}
 
 

@@ -1,4 +1,4 @@
-"""What each leader revealed in each term: its log, its commit index, and what it sent to each follower."""
+"""The observed state of each leader in each term: its log, its commit index, and its messages to each follower."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _MAX_LEADERS = 64
 
 
 class SentState:
-    """What one leader sent to one follower in its term."""
+    """A summary of one leader's messages to one follower in its term."""
 
     __slots__ = (
         "acknowledged",

@@ -122,7 +122,7 @@ class Snapshots:
 
 
 def answers(step: Step, transfer: SentSnapshot) -> Answer | None:
-    """Return what a response says about a snapshot; None if it may belong to another request.
+    """Return a snapshot's outcome according to a response; None if it may belong to another request.
 
     A follower silently drops duplicates while it installs a snapshot, so one response covers all copies.
     """

@@ -148,7 +148,7 @@ IDLE = Rule(
     "Idle traffic",
     "chat",
     "Measures each leader's heartbeat traffic.",
-    "Protocol document section 3.3",
+    "Raft 5.2",
     "Heartbeats.",
     "Sizes count Raft messages only, without TCP or TLS overhead.",
     "When idle, leader 1 sends 128 B to 2 followers every 100 ms (1.25 KiB/s).",

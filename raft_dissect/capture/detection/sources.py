@@ -23,7 +23,7 @@ if TYPE_CHECKING:
 
 
 class Sources(NamedTuple):
-    """What to capture for one local server."""
+    """The capture sources for one local server."""
 
     server: LocalServer
     process: str

@@ -2,7 +2,7 @@
 
 Source: the kernel's Documentation/networking/packet_mmap.rst and linux/if_packet.h, for TPACKET_V3.
 
-The status word of a block says who owns it. The kernel fills a block, issues a write barrier, and sets TP_STATUS_USER.
+The status word of a block names its owner. The kernel fills a block, issues a write barrier, and sets TP_STATUS_USER.
 
 Invariant: a block is accessed only after its status was loaded as ours, and its status is cleared only after the last
 access. A memory barrier follows that load and precedes that store. The status is cleared by a single store, as an item

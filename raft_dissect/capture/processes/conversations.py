@@ -42,7 +42,7 @@ _EVENT_BYTES = 400
 _MAX_SEGMENT = 65_000
 """Payload that fits into one IP packet."""
 _MAX_SOCKETS = 65536
-"""Of one process, and as many as the kernel tracks. Only lost close events can lead to more."""
+"""Sockets per process; the kernel tracks the same number. Only lost close events can exceed it."""
 _MAX_CANDIDATES = 256
 _MAX_UNPAIRED_CALLS = 1000
 """A TCP socket that is still unpaired after this many calls carries no Raft."""

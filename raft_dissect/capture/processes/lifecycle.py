@@ -28,13 +28,13 @@ _ERRORS: dict[int, ConnectError] = {
     errno.EACCES: "prohibited",
     errno.EPERM: "prohibited",
 }
-"""Other errors, such as a lack of local ports, say nothing about the peer."""
+"""Other errors, such as a lack of local ports, are no evidence about the peer."""
 _DEADLINE_NS = 900_000_000
 """An attempt that is closed sooner was cancelled: go-dqlite dials all servers, and stops once it finds the leader."""
 _REPEAT_NS = 500_000_000
-"""The same failure of the same peer is recorded once in this time..."""
+"""A repeated failure to connect to one peer is recorded once in this interval."""
 _MAX_FAILURES = 32
-"""... and at most this many different failures."""
+"""Distinct failures that are recorded in each `_REPEAT_NS`."""
 _MAX_HOSTS, _MAX_ATTEMPTS = 16, 4096
 
 

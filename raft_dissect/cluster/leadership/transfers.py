@@ -82,7 +82,7 @@ class Transfers:
     """Tracks leadership transfers. TimeoutNow has no response: its only effect is that the target starts an election.
 
     The target silently ignores the message unless it is a voter, follows the sender, has no later term, and has exactly
-    the log that the message names (protocol document, section 7.8).
+    the log that the message names.
     """
 
     def __init__(self, trackers: Analysis) -> None:

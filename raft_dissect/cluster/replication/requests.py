@@ -1,9 +1,8 @@
 """Matches AppendEntries results to requests. Results carry no request id, and arrive on another connection.
 
-The match follows from the result's index and the order in which servers respond (protocol document, section 7.5). A
-request without new entries is answered at once. A request with new entries is answered after the disk write, with the
-index of its last entry. Results of the first kind can therefore overtake those of the second, and then carry a lower
-index.
+The match follows from the result's index and the order in which servers respond. A request without new entries is
+answered at once. A request with new entries is answered after the disk write, with the index of its last entry. Results
+of the first kind can therefore overtake those of the second, and then carry a lower index.
 """
 
 from __future__ import annotations

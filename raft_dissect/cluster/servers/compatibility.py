@@ -48,7 +48,7 @@ _RULES = (
         "refused",
     ),
 )
-"""From section 8.1 of the protocol document. Each release's decoder was measured to accept everything else."""
+"""Measured with the decoder of each release, which accepted every other message."""
 
 
 def incompatibilities(servers: Sequence[Server], traffic: Iterable[Traffic]) -> tuple[Incompatibility, ...]:

@@ -54,10 +54,11 @@ class Restarts:
     """Detects restarts by the one thing that only a process exit does: ending all of its connections.
 
     A running server closes a connection in only two cases: after a failed write, which follows a reset by the peer, and
-    when the peer's address changes (protocol document, section 1.1). A server has therefore restarted if it closed
-    connections with FIN, all its other connections in both directions ended too, and it then opens a new one with a
-    handshake. An end that was not captured proves nothing. Neither does a proxy, which closes whenever the other side
-    does.
+    when the peer's address changes.
+
+    A server has therefore restarted if it closed connections with FIN, all its other connections in both directions
+    ended too, and it then opens a new one with a handshake. An end that was not captured proves nothing. Neither does a
+    proxy, which closes whenever the other side does.
     """
 
     def __init__(self) -> None:

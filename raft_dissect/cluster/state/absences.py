@@ -114,7 +114,7 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
 
 
 def _is_explained(absence: Absence, outages: Iterable[Outage], evidence: Evidence) -> bool:
-    """Whether requests or responses were being lost, so that the silence says nothing about the process."""
+    """Whether requests or responses were being lost, so that the silence is no evidence about the process."""
     if absence.kind != "hung" and not (absence.kind == "unresponsive" and evidence.sees_tcp):
         return False
     first_ns, last_ns = absence.begun.time_ns, absence.begun.time_ns + thresholds.CAMPAIGN_NS

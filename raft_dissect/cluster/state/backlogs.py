@@ -88,7 +88,7 @@ def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]]
 
 
 def worked_off_backlog(facts: ClusterFacts, pair: ReplicationFact) -> bool:
-    """Whether a follower has been reducing a large lag, so that its response times say nothing about its disk."""
+    """Whether a follower has been reducing a large lag, so that its response times do not reflect its disk."""
     peak = max(pair.lag, key=lambda lag: lag.entries, default=None)
     has_returned = any(catch_up.follower == pair.follower for catch_up in facts.catch_ups)
     if peak is None or peak.entries < (_RETURNED_BEHIND if has_returned else _FAR_BEHIND):

@@ -1,7 +1,7 @@
 """Removes the conclusions that may rest on packets which the capture itself dropped.
 
-Invariant: silence counts only where the capture was complete. A fault that touches a drop stands only if the capture
-was also complete for a long stretch of it. Refusals, exits and ICMP errors were seen directly, and always stand.
+Invariant: silence counts only where the capture was complete. A fault that overlaps a drop is kept only if the capture
+was also complete for a long stretch of it. Refusals, exits and ICMP errors were seen directly, and are always kept.
 """
 
 from __future__ import annotations

@@ -67,7 +67,7 @@ class ClusterState(NamedTuple):
 SILENT_NS = 1_500_000_000
 """A server's state is unknown after this long without a message. Heartbeats are sent every 100 to 500 ms."""
 _CAMPAIGN_NS = 10_000_000_000
-"""The same limit for a candidate, which retries after its election timeout: at most 6 s in dqlite."""
+"""`SILENT_NS` for a candidate, which retries after its election timeout: at most 6 s in dqlite."""
 
 
 class Present:

@@ -27,7 +27,7 @@ K = TypeVar("K", bound="Hashable")
 
 
 class RecorderState(NamedTuple):
-    """What `record` adds to the metrics."""
+    """The metrics that only the `record` command has."""
 
     incidents: Mapping[str, int]
     """By the kind of their trigger."""

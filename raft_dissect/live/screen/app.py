@@ -94,7 +94,7 @@ class ScreenApp(App[None]):
         failed: Callable[[], bool] = bool,
         takes_signals: bool = False,
     ) -> None:
-        """`style` says whether block characters are available. The app exits once `failed` returns true."""
+        """`style` indicates whether block characters are available. The app exits once `failed` returns true."""
         super().__init__(ansi_color=True)
         self._view = view
         self._style = style or Style()

@@ -187,7 +187,7 @@ def _last_seen(row: ServerRow, now_ns: int) -> str:
 
 
 def _row(row: ServerRow, now_ns: int, is_configured: bool, wide: bool) -> list[str]:
-    """Return a server's cells. `is_configured` says whether a configuration is known, even one without it."""
+    """Return a server's cells. `is_configured` is true if any configuration is known, even one without it."""
     no_role = "none" if is_configured and row.id_known else "?"
     cells = [
         label_of(row),

@@ -105,7 +105,7 @@ class EventLine(NamedTuple):
     text: str
     colour: str | None
     place: Place
-    """Of the last repetition, like all fields except `serial`."""
+    """The packet of the last repetition, which all fields except `serial` describe."""
     times: int = 1
     """Number of consecutive repetitions."""
 

@@ -1,4 +1,4 @@
-"""What one server sent another on encrypted Raft connections, reduced record by record to bounded summaries."""
+"""Summarizes the encrypted Raft traffic from one server to another, record by record and in bounded memory."""
 
 from __future__ import annotations
 
@@ -115,7 +115,7 @@ class EncryptedLink:
         self.last_turn_ns = self._last_ns = first.time_ns
         self.responses = Activity()
         self.throughput = Throughput()
-        """Of its requests."""
+        """The bytes of its requests in each recent second."""
         self.runs: deque[Run] = deque(maxlen=MAX_KEPT)
         self.intervals: deque[int] = deque(maxlen=_MAX_INTERVALS)
         """Nanoseconds between the latest requests within runs."""
@@ -193,7 +193,7 @@ class EncryptedLink:
         return [Burst(self._burst_first, self.last, records, self._burst_bytes, is_one_message)]
 
     def bursts(self) -> list[Burst]:
-        """Return the bursts of 8 KiB or more, in the order of time."""
+        """Return the bursts of 8 KiB or more, in chronological order."""
         return [*self._bursts, *self._current_burst()]
 
     def latest_bursts(self) -> Iterator[Burst]:
@@ -201,11 +201,11 @@ class EncryptedLink:
         return reversed(self._bursts)
 
     def leading(self) -> list[Run]:
-        """Return the runs in which the sender acted as leader, in the order of time."""
+        """Return the runs in which the sender acted as leader, in chronological order."""
         return [run for run in self.runs if run.is_leading()]
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time, except the last run."""
+        """Drop the history that ended before a time, except the last run."""
         while len(self.runs) > 1 and self.runs[1].last.time_ns < before_ns:
             self.runs.popleft()
         while self._bursts and self._bursts[0].last.time_ns < before_ns:

@@ -50,7 +50,7 @@ class Candidate:
 
     def __init__(self) -> None:
         self.records: list[TlsRecord] = []
-        """What the client sent since the last response, or since its last record that cannot be Raft."""
+        """The client's records since the last response, or since its last record that cannot be Raft."""
 
     def take(self, record: TlsRecord) -> None:
         """Take the next record of either side."""
@@ -74,7 +74,7 @@ class Candidate:
     def is_raft(self, *, sender_leads: bool, is_answered: bool) -> bool:
         """Whether it carries Raft. An upload looks like log entries, which count only where a leader is expected.
 
-        `is_answered` says that the receiver sends the sender responses, for which no other connection has requests.
+        `is_answered` is true if the receiver sends responses that match the requests of no other connection.
         """
         proof = [
             record.place.time_ns

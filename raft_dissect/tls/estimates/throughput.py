@@ -16,7 +16,7 @@ _MAX_SECONDS = 600
 
 
 class Usage(NamedTuple):
-    """What was sent in some time."""
+    """The traffic of a link in one interval."""
 
     bytes: int
     first: Place | None

@@ -46,7 +46,7 @@ class EncryptedTraffic:
         connection = record.connection
         pair = connection.client.host, connection.server.host
         if pair[0] == pair[1]:
-            return  # servers on one host cannot be told apart
+            return  # servers on one host are indistinguishable
         candidate = self._candidates.get(connection)
         if candidate is None:
             _bound(self._candidates)
@@ -125,7 +125,7 @@ class EncryptedTraffic:
         return [group for group in groups.values() if _has_answered_leader(group)]
 
     def forget(self, before_ns: int) -> None:
-        """Drop what ended before a time, in nanoseconds since the epoch."""
+        """Drop the history that ended before a time, in nanoseconds since the epoch."""
         for link in self.links.values():
             link.forget(before_ns)
 
