@@ -49,6 +49,8 @@ GOALS = (
     Goal("process-days", ("report",), "days", None),
     Goal("messy-appends", ("report",), TSHARK, 10, scale=30),
     Goal("gappy", ("report",), TSHARK, 10, scale=30),
+    *(Goal(name, ("events", "audit"), TSHARK, 1, scale=30) for name in ("connections", "flaps", "roles")),
+    Goal("servers", ("events", "audit"), TSHARK, 1, scale=10),
 )
 
 
@@ -113,7 +115,8 @@ def main() -> None:
         rows = [row for goal in goals if goal.scale <= options.max_scale for row in bench.rows(goal)]
     head = "capture", "packets", "command", "CPU s", "peak MB", "compared with", "ratio", "goal"
     command = f"python benchmarks/goals.py --rounds {options.rounds} --max-scale {options.max_scale:g}"
-    text = f"    {command} --ours compiled=PYTHON\n\n{machine([form])}\n\n{table(head, rows)}"
+    command = " ".join([command, "--ours compiled=PYTHON", *options.captures])
+    text = f"    {command}\n\n{machine([form])}\n\n{table(head, rows)}"
     print(text)
     if options.write_docs:
         write("goals", text)

@@ -364,9 +364,12 @@ def figures() -> str:
         return line.split(" | ")
 
     messages, tshark, report, *_ = row("small")
+    encrypted = row("tls-days")
     views, evident, named, false = row("**all**")
     return (
         f"- `report` reads a burst of {messages} messages in {report.split()[0]} CPU seconds; tshark takes {tshark}.\n"
+        f"- A day of encrypted heartbeats takes {encrypted[2]} CPU seconds and {encrypted[3]} MB, "
+        f"{encrypted[5]} of clear text.\n"
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
         f"- In fault drills on real clusters, the cause was named in {named} of the {evident} captures that held\n"
         f"  the evidence. The output was partly wrong for {false} of all {views} captures.\n"
