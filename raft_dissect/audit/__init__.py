@@ -1,4 +1,6 @@
-"""Checks Raft's safety properties and C-Raft's protocol against a capture: rules, their model, and verdicts.
+"""Checks a capture against Raft's safety properties and C-Raft's protocol.
+
+This package contains the rules, the cluster model that they query, and their verdicts.
 
 `fast_path.py` and `steady_streams.py` handle steady-state messages. They update the audit's own state, and so are
 separate from `cluster/replication/steady.py`. `defects.py` is a data table, kept apart from the rules.

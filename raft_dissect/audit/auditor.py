@@ -56,7 +56,10 @@ def together(audits: Sequence[ClusterAudit], off: Collection[str] = ()) -> Verdi
 
 
 class ClusterAudit:
-    """Audits one cluster, event by event. It has the interface of `Analysis`, and uses one to identify servers."""
+    """Audits one cluster, event by event.
+
+    This class has the same interface as `Analysis`, and uses an `Analysis` internally to identify servers.
+    """
 
     def __init__(self, off: Collection[str] = (), on_finding: Callable[[AuditFinding], None] | None = None) -> None:
         """`off` lists the ids of disabled rules. `on_finding` is called with each new finding."""
@@ -96,7 +99,7 @@ class ClusterAudit:
             row = steady_until if steady_until > row else self._evaluate_rows(batch, row, end)
 
     def _evaluate_rows(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Evaluate `row` and the following rows that are not worth the fast path, and return the next row."""
+        """Evaluate `row` and any following rows that the fast path would not speed up. Return the next row."""
         until = row if self._hosts.active else max(self._fast_path.paused_until(row, end), lasting(batch, row, end))
         if until == row:
             self._message(batch.shared(row))
@@ -143,7 +146,7 @@ class ClusterAudit:
             group.transport(event)
 
     def _identify(self) -> None:
-        """Retry the unidentified connections if another server has been identified."""
+        """Try again to identify the servers of unidentified connections, if a new server has been identified."""
         servers, connections = self._servers, self.knowledge.connections
         if self._identified == servers.identities.changes:
             return
@@ -162,7 +165,7 @@ class ClusterAudit:
         return self.knowledge.connections.get_or_create(stream, place, sender.id, receiver.id)
 
     def _found(self, finding: AuditFinding) -> None:
-        """Record the wire formats of a new finding's servers, since they may be upgraded later."""
+        """Record the wire formats of the servers in a new finding, since those servers may be upgraded later."""
         now = {id_: self._labels(id_) for id_ in (finding.server, finding.peer) if id_ is not None}
         self._layouts[_key(finding)] = now
         if self._on_finding is not None:
@@ -182,7 +185,8 @@ class ClusterAudit:
     def _layouts_at(self, finding: AuditFinding) -> Callable[[int], frozenset[str]]:
         """Return a function that gives a server's possible wire formats at the time of the finding.
 
-        Later messages narrow the set down. If they contradict it, the server was upgraded, and they are ignored.
+        Later messages narrow down the set of formats. Messages that contradict the set are ignored, because they mean
+        that the server was upgraded.
         """
         then = self._layouts.get(_key(finding), {})
         return lambda id_: then.get(id_, frozenset()) & self._labels(id_) or then.get(id_) or self._labels(id_)
@@ -205,7 +209,7 @@ class ClusterAudit:
         self.knowledge.learn(step)
 
     def _sample(self, step: Step, by_host: Step | None) -> None:
-        """Evaluate and record a message, and sample its outcome for the steady messages after it."""
+        """Evaluate and record a message, and save its rule outcomes for reuse by later steady messages."""
         kind = self._fast_path.kind(step)
         matters = by_host is not None or self._fast_path.may_continue(step, kind)
         if matters:
@@ -263,7 +267,7 @@ class ClusterAudit:
             connections.lost(coverage, diagnostic.place)
 
     def clocks_differ(self, clock: ClockDifference) -> None:
-        """Report a clock offset that was corrected while reading, and that the rules therefore cannot see."""
+        """Report a clock offset between captures. The rules cannot see it, because it was corrected on reading."""
         which = "ahead" if clock.ahead_ns > 0 else "behind"
         message = (
             f"The capture clocks differ by {duration(abs(clock.ahead_ns) / 1e9)}: file {clock.files[0] + 1} is "

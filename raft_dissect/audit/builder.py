@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 _MAX_REPORTED = 10_000
-"""Findings retained to avoid reporting one twice."""
+"""Maximum number of findings that are remembered so that they are not reported twice."""
 
 
 class Whereabouts(NamedTuple):
@@ -39,7 +39,7 @@ class AuditBuilder:
     """
 
     def __init__(self, off: Collection[str] = (), told: Callable[[AuditFinding], None] | None = None) -> None:
-        """`off` lists the ids of disabled rules. `told` is called once with each finding, after its batch."""
+        """`off` lists the ids of disabled rules. `told` is called once per finding, at the end of its batch."""
         self._off = frozenset(off)
         self._on_finding = told
         self._found: list[tuple[ClusterAudit, AuditFinding]] = []
@@ -56,7 +56,7 @@ class AuditBuilder:
         return tuple(audit_.analysis for audit_ in self._clusters.present())
 
     def parts(self) -> tuple[frozenset[int], ...]:
-        """Return, for each cluster in `present`, its stable number and those of clusters merged into it."""
+        """Return each cluster's stable number and the numbers of the clusters merged into it, in `present` order."""
         return self._clusters.parts()
 
     def holding(self, stream: Stream) -> Analysis | None:
@@ -91,7 +91,7 @@ class AuditBuilder:
         return audit_
 
     def _report(self) -> None:
-        """Report new findings under their current cluster numbers. Merged clusters repeat findings, so deduplicate."""
+        """Report new findings under their current cluster numbers, skipping duplicates caused by cluster merges."""
         found, self._found = self._found, []
         for audit_, finding in found:
             number = self._clusters.number(audit_)

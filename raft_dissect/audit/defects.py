@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit.verdicts import AuditFinding
 
 Culprit = Literal["server", "peer", "both"]
-"""Which of a finding's servers must run an affected release: its subject, the peer, or both."""
+"""Which server in a finding must run an affected release: the finding's subject, its peer, or both."""
 
 
 class Defect(NamedTuple):
@@ -24,15 +24,15 @@ class Defect(NamedTuple):
     affected: tuple[Versions, ...]
     """The affected releases."""
     explains: Mapping[str, Culprit]
-    """The rules whose findings it explains, most characteristic first."""
+    """The rules whose findings this defect explains, most characteristic first."""
     fixed_by: str = ""
-    """The first release known to be fixed, as text, if that does not follow from `affected`."""
+    """The first release known to contain the fix, as text, if it cannot be derived from `affected`."""
     unread: tuple[Versions, ...] = ()
     """Releases that may or may not be affected."""
     lacking: tuple[Versions, ...] = ()
-    """Releases without the affected feature, which a server that shows the defect cannot be running."""
+    """Releases that lack the affected feature. A server that shows the defect cannot be running one of them."""
     recognised: bool = False
-    """Whether the rules distinguish it from other causes, and set `AuditFinding.cause`."""
+    """Whether the rules can distinguish this defect from other causes, and so set `AuditFinding.cause`."""
 
     @property
     def layouts(self) -> frozenset[str]:
@@ -41,7 +41,7 @@ class Defect(NamedTuple):
 
     @property
     def perhaps(self) -> frozenset[str]:
-        """The wire formats of which only some releases may be affected."""
+        """The wire formats for which some releases, but not all, may be affected."""
         return layouts_of_some(*self.affected) | layouts_of(*self.unread)
 
     @property
@@ -56,14 +56,14 @@ class Defect(NamedTuple):
 
     @property
     def fixed(self) -> str:
-        """The first fixed releases, as text; empty if there are none."""
+        """The first releases that contain the fix, as text; empty if there are none."""
         return self.fixed_by or listed(
             [f"{versions.lineage} {versions.before}" for versions in self.affected if versions.before]
         )
 
     @property
     def told(self) -> str:
-        """The affected and fixed releases, as the end of a sentence."""
+        """A clause that names the affected and the fixed releases, for appending to a sentence."""
         fixed = f"fixed in {self.fixed}" if self.fixed else "not fixed yet"
         return f"in {self.releases}; {fixed}"
 
@@ -77,7 +77,7 @@ class Explanation(NamedTuple):
 
 
 def _all_until_cowsql(version: str) -> tuple[Versions, ...]:
-    """Return all releases except cowsql/raft from `version` on."""
+    """Return all releases, except for cowsql/raft `version` and later."""
     return Versions(CANONICAL), Versions(DQLITE), Versions(COWSQL, before=version)
 
 
@@ -284,7 +284,7 @@ def explanations(finding: AuditFinding, labels_of: Callable[[int], frozenset[str
     """Return the known defects that explain a finding, best explanation first.
 
     `labels_of` maps a server id to its possible wire formats, or to an empty set if they are unknown. A defect is
-    returned only if each of those formats has an affected release.
+    returned only if each of those formats is used by at least one affected release.
     """
     found = []
     for defect in known_defects(finding.rule.id):

@@ -1,12 +1,12 @@
 """The audit's fast path: steady-state messages bypass the rules, because their outcome is already known.
 
-A message is steady if it continues the previous one on its connection (`values/steady.py`): an AppendEntries with at
-most one new command entry, or an acknowledgement of entries that were sent. It must have the same outcome as the last
-evaluated message of its kind, so that outcome is counted again.
+A message is steady if it continues the previous message on its connection (`values/steady.py`). It is either an
+AppendEntries with at most one new command entry, or an acknowledgement of entries that were sent. The rules would give
+it the same outcome as the last evaluated message of its kind, so that outcome is simply counted again.
 
-The last steady message on each connection is evaluated before any other event, and at the end of each batch, which
-keeps the rule groups up to date. Groups decide which pauses end the fast path. A leader's messages are also evaluated
-while its follower, or a majority, does not respond.
+To keep the rule groups up to date, the last steady message on each connection is evaluated before any other event, and
+at the end of each batch. Each group decides how long a pause between messages can be before the fast path ends. A
+leader's messages are also evaluated in full while the follower, or a majority of the voters, is not responding.
 """
 
 from __future__ import annotations
@@ -48,11 +48,14 @@ _SETUP_COST = 2
 """Setting up a stream costs about as much as evaluating this many messages."""
 _MAX_BALANCE = 128
 _MIN_PAUSE, _MAX_PAUSE = 64, 2048
-"""Messages evaluated in full once setups have cost `_MAX_BALANCE` more than they saved. Repeated pauses double."""
+"""Bounds on the number of messages for which the fast path is paused when it does not pay off.
+
+A pause starts once setup costs exceed the savings by `_MAX_BALANCE`. Each repeated pause is twice as long.
+"""
 
 
 class FastPath:
-    """Consumes one cluster's steady messages, and passes only the last of each run to the rules."""
+    """Consumes one cluster's steady messages, and passes only the last message of each run to the rules."""
 
     def __init__(
         self,
@@ -64,7 +67,8 @@ class FastPath:
     ) -> None:
         """`evaluate` is called with each message that must still go through the rules.
 
-        `steady_fields` are the fields that every group lets vary; None if a group needs every message.
+        `steady_fields` are the fields that all groups allow to change between bypassed messages. It is None if some
+        group needs to see every message.
         """
         self._knowledge = knowledge
         self._judge = judge
@@ -81,19 +85,24 @@ class FastPath:
         """
         self._leaders: dict[tuple[int | None, int | None], SteadyLeader] = {}  # by leader and term
         self._expected: tuple[int, Sample] | None = None
-        """The kind and outcome that the message being evaluated had in its original position.
+        """The kind and outcome that the message now being evaluated had when the fast path first consumed it.
 
-        Later messages on other connections have been recorded by now, so evaluating it can give a different kind.
+        Later messages on other connections have been recorded since then, so classifying the message again could give a
+        different kind.
         """
         self._balance = _MAX_BALANCE
-        """Bypassed messages minus the cost of setups, capped so that a long steady phase is soon forgotten."""
+        """The number of bypassed messages minus the setup costs.
+
+        The value is capped, so that a long steady phase does not delay a pause once conditions change.
+        """
         self._paused_rows = 0
         self._next_pause = _MIN_PAUSE
 
     def paused_until(self, row: int, end: int) -> int:
-        """Return the row before which messages should be evaluated without sampling; `row` if there is no pause.
+        """Return the row at which the fast path may resume; `row` if it is not paused.
 
-        Frequent reconnects or membership changes end each steady run before its setup has paid off.
+        Earlier rows should be evaluated without sampling. The fast path is paused when frequent reconnects or
+        membership changes end each steady run before its setup has paid off.
         """
         if self._balance < -_MAX_BALANCE:
             self._balance, self._paused_rows = 0, self._next_pause
@@ -155,14 +164,17 @@ class FastPath:
             steady.leaked, steady.padded = {}, {}
 
     def end(self) -> None:
-        """Leave the fast path on all connections, because something other than a steady message happened."""
+        """Leave the fast path on all connections, because an event other than a steady message has occurred."""
         if self._ready or self._leaders:  # streams exist only together with a leader
             self._ready.clear()
             self._streams.clear()
             self._leaders.clear()
 
     def kind(self, step: Step) -> int:
-        """Classify a message by what determines its outcome, before it is recorded; `NONE` if it is not steady."""
+        """Classify a message by the properties that determine its outcome; `NONE` if it is not steady.
+
+        Call this before the message is recorded.
+        """
         if step.type not in _STEADY:
             return NONE
         if step.message.stream in self._ready:
@@ -185,7 +197,7 @@ class FastPath:
         return kind != NONE or self._expected is not None or step.message.stream in self._streams
 
     def note_evaluated(self, step: Step, kind: int, sample: Sample | None) -> None:
-        """Note an evaluated message. If its outcome was sampled, the messages after it can take the fast path."""
+        """Record that a message was evaluated. If its outcome was sampled, later messages can take the fast path."""
         if step.type not in _STEADY:
             self.end()
             return
@@ -205,7 +217,7 @@ class FastPath:
                 steady_leader.follow()
 
     def _start(self) -> None:
-        """Start the fast path on all ready connections, now that one of them has a second message."""
+        """Start the fast path on all ready connections, now that one of them has carried a second steady message."""
         ready, self._ready = self._ready, {}
         self._balance -= _SETUP_COST * len(ready)
         for stream, (step, kind, sample, known) in ready.items():
@@ -256,7 +268,7 @@ class FastPath:
         return SteadyAppends(step, same, steady_leader, max_bypass_ns, sent, pair, intervals)
 
     def _max_bypass_ns(self, step: Step) -> int | None:
-        """Return the longest pause after which a message can still be bypassed; None if none can."""
+        """Return the longest pause after which a message can still be bypassed; None if bypassing is not allowed."""
         max_bypass_ns = NEVER_NS
         for group in self._limiting:
             of_group = group.max_bypass_ns(step)
@@ -280,7 +292,7 @@ class FastPath:
 
 
 def _is_plain(step: Step) -> bool:
-    """Whether an AppendEntries has no entries, or one command."""
+    """Whether an AppendEntries carries either no entries or a single command entry."""
     entries = step.entries
     if len(entries) != step.fields["n_entries"] or len(entries) > 1:
         return False

@@ -26,8 +26,8 @@ class Group:
     steady_fields: frozenset[str] | None = None
     """The fields in which a message can differ from the previous one on its connection and still be bypassed.
 
-    None if the group needs every message. `tests/values/test_steady.py` fails if a rule starts to depend on one of
-    these fields.
+    None if the group needs to see every message. `tests/values/test_steady.py` fails if a rule starts to depend on one
+    of these fields.
     """
 
     def __init__(self, knowledge: Knowledge, judge: Judge) -> None:
@@ -39,7 +39,7 @@ class Group:
         """Initialize the group's state."""
 
     def message(self, step: Step) -> None:
-        """Handle a message of any type, even a truncated one. Called before the hook for its type."""
+        """Handle a message of any type, even a truncated one. This is called before the type-specific hook."""
 
     def append_entries(self, step: Step) -> None:
         """Handle AppendEntries."""
@@ -60,10 +60,10 @@ class Group:
         """Handle TimeoutNow."""
 
     def max_bypass_ns(self, step: Step) -> int | None:  # noqa: ARG002  # for the groups that override it
-        """Return the longest pause after `step` for which a steady message can be bypassed; None if none can.
+        """Return the longest pause after `step` that still allows the next steady message to be bypassed.
 
-        A steady message continues the previous one in the same term: an AppendEntries with at most one new entry, or an
-        acknowledgement.
+        Return None if no message can be bypassed. A steady message continues the previous message in the same term: it
+        is an AppendEntries with at most one new entry, or an acknowledgement.
         """
         return NEVER_NS
 
@@ -71,10 +71,13 @@ class Group:
         """Account for `times` messages equivalent to `step` that the fast path bypassed."""
 
     def bypassed_leaks(self, step: Step, kind: UnusedKind, leaked: Mapping[int, int], last: Place) -> None:
-        """Account for nonzero unused bytes in bypassed messages. `leaked` counts each value; `last` is the latest."""
+        """Account for nonzero unused bytes in bypassed messages.
+
+        `leaked` counts the occurrences of each value, and `last` is the latest occurrence.
+        """
 
     def recreated(self, step: Step) -> None:
-        """Handle the message that shows that the cluster was recreated. A new instance then replaces this group."""
+        """Handle a message that reveals that the cluster was recreated. A new instance then replaces this group."""
 
     def opened(self, coverage: Coverage, place: Place) -> None:
         """Handle a connection's handshake."""
@@ -128,7 +131,7 @@ def overriding(groups: Iterable[Group], hook: str) -> list[Group]:
 
 
 def common_steady_fields(groups: Iterable[Group]) -> frozenset[str] | None:
-    """Return the fields that every group lets vary; None if a group needs every message."""
+    """Return the `steady_fields` that all groups share; None if some group needs to see every message."""
     fields = [group.steady_fields for group in groups]
     return (
         None if None in fields else frozenset.intersection(*(declared for declared in fields if declared is not None))

@@ -1,7 +1,7 @@
-"""Audits connections that were open before the capture began, and so have no server ids.
+"""Audits connections that were opened before the capture began, and whose server ids are therefore unknown.
 
-Each host is assumed to be one server, so errors are only suspects. This state is reset whenever a server is identified,
-because the same server may appear under its id from then on.
+Each host is assumed to run one server, so errors get the verdict `suspect` instead of `violation`. The host-based state
+is reset whenever a server is identified, because that server may appear under its id from then on.
 """
 
 from __future__ import annotations
@@ -49,11 +49,11 @@ _IDS = (
 BY_HOST = frozenset(_IDS.split())
 """The rules that only compare messages, and so need neither real ids nor a configuration."""
 _FIRST = 2**61
-"""Placeholder ids for hosts start here."""
+"""The lowest placeholder id for a host."""
 
 
 class HostId(int):
-    """A placeholder id for a server that is known only by its host. It prints as the host."""
+    """A placeholder id for a server that is known only by its host. It is displayed as the host's address."""
 
     host: str
 
@@ -97,7 +97,7 @@ class Hosts:
         return all(id_.host in self._ports for id_ in hosts)
 
     def _detect_shared(self, stream: Stream) -> None:
-        """Mark a host as shared if it listens on two ports, or alternates between two connections to one peer."""
+        """Mark a host as shared if it listens on two ports, or alternates between two connections to the same peer."""
         source, (target, port) = stream.source.host, stream.destination
         if self._ports.setdefault(target, port) != port:
             put(self.shared, target, None)
@@ -141,12 +141,12 @@ class _HostJudge(Judge):
         self._judge.remind(lambda: check() if self.valid else None, place, wait_ns)
 
     def take(self, found: PendingFinding) -> None:
-        """Defer the finding, to leave time for discovering that a host is shared."""
+        """Defer the finding, in case one of its hosts turns out to run several servers."""
         if found.rule.id in BY_HOST:
             self._judge.later(partial(self._report, found), found.place)
 
     def _report(self, found: PendingFinding) -> None:
-        """Report the finding, unless a host is shared or it was already reported for an identified server."""
+        """Report the finding, unless a host is shared or the same finding was already reported under a server id."""
         subject = found.subject
         hosts = [id_ for id_ in subject[:2] if isinstance(id_, HostId)]
         if any(id_.host in self._hosts.shared for id_ in hosts) or self._judge.has_found(found.rule, found.place):
@@ -167,7 +167,7 @@ class _Forwarder(Group):
         """The last message on each connection, as the id-based groups saw it."""
 
     def max_bypass_ns(self, step: Step) -> int | None:
-        """Bypass nothing until the message boundaries are trusted, because the outcome changes then."""
+        """Allow no bypassing until the message boundaries are trusted, because the outcome changes at that point."""
         return NEVER_NS if self.steps[step.message.stream].coverage.is_framed else None
 
     def bypassed(self, step: Step, times: int) -> None:
@@ -201,7 +201,7 @@ class HostAudit:
         self._evaluate = evaluate
         self._hosts = Hosts()
         self.active = False
-        """Whether any such message has been seen."""
+        """Whether any message with an unidentified sender or receiver has been seen."""
         self._known = -1, 0
         self._kind = NONE
         self._begin()
@@ -222,7 +222,7 @@ class HostAudit:
         return self._fast_path.take_rows(batch, row, end)
 
     def end(self) -> None:
-        """Leave the fast path, because an event other than a message happened."""
+        """Leave the fast path, because an event other than a message has occurred."""
         self._fast_path.end()
 
     def step(self, message: Message) -> Step | None:
@@ -253,7 +253,7 @@ class HostAudit:
             listen(step)
 
     def learn(self, step: Step, named: Step, sample: Sample | None) -> None:
-        """Record a message. `named` is its id-based counterpart, and `sample` its outcome."""
+        """Record a message. `named` is the same message with server ids, and `sample` is its outcome."""
         self.active = True
         self._share_timers(step, named)
         self._knowledge.learn(step)
@@ -261,7 +261,10 @@ class HostAudit:
         self._fast_path.note_evaluated(step, self._kind, sample)
 
     def _share_timers(self, step: Step, named: Step) -> None:
-        """Share the intervals of an identified sender, so that they also include bypassed messages."""
+        """Share an identified sender's heartbeat intervals with the host-based model.
+
+        The shared intervals then also cover the messages that the host-based fast path bypasses.
+        """
         if named.sender is None or step.sender is None or named.type != table.APPEND_ENTRIES:
             return
         intervals = self._named()[0].knowledge.timers.of(named.sender)

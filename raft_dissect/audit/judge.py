@@ -1,4 +1,4 @@
-"""Collects the outcomes of rules: counts passes and skips, folds repeated findings, and runs deferred checks."""
+"""Collects the outcomes of rules: counts passes and skips, merges repeated findings, and runs deferred checks."""
 
 from __future__ import annotations
 
@@ -21,14 +21,14 @@ if TYPE_CHECKING:
 GRACE_NS = 3_000_000_000
 """How long deferred checks wait for late packets.
 
-A hole in a stream can delay messages by a second, and capture points can have different clocks.
+A gap in a TCP stream can delay messages by a second, and the clocks of different capture points can disagree.
 """
 _MAX_FINDINGS = 10_000
-"""Distinct findings retained; later ones are only counted."""
+"""Maximum number of distinct findings to retain; further findings are only counted."""
 _MAX_WAITING = 10_000
-"""Pending deferred checks. Beyond this number, the next one due runs early."""
+"""Maximum number of pending deferred checks. Above this limit, the check that is due next runs early."""
 _MOST_HELD = 10_000
-"""Passes that are buffered before they are added to the totals."""
+"""Maximum number of passes to buffer before adding them to the totals."""
 _id_of = itemgetter(0)
 """Returns a rule's id."""
 _Check = tuple[int, int, "Callable[[], None]"]
@@ -59,7 +59,7 @@ class PendingFinding(NamedTuple):
 
 
 class Sample(NamedTuple):
-    """The outcome of a message that only passed or skipped rules, with no finding and no deferred check."""
+    """The outcome of a message for which every rule passed or was skipped, and no check was deferred."""
 
     held: tuple[Rule, ...]
     skipped: tuple[tuple[Rule, Reason], ...]
@@ -82,7 +82,7 @@ class Judge:
         self.now_ns = 0
         """The latest capture time so far."""
         self.by_host: frozenset[str] = frozenset()
-        """Rules that are currently evaluated by host, so that an unidentified server is no reason to skip them."""
+        """Rules that are currently evaluated per host. They do not count as skipped when a server is unidentified."""
         self.hold: Callable[[Rule], None] = self._held.append
         """Count a pass. This is by far the most common outcome, so it is only a list append."""
         self.hold_all: Callable[[Iterable[Rule]], None] = self._held.extend
@@ -157,11 +157,11 @@ class Judge:
         about: object = None,
         cause: str = "",
     ) -> None:
-        """Report that a rule failed at `place`.
+        """Report that a rule failed at the packet `place`.
 
-        `sure` is False if the proof relies on an inference. None in `evidence` is ignored. Findings with the same rule,
-        verdict, server, peer and `about` are folded as repeats. `cause` is the id of the only known defect that can
-        explain the finding.
+        `sure` is False if the proof relies on an inference. None values in `evidence` are ignored. Findings with the
+        same rule, verdict, server, peer and `about` are merged, and counted as repeats. `cause` is the id of the only
+        known defect that can explain the finding.
         """
         self.take(PendingFinding(rule, place, message, subject, sure, severity, evidence, about, cause))
 
@@ -185,7 +185,7 @@ class Judge:
                 self._on_finding(finding)
 
     def later(self, check: Callable[[], None], place: Place, wait_ns: int = GRACE_NS) -> None:
-        """Call `check` when capture time is `wait_ns` past `place`, or at the end of the capture."""
+        """Call `check` once `wait_ns` of capture time have passed since `place`, or at the end of the capture."""
         self._recorded = None
         self._put(self._waiting, check, place.time_ns + wait_ns)
 

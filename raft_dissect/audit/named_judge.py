@@ -1,4 +1,4 @@
-"""The judge for servers with known ids. It suppresses findings that rely on an id shared by two hosts."""
+"""The judge for servers with known ids. It suppresses findings that are unreliable because two hosts share an id."""
 
 from __future__ import annotations
 
@@ -29,11 +29,11 @@ class NamedJudge(Judge):
         self._has_doubles = has_doubles
 
     def has_found(self, rule: Rule, place: Place) -> bool:
-        """Whether `place` is the first or last occurrence of one of the rule's findings."""
+        """Whether the first or last occurrence of one of the rule's findings is at the packet `place`."""
         return any(known.rule is rule and place in (known.place, known.last) for known in self._findings.values())
 
     def retract(self, since: Place) -> None:
-        """Withdraw the id-based findings from `since` on, when two hosts began to use the same id."""
+        """Withdraw the id-based findings made at or after `since`, when two hosts began to use the same id."""
         for key, finding in list(self._findings.items()):
             if _rests_on_ids(finding.rule) and finding.place >= since:
                 del self._findings[key]

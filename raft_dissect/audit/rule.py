@@ -1,4 +1,4 @@
-"""The declaration of an audit rule, from which all its output and documentation are generated."""
+"""The declaration of an audit rule, from which all of the rule's output and documentation is generated."""
 
 from __future__ import annotations
 
@@ -7,8 +7,8 @@ from typing import Literal, NamedTuple
 Severity = Literal["error", "warning", "note", "chat"]
 """Wireshark's expert-info levels.
 
-`error` is a protocol violation, `warning` is harmful whether or not it is legal, `note` is worth knowing, and `chat` is
-a measurement.
+`error` marks a protocol violation, `warning` marks harmful behaviour even if the protocol allows it, `note` marks
+something worth knowing, and `chat` marks a measurement.
 """
 
 SEVERITIES: tuple[Severity, ...] = ("error", "warning", "note", "chat")
@@ -27,7 +27,7 @@ class Rule(NamedTuple):
     statement: str
     """The exact requirement."""
     source: str
-    """Section of the Raft paper ("Raft 5.2") or thesis ("thesis 4.2.3"), or the releases in which it was observed."""
+    """A section of the Raft paper ("Raft 5.2") or thesis ("thesis 4.2.3"), or the releases that show the behaviour."""
     needs: str
     """The traffic that the capture must contain for the rule to be evaluated."""
     avoids: str
@@ -39,7 +39,7 @@ class Rule(NamedTuple):
     follows: tuple[str, ...] = ()
     """The ids of rules whose findings can be the root cause of this rule's findings."""
     fault: str = ""
-    """The heading of its findings, which names the fault or the measurement; if empty, the title is used."""
+    """The heading of the rule's findings, which names the fault or the measurement. Defaults to the title."""
 
     @property
     def family(self) -> str:

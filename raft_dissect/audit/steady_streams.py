@@ -1,4 +1,4 @@
-"""The per-connection state of the fast path (`fast_path.py`). A separate module, because only this is compiled."""
+"""The per-connection state of the fast path. It is separate from `fast_path.py` because only this part is compiled."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 
 COMPILED = not __file__.endswith(".py")
 _LONGEST_NS = 10_000_000
-"""How long requests can be bypassed without a response, since the first of them may never get one."""
+"""How long unanswered requests can be bypassed. The limit exists because a response may never arrive."""
 _CHECK_NS = 50_000_000
 """How often to look up a leader's election timeout while it is unknown."""
 _SHORTEST_NS = SHORTEST_NS
@@ -42,16 +42,16 @@ _FIRST_ENTRY = APPEND_ENTRIES_HEAD.size
 """The offset of the first entry in an AppendEntries header: its term, then a type byte."""
 _WORD = 8
 NONE = -1
-"""The kind of a message that is not steady."""
+"""The kind assigned to a message that is not steady."""
 _COMMAND = table.COMMAND
 _PREAMBLE = table.PREAMBLE_LENGTH
 _unpack_entry = struct.Struct("<QII").unpack_from
 _unpack_word = struct.Struct("<Q").unpack_from
 STALE = 16
-"""The bit in a kind that marks nonzero unused bytes."""
+"""The bit that is set in a message's kind if the message has nonzero unused bytes."""
 _NONE, _STALE = NONE, STALE  # C constants in the compiled form
 _KINDS = 32
-"""All kinds are below this number."""
+"""An exclusive upper bound for all kinds."""
 
 
 class Follower:
@@ -59,12 +59,12 @@ class Follower:
 
     def __init__(self, response_ns: int) -> None:
         self.sent = -1
-        """The highest index sent to it."""
+        """The highest index sent to the follower."""
         self.acknowledged = -1
         self.response_ns = response_ns
-        """The time of its last response."""
+        """The time of the follower's last response."""
         self.request_ns = -1
-        """The time of the first request since that response; -1 if there is none."""
+        """The time of the first request since the follower's last response; -1 if there is none."""
 
     def responded(self, time_ns: int) -> None:
         """Record a response."""
@@ -85,11 +85,11 @@ class SteadyLeader:
         self.end = -1
         self.commit = -1
         self.committed = -1
-        """Its entries up to this index have been marked as committed in `ClusterLog`."""
+        """The leader's entries up to this index have been marked as committed in `ClusterLog`."""
         self.own = LARGEST
-        """All entries from this index on have its own term."""
+        """All entries from this index on are from the leader's own term."""
         self.raised_row = -1
-        """The last row that raised its commit index."""
+        """The last row that raised the leader's commit index."""
         self.durable = knowledge.durable
         self._timers = knowledge.timers
         self._followers: dict[int, Follower] = {}
@@ -120,7 +120,7 @@ class SteadyLeader:
         self.raised_row = row
 
     def learn(self, batch: MessageBatch, waiting: Collection[int]) -> None:
-        """Apply the last increase of the commit index, unless its row is still waiting to be evaluated."""
+        """Apply the last increase of the commit index, unless the row that raised it has yet to be evaluated."""
         row, leadership = self.raised_row, self.leadership
         if row >= 0 and row not in waiting:
             place = batch.place(row)
@@ -130,7 +130,7 @@ class SteadyLeader:
         self.raised_row = -1
 
     def follow(self) -> None:
-        """Catch up with the leader's state in `Knowledge`."""
+        """Update this object from the leader's state in `Knowledge`."""
         leadership = self.leadership
         self.end = max(self.end, leadership.end)
         self.commit = max(self.commit, leadership.commit)
@@ -197,14 +197,14 @@ class SteadyStream:
         self.padded: dict[int, int] = {}
         """Counts of the nonzero values in the padding after the entry type."""
         self.leaked_row = -1
-        """The last bypassed row with either kind of leak."""
+        """The last bypassed row that contributed to `leaked` or `padded`."""
 
     def consume(self, batch: MessageBatch, row: int) -> bool:
         """Consume a row if it is steady, and return whether it was."""
         raise NotImplementedError
 
     def next(self, row: int, kind: int, time_ns: int) -> None:
-        """Make a row the pending one, and bypass the previous one."""
+        """Make a row the pending row, and bypass the previously pending row."""
         if self.row >= 0:
             self.counts[self.kind] += 1
             self.bypassed += 1
@@ -301,7 +301,7 @@ class SteadyAppends(SteadyStream):
         return True
 
     def _is_soon(self, time_ns: int) -> bool:
-        """Whether a message at this time is soon enough to be bypassed."""
+        """Whether a message at this time follows the previous one closely enough to be bypassed."""
         if not 0 <= time_ns - self.last_ns <= self.max_bypass_ns or not self.steady_leader.has_active_quorum(time_ns):
             return False
         request_ns = self.follower.request_ns
@@ -340,7 +340,10 @@ class SteadyAppends(SteadyStream):
         return _NONE if batch.payloads[row] else rises * 2 + stale
 
     def _has(self, batch: MessageBatch, row: int, index: int) -> bool:
-        """Record the row's entry if it is the next one, or match it with its known copy. Return False otherwise."""
+        """Record the row's entry if it is the next in the log, or else compare it with the recorded copy.
+
+        Return False if the entry can be neither recorded nor matched.
+        """
         if not batch.digest_entries:
             return False
         at = batch.headers[row]
@@ -461,7 +464,7 @@ class SteadyResults(SteadyStream):
 def take_rows(streams: dict[Stream | None, SteadyStream], due_ns: int, batch: MessageBatch, row: int, end: int) -> int:
     """Consume steady rows from `row` up to `end`, and return the first row that is not steady.
 
-    Stops at `due_ns`, in nanoseconds since the epoch, when a deferred check is due.
+    Also stop at `due_ns`, the time at which a deferred check is due, in nanoseconds since the epoch.
     """
     while row < end and batch.is_whole(row):
         steady = streams.get(batch.streams[row])

@@ -1,4 +1,4 @@
-"""A message with the context that rules need: its sender, its receiver, and how certain those are."""
+"""A message with the context that rules need: its sender, its receiver, and how reliably they are identified."""
 
 from __future__ import annotations
 
@@ -39,7 +39,7 @@ class Step:
     def __init__(self, message: Message, coverage: Coverage, sender: Party, receiver: Party) -> None:
         self.message = message
         self.coverage = coverage
-        """The connection that carried it."""
+        """The coverage of the connection that carried the message."""
         self.place: Place = message.place
         preamble = message.preamble
         self.type: int = preamble.type
@@ -47,7 +47,7 @@ class Step:
         header = message.decoded
         fields = header.fields
         self.fields: dict[str, int] = fields
-        """The header fields; truncated ones are absent."""
+        """The header fields; truncated fields are omitted."""
         self.entries: tuple[wire.EntryHeader, ...] = header.entries
         self.term: int | None = fields.get("term")
         self.ends: int | None = None
@@ -59,12 +59,12 @@ class Step:
         self.sure: bool = (
             sender.known_by in ("handshake", "configuration") and coverage.from_start and coverage.unbroken
         )
-        """Whether a handshake or configuration identifies the sender, and this is certainly a message.
+        """Whether a handshake or configuration identifies the sender, and the bytes are certainly a real message.
 
-        After a gap in the connection, stored data can look like a message.
+        After a gap in the connection, payload data can be mistaken for a message.
         """
         self.synchronous: bool = coverage.synchronous(message.offset)
-        """Whether it starts at a trusted message boundary, so that encoding errors are the sender's fault."""
+        """Whether the message starts at a trusted boundary, so that encoding errors are the sender's fault."""
         self.whole: bool = len(message.header) >= preamble.header_length
         """Whether the whole header was captured, including all entry headers."""
         self.real: bool = True
@@ -72,17 +72,17 @@ class Step:
         self.layouts: frozenset[str] = sender.labels
         """The sender's possible wire formats, judging by its messages so far; empty if unknown."""
         self.vote_request: VoteRequest | None = None
-        """In RequestVote: the parsed request, if enough of it is known."""
+        """In RequestVote: the parsed request; None if the sender is unknown or the message is truncated."""
         self.vote_response: VoteResponse | None = None
-        """In RequestVoteResult: the parsed response, if enough of it is known."""
+        """In RequestVoteResult: the parsed response; None if a server is unknown or the message is truncated."""
         self.consistent: bool = True
-        """In AppendEntries: whether terms never decrease from prev_log_term through the entries to `term`."""
+        """In AppendEntries: whether prev_log_term, the entries' terms and `term` form a non-decreasing sequence."""
         self.leadership: LeaderTerm | None = None
         """The leader's state before this message. The leader is the sender or, for a response, the receiver."""
         self.sent: SentState | None = None
         """A summary of that leader's earlier messages to this follower."""
         self.idle = False
-        """In RequestVote: whether the sender is a non-voter, which cannot win, so that its term is ignored."""
+        """In RequestVote: whether the sender is a non-voter. A non-voter cannot win, so its term is ignored."""
         self._runs: list[tuple[int, int, int]] | None = None
         if self.type == table.REQUEST_VOTE:
             self.real = not fields.get("pre_vote") and ("pre_vote" in fields or self.whole)
@@ -118,7 +118,7 @@ class Step:
         return before <= self.term
 
     def entries_between(self, first: int, last: int) -> Iterable[tuple[wire.EntryHeader, int | None]]:
-        """Return its entries from index `first` to `last`, each with the CRC-32 of its data if known."""
+        """Return the message's entries from index `first` to `last`, each with the CRC-32 of its data if known."""
         begin, digests = self.fields["prev_log_index"] + 1, self.message.digests
         if first == last and digests is not None:
             return ((self.entries[first - begin], digests[first - begin]),)
@@ -127,7 +127,7 @@ class Step:
 
     @property
     def runs(self) -> list[tuple[int, int, int]]:
-        """Its entries as runs of one term: (first index, last index, term)."""
+        """The message's entries, grouped into runs with the same term: (first index, last index, term)."""
         if self._runs is None:
             self._runs = self._in_runs()
         return self._runs

@@ -55,33 +55,33 @@ NO_DEFECT = "none"
 
 
 class AuditFinding(NamedTuple):
-    """One finding of a rule. Repeats are folded into it."""
+    """One finding of a rule. Repeated occurrences are merged into the same finding."""
 
     rule: Rule
     severity: Severity
     verdict: Verdict
     place: Place
-    """The packet that shows it."""
+    """The packet that shows the finding."""
     evidence: tuple[Place, ...]
-    """All packets that show it, including `place`, in time order."""
+    """All packets that support the finding, including `place`, in time order."""
     server: int | None
     """The id of the server that the finding is about."""
     peer: int | None
     term: int | None
     log_index: int | None
     message: str
-    """A description that needs no knowledge of the rule."""
+    """A description that can be understood without knowing the rule."""
     times: int = 1
     last: Place | None = None
     """The last repeat; None if there is none."""
     defects: tuple[Explanation, ...] = ()
-    """The known defects of the servers' releases that explain it, likeliest first."""
+    """The known defects in the servers' releases that can explain the finding, most likely first."""
     cluster: int = 0
     """Index of the cluster within the capture."""
     cause: str = ""
-    """The id of the known defect that the messages identify as the cause, if the server's release has it.
+    """The id of the known defect that the messages identify as the cause, if the server's release has that defect.
 
-    `NO_DEFECT` if they rule out every known defect.
+    `NO_DEFECT` if the messages rule out every known defect.
     """
 
 
@@ -111,14 +111,14 @@ class Verdicts(NamedTuple):
     """The result of an audit."""
 
     findings: tuple[AuditFinding, ...]
-    """In the order of the capture."""
+    """The findings, in capture order."""
     tallies: tuple[Tally, ...]
-    """One for each enabled rule, in catalogue order."""
+    """One tally for each enabled rule, in catalogue order."""
     clusters: int = 0
     messages: int = 0
     """The number of messages audited, including truncated ones."""
 
     @property
     def violations(self) -> tuple[AuditFinding, ...]:
-        """The proven violations. A healthy cluster has none, but does have other findings, such as measurements."""
+        """The proven violations. A healthy cluster has none, although it has other findings, such as measurements."""
         return tuple(finding for finding in self.findings if finding.verdict == "violation")

@@ -1,4 +1,4 @@
-"""How findings refer to servers."""
+"""Helpers for naming servers in findings."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ def receiver_of(coverage: Coverage) -> str:
 
 
 def id_of(name: ServerName) -> int | None:
-    """Return a server's id; None if it is known only by its host."""
+    """Return a server's id; None if the server is known only by its host."""
     return name if isinstance(name, int) else None
 
 

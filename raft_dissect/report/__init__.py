@@ -1,4 +1,4 @@
-"""Renders results for people and programs, with one module or folder per format."""
+"""Renders results in human-readable and machine-readable formats, with one module or package per format."""
 
 from raft_dissect.results.model import SCHEMA, CaptureFacts, Report
 

@@ -13,7 +13,7 @@ from raft_dissect.values import Place
 _FOR_TYPE_CHECKERS = {"Place": Place, "ServerName": ServerName}
 """Names that the fact modules import only under `TYPE_CHECKING`."""
 _ROLES = ("roles", "role_name")
-"""Attributes of type `str | int` that are not servers."""
+"""Attributes of type `str | int` that do not refer to servers."""
 
 
 @cache
@@ -39,7 +39,7 @@ def item_type(owner: type, name: str) -> type:
 
 @cache
 def names_servers(owner: type, name: str) -> bool:
-    """Whether an attribute holds a server's id or name, or several."""
+    """Whether an attribute holds the ids or names of one or more servers."""
     hint = annotation(owner, name)
     options = get_args(hint)
     return name == "id" or (name not in _ROLES and (ServerName in options or {int, str} <= {*options}))

@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 def write_table(report: Report, clock: Clock, name: str, file: TextIO) -> None:
-    """Write a table of `TABLES` with its header. Times are ISO 8601 in the clock's time zone, durations seconds."""
+    """Write one table of `TABLES` with its header.
+
+    Times are in ISO 8601 format in the clock's time zone, and durations are in seconds.
+    """
     head = [column for column in TABLES[name] if column != "file" or len(report.capture.files) > 1]
     head = head if name in ("findings", "diagnostics") else ["cluster", *head]
     writer = csv.writer(file, lineterminator="\n")
@@ -31,7 +34,7 @@ def write_table(report: Report, clock: Clock, name: str, file: TextIO) -> None:
 
 
 def csv_lines(table: Table, clock: Clock) -> Iterator[str]:
-    """Yield the header and rows of a typed table, without line ends. `clock` only supplies the time zone."""
+    """Yield the header and rows of a typed table, without line endings. `clock` only supplies the time zone."""
     times = [type_ == "time" for type_ in table.schema.values()]
     text = StringIO()
     writer = csv.writer(text, lineterminator="")

@@ -29,7 +29,7 @@ _LISTS = [name for name, fact in FACTS.items() if fact.type]
 
 
 def report_json(report: Report, clock: Clock) -> Iterator[str]:
-    """Yield the report as JSON fragments. Times are ISO 8601, durations seconds, and sizes bytes."""
+    """Yield the report as JSON fragments. Times are in ISO 8601, durations in seconds, and sizes in bytes."""
     return json.JSONEncoder(indent=2, default=lambda deferred: deferred()).iterencode(_record(report, clock))
 
 
@@ -102,7 +102,7 @@ class _Writer:
         return with_id_strings(record, "vantage")
 
     def estimated(self, facts: ClusterFacts) -> Record:
-        """Return an estimated cluster, with the subset of lists that can be estimated."""
+        """Return the record of an estimated cluster, which has only the lists of facts that can be estimated."""
         lists = {name: [*map(self._estimate, getattr(facts, name))] for name in _LISTS if name in ESTIMATED}
         record = {"estimate": True, "confirmed": facts.confirmed, **lists, "vantage": facts.vantage}
         return with_id_strings(record, "vantage")

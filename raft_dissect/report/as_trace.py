@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 Event = dict[str, Any]
 _SORTED, _PACKED = 4096, 64
-"""Events per sorted run, and per compressed block."""
+"""The number of events in each sorted run, and in each compressed block."""
 
 
 class Slice(NamedTuple):
@@ -54,7 +54,7 @@ def trace_json(report: Report, clock: Clock, given: Mapping[str, str] | None = N
 
 
 def _by_time(events: Iterator[Event]) -> Iterator[Event]:
-    """Consume and sort events. They are held compressed, because an election storm has hundreds of thousands."""
+    """Consume and sort events. They are stored compressed, since an election storm produces hundreds of thousands."""
     runs = []
     while run := sorted(islice(events, _SORTED), key=itemgetter("ts")):
         blocks = [zlib.compress(json.dumps(run[at : at + _PACKED]).encode()) for at in range(0, len(run), _PACKED)]
@@ -134,7 +134,7 @@ class _Process:
                 yield self._slice(role, thread)
 
     def _roles_of(self, name: ServerName, first: Place, last: Place) -> Iterator[Slice]:
-        """Yield a server's roles, split at each change of role or term."""
+        """Yield the periods that a server spent in each role, split at each change of role or term."""
         facts = self._facts
         spans = [
             Slice(
@@ -270,7 +270,10 @@ class _Process:
         return event
 
     def _counters(self) -> Iterator[Event]:
-        """Yield each follower's lag. A counter plots all its arguments, so it cannot carry a frame number."""
+        """Yield each follower's lag as counter events.
+
+        The viewer plots all arguments of a counter, so these events cannot carry a frame number.
+        """
         for fact in self._facts.replication:
             name = f"lag {self._name(fact.leader)} > {self._name(fact.follower)}"
             for lag in fact.lag:

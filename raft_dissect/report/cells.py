@@ -18,7 +18,8 @@ Cell = Callable[[Any, Any, Any], Any]
 Column = tuple[str, str, Cell]
 """A column's text title, HTML title and formatter. An empty title omits the column from that format.
 
-A leading `#` marks right-aligned numbers, and `~` the column that is truncated first in a narrow terminal.
+A leading `#` in a title marks a column of right-aligned numbers. A leading `~` marks the column that is truncated first
+in a narrow terminal.
 """
 
 
@@ -29,7 +30,7 @@ def column(titles: str, cell: Cell) -> Column:
 
 
 def text(name: str, shown: Callable[[Any], str] = str) -> Cell:
-    """Format the attribute `name` with `shown`, or show a placeholder if it is None."""
+    """Format the attribute `name` with the function `shown`, or show a placeholder if the attribute is None."""
 
     def cell(fact: Any, writer: Writer, _: object) -> str:
         value = getattr(fact, name)
@@ -43,17 +44,17 @@ def count(name: str) -> Cell:
 
 
 def some(name: str) -> Cell:
-    """Format a count that is usually zero; zero shows a placeholder."""
+    """Format a count that is usually zero, showing a placeholder instead of zero."""
     return lambda fact, writer, _: f"{getattr(fact, name):,}" if getattr(fact, name) else writer.nothing
 
 
 def duration(name: str) -> Cell:
-    """Format an attribute in seconds."""
+    """Format an attribute that holds a duration in seconds."""
     return text(name, units.duration)
 
 
 def size(name: str) -> Cell:
-    """Format an attribute in bytes."""
+    """Format an attribute that holds a size in bytes."""
     return lambda fact, writer, _: writer.unknown if getattr(fact, name) is None else units.size(getattr(fact, name))
 
 

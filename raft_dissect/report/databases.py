@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _HEAD = ("database", "size", "pages", "state")
 _MAX_RUNS = 5
-"""Ranges of missing pages that are listed."""
+"""Maximum number of missing page ranges to list."""
 
 
 def databases_text(
@@ -49,7 +49,7 @@ def _row(database: Database) -> tuple[str, ...]:
 
 
 def state(database: Database) -> str:
-    """Describe whether a database is complete, or what is missing."""
+    """Return text that says whether a database is complete and, if not, what is missing."""
     if database.is_whole or database.is_deleted:
         return "deleted" if database.is_deleted else "complete"
     if database.is_invalid:
@@ -65,7 +65,7 @@ def state(database: Database) -> str:
 
 
 def _missing_entries_note(content: Content, missing: tuple[int, int]) -> str:
-    """Explain the consequence of the log entries that are missing from the capture."""
+    """Explain the effect of log entries that are missing from the capture."""
     first, last = missing
     entries = f"Entry {last:,} is" if first == last else f"Entries {first:,} to {last:,} are"
     if last == content.last_index:

@@ -26,14 +26,17 @@ _KINDS = {fact.type: fact for fact in (*FACTS.values(), *SEALED) if fact.type}
 
 
 class FactRecords:
-    """Builds the records of facts. Times are ISO 8601 in the clock's time zone, durations seconds, sizes bytes."""
+    """Builds the records of facts.
+
+    Times are in ISO 8601 format in the clock's time zone, durations are in seconds, and sizes are in bytes.
+    """
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
         self._clock = clock
         self._files = files if len(files) > 1 else ()
 
     def place(self, place: Place) -> Record:
-        """Return the frame and time of a packet, and its file if there are several."""
+        """Return the frame and time of a packet, and its file if there are several files."""
         record: Record = {"frame": place.frame, "time": self._clock.iso(place.time_ns)}
         if self._files:
             record["file"] = self._files[place.file]
@@ -83,7 +86,7 @@ def _server_keys(fact: type) -> list[str]:
 
 
 def finding_record(finding: Finding, facts: FactRecords) -> Record:
-    """Return a finding as `report` and `events` write it."""
+    """Return the JSON record of a finding, as written by `report` and `events`."""
     places = [facts.place(place) for place in finding.evidence]
     return {
         **(places[0] if places else {"frame": None, "time": None}),

@@ -1,4 +1,4 @@
-"""The health of clusters, as one line each and as a JSON record."""
+"""Cluster health, as one line of text per cluster or as a JSON record."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def health_lines(conditions: Sequence[Condition], clock: Clock, names: ServerNam
 
 
 def verdict(condition: Condition, names: ServerNames) -> str:
-    """Return the state and the next step, without leader and counts; empty for a healthy cluster."""
+    """Return the state and the recommended action, without the leader and counts; empty for a healthy cluster."""
     if condition.state == "healthy":
         return ""
     details = "; ".join(filter(None, (condition.reason, condition.next_step)))

@@ -1,4 +1,4 @@
-"""The released name of `raft_dissect.results.model`."""
+"""Re-exports `raft_dissect.results.model` under its published import path."""
 
 from raft_dissect.results.model import MAX_DIAGNOSTICS, SCHEMA, CaptureFacts, Report
 

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 
 
 class Status(Enum):
-    """The values are the plugin's exit codes."""
+    """The status of a check. The values are the plugin's exit codes."""
 
     OK = 0
     WARNING = 1
@@ -36,7 +36,7 @@ def status_line(status: Status, text: str) -> str:
 
 
 def plugin_lines(conditions: Sequence[Condition], lines: Iterable[str]) -> list[str]:
-    """Return the worst cluster's line with the performance data of all, then the other clusters' lines."""
+    """Return the worst cluster's line, with performance data for all clusters, followed by the other lines."""
     state, others = worst(conditions), list(lines)
     first = status_line(STATUS[state], others.pop([condition.state for condition in conditions].index(state)))
     data = [
@@ -59,5 +59,5 @@ def _performance_data(condition: Condition) -> Iterator[str]:
 
 
 def _without_pipes(text: str) -> str:
-    """Replace pipes, which can occur in names and would start the performance data."""
+    """Replace pipe characters, which can occur in names and which Nagios reads as the start of performance data."""
     return text.replace("|", "/")

@@ -1,4 +1,4 @@
-"""The name under which a server appears in all text for people."""
+"""The names under which servers appear in all human-readable output."""
 
 from __future__ import annotations
 
@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 _LONG_ID = 6
 """Ids with at least this many digits are not used as names."""
 _UNMISTAKABLE_ID = 13
-"""No index, term or count has this many digits, so such an id is recognized anywhere in a sentence."""
+"""No index, term or count has this many digits, so an id of this length is recognized anywhere in a text."""
 _SUFFIX = 4
-"""Trailing digits that abbreviate a long id."""
+"""The number of trailing digits used to abbreviate a long id."""
 _MAX_LENGTH = 21
-"""Longest host or address that is used as a name: any IPv4 address with its port."""
+"""Maximum length of a host or address that is used as a name. Any IPv4 address with its port fits."""
 _MENTION = re.compile(
     r"\b(?:servers?|leader|follower|candidate) (?!\(?server)[^ ,]+(?:(?:,| and| or) (?!server|leader)[^ ,]+)*"
     rf"|\b\d{{{_UNMISTAKABLE_ID},}}\b",
@@ -32,13 +32,13 @@ _TOKEN = re.compile(r"[\w.:\[\]-]*\w\]?")
 
 
 class ServerNames:
-    """Names servers. The first of these that exists and is unambiguous is used:
+    """Chooses a name for each server: the first of the following that exists and is unambiguous.
 
     1. the name from `--name` or `--members`
     2. the id, if it is short
     3. the host
     4. the address with its port
-    5. `~` and the last digits of the id, after the host if that is known
+    5. `~` and the last digits of the id, preceded by the host if it is known
 
     A name depends only on the latest addresses, not on the order of calls, so all commands agree. Commands that print
     while they read must call `learn`, `learn_from` or `learn_identities` before they name a server.
@@ -49,7 +49,7 @@ class ServerNames:
         self._given = given or {}
         self._addresses: dict[ServerName, tuple[str, ...]] = {}
         self._occupants: Counter[str] = Counter()
-        """Number of ids whose latest address or host this is."""
+        """For each address or host, the number of server ids that were last seen there."""
         self._suffixes: dict[str, int] = {}
         self._cache: dict[ServerName, str] = {}
         self._identity_changes = 0
@@ -81,7 +81,7 @@ class ServerNames:
             self.learn((id_, [address]) for id_, address in identities.addresses.items())
 
     def short(self, name: ServerName, host: str | None = None) -> str:
-        """Return the name of a server. `host` is where its packets come from, and is used if no address is known."""
+        """Return the name of a server. `host` is the source of its packets, and is used if no address is known."""
         if host is not None and name not in self._addresses:
             self.learn([(name, [host])])
         if name not in self._cache:
@@ -89,7 +89,7 @@ class ServerNames:
         return self._cache[name]
 
     def shortened(self, sentence: str, servers: Iterable[ServerName] | None = None) -> str:
-        """Replace the ids and hosts of `servers` (default: all that were learned) by their names.
+        """Replace the ids and hosts of `servers` with their names. By default, all known servers are replaced.
 
         A short id or a host is replaced only after "server", "servers", "leader", "follower" or "candidate".
         """
@@ -135,7 +135,7 @@ def names_in(clusters: Iterable[ClusterFacts], given: Mapping[str, str] | None =
 
 
 def addresses_of(server: ServerFact) -> list[str]:
-    """Return the addresses to show for a server: never LXD's placeholder, and its host if there is no other."""
+    """Return the addresses to show for a server, excluding LXD's placeholder. Fall back to the server's host."""
     return _or_host(server.addresses, server.host)
 
 
@@ -157,5 +157,5 @@ def _is_loopback_host(text: str) -> bool:
 
 
 def _location(addresses: tuple[str, ...]) -> list[str]:
-    """Return the host of the latest address, and that address if it has a port."""
+    """Return the host of the latest address, and also the address itself if it includes a port."""
     return list(dict.fromkeys((_host(addresses[-1]), addresses[-1]))) if addresses else []

@@ -10,11 +10,14 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Leadership, ReplicationFact
 
 _MIN_SECONDS = 0.01
-"""Shorter than any heartbeat interval. A single burst gives no meaningful rate."""
+"""The shortest interval for which a rate is computed, since a single burst gives no meaningful rate.
+
+The value is below any heartbeat interval.
+"""
 
 
 def leading_seconds(fact: ReplicationFact, leaders: Sequence[Leadership]) -> float:
-    """Return the seconds between the first and the last request during which the sender was leader."""
+    """Return how many seconds the sender was leader between its first and its last request."""
     first, last = fact.place.time_ns, fact.last.time_ns
     led = sum(
         max(0, min(last, leadership.last.time_ns) - max(first, leadership.first.time_ns))

@@ -22,17 +22,18 @@ if TYPE_CHECKING:
 Record = dict[str, Any]
 _encode = json.JSONEncoder().encode
 AHEAD = 1000
-"""Lookahead in files, in events, so that a receiver is identified before its first message is written."""
+"""How many events to look ahead in a file, so that a receiver is identified before its messages are written."""
 _MAX_AHEAD_BYTES = 8 << 20
-"""Limit on the headers in the lookahead, which grow with the number of entries."""
+"""Maximum total size of the headers in the lookahead buffer. A header grows with its number of entries."""
 _MAX_TEMPLATES = 1024
 """Size of the template cache. In a long capture, most cached streams have ended."""
 
 
 class MessageRecords:
-    """Builds the records of `messages --json`. They name their file if there are several `files`.
+    """Builds the records of `messages --json`. A record includes its file name if there are several `files`.
 
-    It must learn from every event, including filtered ones, because handshakes and configurations identify the servers.
+    Every event must be passed to `learn`, including events that are filtered out, because handshakes and configurations
+    identify the servers.
     """
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
@@ -51,7 +52,7 @@ class MessageRecords:
             self.identities.opened(event.stream)
 
     def ahead(self, events: Iterable[Event], *, at_once: bool = False) -> Iterator[Event]:
-        """Learn from events, and yield each one `AHEAD` events later, by which time its receiver may be identified."""
+        """Learn from each event, and yield it `AHEAD` events later, by which time its receiver may be identified."""
         waiting: deque[Event] = deque()
         size, ahead = 0, 0 if at_once else AHEAD
         for event in events:
@@ -174,7 +175,10 @@ def is_plain(message: Message) -> bool:
 
 
 def is_plain_shape(preamble: wire.Preamble) -> bool:
-    """Whether such a header has only integer fields. RequestVote does not: its id is also written as a string."""
+    """Whether a header with this preamble has only integer fields.
+
+    RequestVote does not qualify, because its candidate id is also written as a string.
+    """
     type_, version, length, _ = preamble
     return type_ != table.REQUEST_VOTE and plain_head(type_, version, length) is not None
 

@@ -132,7 +132,7 @@ def _most_behind(fact: ReplicationFact, writer: Writer, _: object) -> str:
 
 
 def _commit(part: str) -> Cell:
-    """Format the commit latency, or its upper bound if only a later heartbeat shows the commit."""
+    """Format the commit latency, or an upper bound for it if the commit is visible only in a later heartbeat."""
 
     def cell(fact: ReplicationFact, writer: Writer, _: object) -> str:
         if fact.commit_seconds is not None:
@@ -155,7 +155,7 @@ def _resent(fact: PathFact, page: Page, _: object) -> str:
 
 
 def refusals(refused: Sequence[Refusal], page: Page) -> list[str]:
-    """Return one phrase per reason, listing each refusing voter once."""
+    """Return one phrase for each reason why votes were refused, listing each refusing voter once."""
     by_reason: dict[str, set[str]] = {}
     for refusal in refused:
         by_reason.setdefault(REASONS[refusal.reason], set()).add(page.server(refusal.voter))
@@ -204,7 +204,7 @@ def _why(fact: TermChange, *_: object) -> str:
 
 
 def _rejected(facts: ClusterFacts) -> list[SimpleNamespace]:
-    """Group rejections by kind, servers, term and reason. Each row is the first one, with a count."""
+    """Group rejections by kind, servers, term and reason. Each row shows a group's first rejection and its count."""
     groups: dict[tuple[object, ...], list[Rejection]] = {}
     for fact in facts.rejections:
         groups.setdefault((fact.kind, fact.by, fact.of, fact.term, fact.reason), []).append(fact)
@@ -244,7 +244,10 @@ def _real_address(address: str) -> str:
 
 
 def _endpoint(name: str) -> Cell:
-    """A server that is estimated from TLS; its address if it shares a host, and `all` if there is nmember."""
+    """Format a server that was inferred from TLS traffic.
+
+    Show its full address if it shares a host with another server, and `all` if the attribute is None.
+    """
 
     def cell(fact: Any, page: Page, facts: Any) -> str:
         endpoint = getattr(fact, name)
@@ -269,7 +272,11 @@ def _columns(kind: Callable[[str], Cell], /, **titles: str) -> list[Column]:
 
 
 def _section(title: str, rows: str | Callable[[ClusterFacts], Sequence[Any]], *columns: Column, **more: str) -> Section:
-    """Define a section. `rows` returns its facts, or names a list in `FACTS`, whose shared columns are added."""
+    """Define a section.
+
+    `rows` is either a function that returns the section's facts, or the name of a list in `FACTS`. In the second case,
+    the list's shared columns are added to the section.
+    """
     if not isinstance(rows, str):
         return Section(title, rows, columns, **more)
     *before, last = columns  # the frame stays the last column

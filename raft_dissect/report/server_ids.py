@@ -8,9 +8,9 @@ SUFFIX = "_str"
 
 
 def with_id_strings(record: dict[str, Any], *keys: str) -> dict[str, Any]:
-    """Add `<key>_str` to a JSON record for each of these keys that it has, and return it.
+    """Add `<key>_str` to a JSON record for each of the given keys that it contains, and return the record.
 
-    The value of such a key is a server, a list of servers, or None.
+    The value of each such key must be a server, a list of servers, or None.
     """
     for key in keys:
         if key in record:

@@ -22,7 +22,7 @@ Keys = dict[str, "str | Columns"]
 
 
 class Fields(NamedTuple):
-    """A group of a fact's values, and where they appear."""
+    """A group of a fact's values, and the output formats in which they appear."""
 
     keys: Keys
     """JSON keys."""
@@ -42,9 +42,9 @@ class Fact(NamedTuple):
     place: str
     """The attribute that holds the fact's first packet."""
     keys: Keys
-    """JSON keys, after the frame and time of that packet."""
+    """The JSON keys that follow the frame and time of the fact's first packet."""
     columns: Columns
-    """CSV columns; without any, there is no table."""
+    """The CSV columns. A kind of fact without columns has no CSV table."""
     shown: list[Column]
     """Text and HTML columns, in addition to those in `sections.py`."""
 
@@ -69,7 +69,7 @@ def _everywhere(name: str, titles: str, kind: Callable[[str], Cell], meaning: st
 
 
 def _packet(place: str, key: str = "") -> Fields:
-    """Define a further packet of a fact: its time, and in CSV also its frame."""
+    """Define an additional packet of a fact. The output has its time and, in CSV, also its frame."""
     key = key or place
     return Fields({key: f"{place}.time"}, {key: f"{place}.time", f"{place}_frame": f"{place}.frame"})
 
@@ -92,7 +92,7 @@ def _fact(type_: str, meaning: str, *fields: Fields, place: str = "place", place
 
 
 def _unless_advertised(name: str) -> Cell:
-    """Format a server's source host, unless it is the host of one of its addresses."""
+    """Format a server's source host, unless one of the server's addresses already contains that host."""
 
     def cell(fact: ServerFact, writer: Writer, _: object) -> str:
         host = getattr(fact, name)
@@ -362,7 +362,7 @@ FACTS: dict[str, Fact] = {
         _csv("offset", "size", "detail"),
     ),
 }
-"""By the name of the list in `ClusterFacts`, JSON and CSV, in the order of the JSON report."""
+"""The kinds of facts, in the order of the JSON report. Each key names a list in `ClusterFacts`, JSON and CSV."""
 SEALED = (
     _estimated("SealedPeer", "address", "connections", "short_connections", records="sent", bytes="sent_bytes"),
     _estimated("SealedLeader", "leader", answered="rounds"),
@@ -381,7 +381,7 @@ ESTIMATED = (
     "vantage",
     "unreached",
 )
-"""The facts that an estimated cluster also has. Their CSV tables end with the column `estimate`."""
+"""The kinds of facts that are available for an estimated cluster. Their CSV tables end with `estimate`."""
 UNREADABLE = ("term", "elections", "last_seen", "last_seen_frame")
 """Keys and columns that are empty for an estimated cluster, because only Raft messages show them."""
 TABLES: dict[str, Columns] = {
@@ -389,4 +389,4 @@ TABLES: dict[str, Columns] = {
     for name, fact in FACTS.items()
     if fact.columns
 }
-"""The CSV tables and their columns. Tables about clusters get the cluster number as first column."""
+"""The CSV tables and their columns. Tables about clusters have the cluster number as their first column."""

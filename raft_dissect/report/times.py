@@ -13,10 +13,10 @@ if TYPE_CHECKING:
 
 
 class Clock:
-    """Formats nanoseconds since the Unix epoch in one time zone. The latest second is cached."""
+    """Formats nanoseconds since the Unix epoch in one time zone. The most recently formatted second is cached."""
 
     def __init__(self, zone: tzinfo = timezone.utc, clock_ns: Callable[[int], int] = int) -> None:
-        """`clock_ns` maps the analysis's monotonic time back to the captured time, if the clock was set back."""
+        """`clock_ns` maps the analysis's monotonic time to the capture's timestamps, in case the clock was set back."""
         self.nanoseconds = clock_ns
         self._zone = zone
         self._second = -1
@@ -36,7 +36,7 @@ class Clock:
         return f"{self._moment:%Y-%m-%d %H:%M:%S %Z}"
 
     def time(self, time_ns: int, digits: int = 6) -> str:
-        """Time of day with `digits` digits of the second, such as 04:46:26.214704."""
+        """Time of day with `digits` fractional digits, such as 04:46:26.214704."""
         time_ns = self._seek(time_ns)
         fraction = f".{time_ns % SECOND_NS:09d}"[: digits + 1] if digits else ""
         return self._time_of_day + fraction

@@ -135,7 +135,7 @@ _MOST_PORTS = 3
 
 
 def roles(by_role: Mapping[str | int, Sequence[str]]) -> str:
-    """List the names of servers by role, as in "voters 1, 2; spare 3". An undefined role is a number."""
+    """List the names of servers by role, as in "voters 1, 2; spare 3". An undefined role is shown as its number."""
     return "; ".join(
         f"{role}{'s' * (len(names) > 1)} {', '.join(names)}"
         if isinstance(role, str)
@@ -145,7 +145,7 @@ def roles(by_role: Mapping[str | int, Sequence[str]]) -> str:
 
 
 def other_connections(kinds: Mapping[str, int], tls_ports: Sequence[int] = ()) -> str:
-    """Return a clause that counts the connections without Raft, with advice if some carry TLS.
+    """Return a clause that gives the number of non-Raft connections, with advice if some of them carry TLS.
 
     `tls_ports` are the destination ports of TLS connections, most frequent first.
     """

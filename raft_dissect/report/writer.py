@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 class Writer:
-    """The base of `text.page.Page` and `html.context.Context`."""
+    """The base class of `text.page.Page` and `html.context.Context`."""
 
     nothing = "-"
     """Placeholder for an absent value."""

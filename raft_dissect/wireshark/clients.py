@@ -1,4 +1,4 @@
-"""dqlite's client protocol for the Wireshark dissector: its filter fields, and its table for conversion to Lua."""
+"""dqlite's client protocol for the Wireshark dissector: its filter fields, and the table that is converted to Lua."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 _TYPES = {"text": "string", "blob": "bytes", "unused": "bytes"}
 _NOT_SHOWN = ("parameters", "parameters32", "rows", "rows_before_error", "list")
-"""Container kinds, of which only the items are shown."""
+"""The kinds of container fields. The dissector shows their items, but not the containers themselves."""
 
 GENERATED = (
     Filter("dqlite.request", "uint8", "request type", "requests"),

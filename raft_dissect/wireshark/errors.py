@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class WiresharkError(Exception):
-    """The base class. `str()` is one line for the user, with the problem and its remedy."""
+    """The base class of these errors. `str()` gives a one-line message with the problem and its remedy."""
 
 
 class TsharkMissingError(WiresharkError):
@@ -16,11 +16,11 @@ class TsharkTooOldError(WiresharkError):
 
 
 class ForeignScriptError(WiresharkError):
-    """Another script has the dissector's file name. It was left unchanged."""
+    """Another script has the same file name as the dissector. That script was left unchanged."""
 
 
 class NotLoadedError(WiresharkError):
-    """tshark does not load the dissector. An attempted installation was rolled back."""
+    """tshark does not load the dissector. If this happened during installation, the installation was rolled back."""
 
 
 class TsharkFailedError(WiresharkError):
@@ -28,7 +28,7 @@ class TsharkFailedError(WiresharkError):
 
 
 class DissectorError(WiresharkError):
-    """The dissector raised a Lua error on a packet, so its messages may be missing."""
+    """The dissector raised a Lua error on a packet, so that packet's messages may be missing."""
 
 
 class PysharkMissingError(WiresharkError):

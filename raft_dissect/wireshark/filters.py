@@ -9,12 +9,12 @@ class Filter(NamedTuple):
     """A field of the dissector, usable in display filters."""
 
     name: str
-    """Its name in display filters."""
+    """The field's name in display filters."""
     type: str
-    """The name of its type in Lua's ProtoField."""
+    """The name of the field's type in Lua's ProtoField."""
     meaning: str
     where: str
-    """The messages or structures that contain it."""
+    """The messages or structures that contain the field."""
     title: str = ""
 
     @property

@@ -27,7 +27,7 @@ PARTS = (
     "dissector",
     "statistics",
 )
-"""The files in `lua/`, in the order of concatenation. The generated tables follow the first."""
+"""The files in `lua/`, in the order of concatenation. The generated tables are inserted after the first file."""
 
 _VARIABLE = ("entries", "configuration", "address")
 _NAMES: Mapping[str, tuple[str, Mapping[int, str]]] = {
@@ -37,16 +37,16 @@ _NAMES: Mapping[str, tuple[str, Mapping[int, str]]] = {
     "craft.handshake.type": ("DQLITE.names", table.DQLITE_REQUESTS),
     "craft.client": ("DQLITE.names", table.DQLITE_REQUESTS),
 }
-"""For each enum field, the Lua name of its value table, and the table."""
+"""For each enum field, the Lua name of its value table, and the table itself."""
 
 
 class Expert(NamedTuple):
     """One kind of expert info."""
 
     name: str
-    """Its name in display filters."""
+    """The expert info's name in display filters."""
     key: str
-    """Its key in the Lua table `E`."""
+    """The expert info's key in the Lua table `E`."""
     group: str
     severity: str
     meaning: str
@@ -110,7 +110,10 @@ EXPERTS = (
 
 
 def _preamble(field: table.Field) -> str:
-    """Return a preamble field's filter name. Reserved bytes are qualified, because results also have some."""
+    """Return the filter name of a preamble field.
+
+    Reserved bytes get the prefix `preamble`, to distinguish them from the reserved bytes in responses.
+    """
     return f"craft.preamble.{field.name}" if field.kind == "unused" else f"craft.{field.name}"
 
 
@@ -223,7 +226,7 @@ def _fields(name: str, fields: Iterable[table.Field]) -> list[dict[str, object]]
 
 
 def _form(form: table.Form) -> dict[str, object]:
-    """Describe a message form for Lua, with its fields split around the one of variable size."""
+    """Describe a message form for Lua, splitting its fields into those before and after the variable-size field."""
     variable = [place for place, field in enumerate(form.fields) if field.kind in _VARIABLE]
     split = variable[0] if variable else len(form.fields)
     head, tail = form.fields[:split], form.fields[split + 1 :]

@@ -14,7 +14,7 @@ from raft_dissect.wireshark.script_file import NAME, write_whole
 OLDEST = (4, 0)
 """The oldest tested release of Wireshark."""
 _MARK = "-- raft_dissect: "
-"""The start of our script."""
+"""The text at the start of our script, which identifies it."""
 _VERSION = re.compile(r'^local VERSION = "([^"]*)"$', re.MULTILINE)
 _FOLDER = "Personal Lua Plugins"
 _TIMEOUT = 60
@@ -35,15 +35,16 @@ def plugin_folder(tshark: str = "tshark") -> Path:
 
 
 def installed_version(tshark: str = "tshark") -> str | None:
-    """Return the version of the installed dissector, or None. Raises like `plugin_folder`."""
+    """Return the version of the installed dissector, or None. Raises the same errors as `plugin_folder`."""
     return _version_of(plugin_folder(tshark) / NAME)
 
 
 def install(tshark: str = "tshark") -> Path:
     """Install or replace the dissector, check that tshark loads it, and return its path.
 
-    Raises like `plugin_folder`. Also raises ForeignScriptError if another script has its name, NotLoadedError if tshark
-    does not load it (after rolling back), and OSError if the folder is not writable.
+    Raises the same errors as `plugin_folder`. Also raises ForeignScriptError if another script has the same file name,
+    NotLoadedError if tshark does not load the dissector, and OSError if the folder is not writable. The installation is
+    rolled back before NotLoadedError is raised.
     """
     from raft_dissect.wireshark.generate import script  # lazy import: startup time
 
@@ -64,9 +65,10 @@ def install(tshark: str = "tshark") -> Path:
 
 
 def remove(tshark: str = "tshark") -> Path | None:
-    """Remove the installed dissector, and return its path, or None if it was not installed.
+    """Remove the installed dissector and return its path, or None if it was not installed.
 
-    Raises like `plugin_folder`. Also raises ForeignScriptError if the file is another script, and OSError.
+    Raises the same errors as `plugin_folder`. Also raises ForeignScriptError if the file is a different script, and
+    OSError if the file cannot be removed.
     """
     target = plugin_folder(tshark) / NAME
     if not target.exists():
@@ -88,7 +90,7 @@ def check_version(tshark: str) -> str:
 
 
 def problem(tshark: str, *options: str) -> str | None:
-    """Return why tshark does not load the dissector with these options, or None if it does.
+    """Return the reason why tshark does not load the dissector with these options, or None if it loads.
 
     The exit code is not enough, because tshark exits with 0 even if a script is broken. Raises TsharkMissingError.
     """
@@ -117,7 +119,7 @@ def _run(tshark: str, *arguments: str) -> subprocess.CompletedProcess[str]:
 
 
 def _version_of(target: Path) -> str | None:
-    """Return the version of our script at `target`; None if the file is missing or another script."""
+    """Return the version of our script at `target`; None if the file is missing or is a different script."""
     try:
         text = target.read_text(errors="replace")
     except FileNotFoundError:

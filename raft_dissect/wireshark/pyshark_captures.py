@@ -51,8 +51,8 @@ class Cutter:
 class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
     """Runs tshark without an event loop, for both file and live captures.
 
-    pyshark manages its processes with asyncio. That replaces the program's child watcher, fails inside a running loop,
-    and leaks pipes. Here pyshark only builds tshark's arguments and the packet objects.
+    pyshark normally manages its processes with asyncio, which replaces the application's child watcher, fails inside a
+    running event loop, and leaks pipes. With this class, pyshark only builds tshark's arguments and the packet objects.
     """
 
     _tshark: InstalledTshark
@@ -100,7 +100,7 @@ class _OwnProcesses(Capture):  # type: ignore[misc] # pyshark has no types
     def apply_on_packets(
         self, callback: Callable[[Any], object], timeout: float | None = None, packet_count: int | None = None
     ) -> None:
-        """Call `callback` with each packet; it may raise pyshark's StopCapture.
+        """Call `callback` with each packet. The callback may raise pyshark's StopCapture to stop early.
 
         Raises TimeoutError after `timeout` seconds.
         """
@@ -161,7 +161,7 @@ class RaftLiveCapture(_OwnProcesses, LiveCapture):  # type: ignore[misc] # pysha
         self.monitor_mode = monitor_mode
 
     def _verify_capture_parameters(self) -> None:
-        """Do nothing: dumpcap reports an unknown interface."""
+        """Do nothing, because dumpcap itself reports an unknown interface."""
 
     def get_parameters(self, packet_count: int | None = None) -> list[str]:
         """Return tshark's arguments for reading dumpcap's output.
@@ -178,7 +178,7 @@ class RaftLiveCapture(_OwnProcesses, LiveCapture):  # type: ignore[misc] # pysha
 def _packet(xml: bytes) -> Any:
     """Parse one packet of tshark's XML.
 
-    pyshark removes invalid XML characters one at a time, which doubles the parsing time, so this does it in bulk.
+    Invalid XML characters are removed in bulk here. pyshark removes them one at a time, which doubles the parsing time.
     """
     xml = xml.translate(None, _NOT_XML).decode(errors="ignore").encode()
     for character in _NOT_CHARACTERS:

@@ -19,8 +19,8 @@ class ShownMessage(Message):
     """A message decoded by Wireshark, with its sender, receiver and matching request or response.
 
     A single packet does not show where the message began, so `first` equals `place`, `offset` is None, and the stream
-    has no handshake. The stream number is twice Wireshark's tcp.stream, plus one for the direction from the lower port
-    to the higher.
+    has no handshake. The stream number is twice Wireshark's tcp.stream, plus one if the message goes from the lower
+    port to the higher port.
     """
 
     __slots__ = ("receiver_id", "response_in", "response_time_ns", "response_to", "sender_id")
@@ -30,11 +30,11 @@ class ShownMessage(Message):
     receiver_id: int | None
     """The id of the server that listens at the destination."""
     response_in: int | None
-    """Frame of this request's response. Requires tshark's two-pass mode (`-2`)."""
+    """The frame of the response to this request. Requires tshark's two-pass mode (`-2`)."""
     response_to: int | None
-    """Frame of this response's request."""
+    """The frame of the request that this response answers."""
     response_time_ns: int | None
-    """Nanoseconds since that request."""
+    """Nanoseconds since the request in `response_to`."""
 
 
 def messages(packet: Any, *, layout: str | None = None) -> list[ShownMessage]:
@@ -103,9 +103,9 @@ def _message(fields: Mapping[str, Any], stream: Stream, place: Place, layout: st
 
 
 def _shown(fields: Mapping[str, Any]) -> bytes:
-    """Reassemble a message's leading bytes from its fields, up to the first hole.
+    """Reassemble a message's leading bytes from its fields, up to the first gap.
 
-    Each field has its offset in Wireshark's reassembled buffer, and its raw bytes. Flags have no bytes of their own.
+    Each field provides its raw bytes and its offset in Wireshark's reassembly buffer. Flags have no bytes of their own.
     """
     start = int(fields["craft.type"].pos)
     pieces = sorted(

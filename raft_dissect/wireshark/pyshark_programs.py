@@ -1,4 +1,4 @@
-"""Runs a pipeline of programs, and always terminates them."""
+"""Runs a pipeline of programs, and ensures that they are terminated."""
 
 from __future__ import annotations
 
@@ -86,7 +86,7 @@ class Programs:
         return os.read(self._output.fileno(), _CHUNK)
 
     def finish(self) -> None:
-        """Wait for the programs to exit. Raises TsharkFailedError with the message of one that failed."""
+        """Wait for the programs to exit. If one failed, raise TsharkFailedError with its error message."""
         codes = [process.wait() for process in self._running]
         for process, code, stderr in zip(self._running, codes, self._stderr_files, strict=True):
             if code:
@@ -94,7 +94,7 @@ class Programs:
                 raise TsharkFailedError(_reason(program, code, stderr))
 
     def close(self) -> None:
-        """Terminate the programs that still run, and close their files."""
+        """Terminate the programs that are still running, and close their files."""
         self._closed = True
         for process in self._running:
             if process.stdout is not None:

@@ -1,4 +1,4 @@
-"""Checks the requirements for pyshark, and creates its captures with the C-Raft dissector."""
+"""Checks the requirements for using pyshark, and creates pyshark captures that use the C-Raft dissector."""
 
 from __future__ import annotations
 
@@ -37,17 +37,17 @@ _REFUSED = {
     "eventloop": "these captures use no event loop",
     "tshark_path": "use tshark",
 }
-"""Unsupported pyshark options, with the reason."""
+"""The unsupported pyshark options, each with the reason why it is unsupported."""
 
 
 class InstalledTshark(NamedTuple):
-    """The tshark that captures use."""
+    """The tshark installation that captures use."""
 
     path: str
     version: str
 
     def dumpcap(self) -> str:
-        """Return the dumpcap next to this tshark, or else in PATH. Raises TsharkMissingError."""
+        """Return the dumpcap next to this tshark, or else the one in PATH. Raises TsharkMissingError."""
         found = shutil.which("dumpcap", path=os.path.dirname(self.path)) or shutil.which("dumpcap")
         if found is None:
             raise TsharkMissingError("dumpcap is not installed; on Debian and Ubuntu it comes with tshark")
@@ -68,12 +68,12 @@ def file_capture(
 
     `ports` and `tls_ports` are the servers' plaintext and TLS ports; they are needed only if detection by content
     fails. `tls_keys` is a key log file. `display_filter` selects packets, and None selects all. `options` are passed to
-    pyshark.FileCapture, with `keep_packets` off by default. Nothing is read before iteration.
+    pyshark.FileCapture, with `keep_packets` off by default. Nothing is read until iteration starts.
 
-    Raises PysharkMissingError, PysharkTooOldError, TsharkMissingError, TsharkTooOldError, NotLoadedError,
-    FileNotFoundError, and ValueError for an invalid port or an option that would lose messages. Iteration raises
-    DissectorError if the dissector fails, and TsharkFailedError if tshark does; for a truncated file, that is after its
-    complete packets.
+    Raises PysharkMissingError, PysharkTooOldError, TsharkMissingError, TsharkTooOldError, NotLoadedError or
+    FileNotFoundError. Raises ValueError for an invalid port, or for an option that would lose messages. Iteration
+    raises DissectorError if the dissector fails, and TsharkFailedError if tshark fails. For a truncated file, all
+    complete packets are yielded before the error is raised.
     """
     found, loading = _prepare(tshark)
     prepared = _options(loading, _preferences(ports, tls_ports, tls_keys), display_filter, options)
@@ -96,8 +96,8 @@ def live_capture(
 ) -> RaftLiveCapture:
     """Return a pyshark.LiveCapture with the C-Raft dissector, for use in a `with` statement.
 
-    `bpf_filter` is a libpcap capture filter, and `monitor_mode` applies to Wi-Fi. The other arguments and the errors
-    are those of `file_capture`. An unusable interface raises TsharkFailedError on iteration.
+    `bpf_filter` is a libpcap capture filter, and `monitor_mode` applies to Wi-Fi interfaces. The other arguments and
+    the errors are the same as for `file_capture`. If the interface is unusable, iteration raises TsharkFailedError.
     """
     found, loading = _prepare(tshark)
     found.dumpcap()
@@ -139,7 +139,7 @@ def _missing(error: Exception) -> str:
 
 
 def _loading(tshark: str) -> list[str]:
-    """Return tshark's arguments for loading the dissector; none if this version is installed as a plugin."""
+    """Return tshark's arguments for loading the dissector; empty if this version is installed as a plugin."""
     script = path()
     given = ["-X", f"lua_script:{script}"]
     trouble = problem(tshark, *given)

@@ -12,7 +12,7 @@ NAME = "craft.lua"
 
 
 def path() -> Path:
-    """Return the path of the dissector, for `tshark -X lua_script:FILE` without installation.
+    """Return the path of the dissector, for use with `tshark -X lua_script:FILE` without installing it.
 
     The file is in the user's cache folder, or else in a temporary folder. Raises OSError if neither is writable.
     """
@@ -49,7 +49,10 @@ def _cached(target: Path, content: bytes) -> Path:
 
 
 def _temporary_folder() -> Path:
-    """Return a private temporary folder. Raises PermissionError if others can write to it: tshark runs its files."""
+    """Return a private temporary folder.
+
+    Raises PermissionError if other users can write to the folder, because tshark executes the scripts in it.
+    """
     from tempfile import gettempdir  # lazy import: slow
 
     folder = Path(gettempdir(), f"raft_dissect-{os.getuid()}")

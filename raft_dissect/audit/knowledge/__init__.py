@@ -1,7 +1,8 @@
 """The audit's model of a cluster: updated once per message, and queried by all rules.
 
-It holds only proven facts, because a violation must not rest on a guess. That is why it does not reuse `cluster/`,
-which estimates and merges identities. `audit/hosts.py` uses a second instance of `Knowledge`, not a third model.
+The model holds only proven facts, because a violation must not rest on a guess. For that reason it does not reuse
+`cluster/`, which makes estimates and merges server identities. `audit/hosts.py` has no model of its own, and uses a
+second instance of `Knowledge`.
 """
 
 from __future__ import annotations
@@ -32,19 +33,19 @@ if TYPE_CHECKING:
 
 _VOTES = table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT
 MOST_COMMITTED = 65_536
-"""The most entries that one message can mark as committed; older ones are not retained anyway."""
+"""Maximum number of entries that one message can mark as committed; older entries are not retained anyway."""
 
 
 _RECREATION_NS = 3_000_000_000
-"""Removing and recreating a server takes longer than this."""
+"""A lower bound for the time that it takes to remove and recreate a server."""
 _SHORT_LOG = 8
 """The maximum length of a newly created log."""
 _MAX_LATE = 16
-"""Messages retained while their receiver is unidentified, which happens at the start of connections."""
+"""Maximum number of messages queued for an unidentified receiver, as is common early in a connection."""
 
 
 class Knowledge:
-    """The facts from all messages so far. Rules check each message before it is added."""
+    """The facts established by all messages so far. The rules check each message before it is added."""
 
     def __init__(self, servers: Servers, connections: ClusterCoverage | None = None) -> None:
         """Pass `connections` to keep existing connections when the rest of the model is reset."""
@@ -67,9 +68,9 @@ class Knowledge:
     def shows_recreation(self, step: Step) -> bool:
         """Whether a message shows that the cluster was recreated with the same ids.
 
-        The sender is back in a lower term with a nearly empty log, on a connection opened long after it reached the
-        higher term. A message that was queued since the cluster's first seconds can look the same, which causes a
-        needless reset.
+        The evidence is a sender that has returned to a lower term with a nearly empty log, on a connection that was
+        opened long after the sender reached the higher term. A message that has been queued since the cluster's first
+        seconds can look the same, and then causes an unnecessary reset.
         """
         if step.sender is None or step.term is None or not step.real or step.term >= self.terms.current(step.sender):
             return False
@@ -80,10 +81,11 @@ class Knowledge:
         return end <= _SHORT_LOG < self.log.highest_committed
 
     def voters(self, last: tuple[int, int] | None) -> frozenset[int]:
-        """Return the voters of a server whose log ends with `last`, a (term, index); empty if unknown.
+        """Return the voters in the configuration of a server whose last entry is `last`; empty if unknown.
 
-        If a leader sent the same entry, the logs and their configurations match up to it. Entry 1 is an exception,
-        because it is written at bootstrap, possibly of a recreated cluster.
+        `last` is a (term, index) pair. If a leader sent the same entry, both logs are identical up to that entry, and
+        so are their configurations. Entry 1 is an exception: it is written at bootstrap, and may belong to a recreated
+        cluster.
         """
         if last is None or last[1] <= 1:
             return frozenset()
@@ -135,13 +137,13 @@ class Knowledge:
             self.snapshots.message(step)
 
     def _before_coverage(self, step: Step) -> None:
-        """Process the parts of AppendEntries that need the connection's previous state."""
+        """Process the parts of an AppendEntries that must be handled before the connection's state is updated."""
         if not self.log_ends.is_known(step):
             step.commit = -1  # checked by CM-01, and otherwise not trusted
         self.timers.message(step)
 
     def _of_leaders(self, step: Step, server: int, term: int) -> None:
-        """Process leader messages and the responses to them."""
+        """Process the messages that leaders send, and the responses to those messages."""
         self.leader_terms.message(step)
         if step.type == table.APPEND_ENTRIES:
             if term > self.configurations.elected_term:
@@ -200,7 +202,7 @@ class Knowledge:
             self._commit(leadership, step.place)
 
     def _has(self, leadership: LeaderTerm, first: int, last: int, term: int, place: Place) -> None:
-        """Add entries `first` to `last` to the leader's log, and mark those under its commit index as committed."""
+        """Add entries `first` to `last` to the leader's log, and mark those up to its commit index as committed."""
         leadership.has(first, last, term)
         if first <= leadership.committed:
             self._commit_run(leadership, first, min(last, leadership.committed), term, place)

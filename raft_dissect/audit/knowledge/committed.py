@@ -29,7 +29,7 @@ class CommittedEntry(NamedTuple):
 
 
 class LastCommitted:
-    """The last committed entry for each term in which the commit index advanced."""
+    """For each term in which the commit index advanced, the last entry committed in that term."""
 
     def __init__(self) -> None:
         self._terms: list[int] = []

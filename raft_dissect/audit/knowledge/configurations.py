@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_CONFIGURATIONS = 256
-"""Configurations retained; the oldest are evicted first."""
+"""Maximum number of configurations to retain; the oldest are evicted first."""
 
 
 class Configuration(NamedTuple):
@@ -29,11 +29,11 @@ class Configuration(NamedTuple):
     """The term of its log entry; None if it was seen only in a snapshot."""
     servers: tuple[wire.ConfigurationServer, ...]
     leader: int | None
-    """The leader that first sent it."""
+    """The leader that first sent this configuration."""
     leader_term: int | None
     place: Place
     in_snapshot: bool
-    """Whether it came in a snapshot, which implies that it is committed."""
+    """Whether this configuration came in a snapshot, which implies that it is committed."""
 
     @property
     def voters(self) -> frozenset[int]:
@@ -41,7 +41,7 @@ class Configuration(NamedTuple):
 
     @property
     def roles(self) -> dict[int, int]:
-        """Each server's role by id, numbered as on the wire."""
+        """Each server's role by server id, using the role numbers of the wire format."""
         return {server.id: server.role for server in self.servers}
 
 
@@ -68,7 +68,7 @@ class Configurations:
             self._add(Configuration(index, None, servers, step.sender, step.term, step.place, True))
 
     def bypassed(self, index: int, end: int, term: int) -> None:
-        """Record entries `index` + 1 to `end` from the fast path, none of which is a membership change."""
+        """Record entries `index` + 1 to `end`, which took the fast path and so contain no membership change."""
         for voters in (self._voters, self._since):
             voters.entries(index, ((term, table.COMMAND, 0),) * (end - index))
 
@@ -107,14 +107,14 @@ class Configurations:
             self._since.snapshot(last, last, (wire.ConfigurationServer(leader, "", table.VOTER),))
 
     def unchanged(self, leader: int, term: int, end: int) -> bool:
-        """Whether the leader's log is known from its election up to `end`, and has no membership change there."""
+        """Whether all entries that the leader appended up to `end` are known, and none is a membership change."""
         return self.elected_term == term and self._since.at(end) == {leader}
 
     def entry(self, index: int, term: int) -> Configuration | None:
         return self._entries.get((index, term))
 
     def before(self, index: int) -> Configuration | None:
-        """Return the latest known configuration before `index`. A later one may not have been captured."""
+        """Return the latest known configuration before `index`. The capture may have missed a more recent one."""
         if self.latest is not None and self.latest.conf_index < index:
             return self.latest
         before = (seen for seen in self._seen.values() if seen.conf_index < index)

@@ -18,12 +18,12 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place, Stream, StreamEnd
 
 _MAX_OVER = 64
-"""Closed connections retained per sender and receiver."""
+"""Maximum number of closed connections to retain for each sender-receiver pair."""
 _MAX_UNKNOWN = 4096
-"""Connections retained while their sender or receiver is unidentified."""
+"""Maximum number of connections to retain whose sender or receiver is unidentified."""
 _BEFORE_ALL_NS = -(2**63)
 _SYNCHRONOUS = 2
-"""Consecutive messages after which the message boundaries are trusted."""
+"""The number of consecutive messages after which the message boundaries are trusted."""
 
 
 class Peak:
@@ -83,14 +83,14 @@ class Coverage:
         self.next_offset = None if stream.handshake is None else stream.handshake.length
         """The stream offset at which the next message must start; None if unknown."""
         self.framed = 0 if stream.handshake is None else _SYNCHRONOUS
-        """The current run of consecutive messages. A handshake counts as a long enough run."""
+        """The number of consecutive messages without a gap. It starts at `_SYNCHRONOUS` after a handshake."""
         self.unbroken = stream.handshake is not None
         """Whether there has been no gap since the handshake."""
         self.first = place
         self.last = place
-        """The latest packet that completed a message. Everything before it was captured, or is covered by `lost`."""
+        """The latest packet that completed a message. All earlier data was captured, except as noted in `lost`."""
         self.lost: Place | None = None
-        """The last place at which messages may be missing."""
+        """The latest packet before which messages may be missing."""
         self.resent: Place | None = None
         """The last TCP retransmission."""
         self.first_term: int | None = None
@@ -98,19 +98,19 @@ class Coverage:
         """The highest term sent on this stream, not counting pre-votes."""
         self.highest_place = place
         self.appended_ns = 0
-        """When the last AppendEntries was completed."""
+        """The time at which the last AppendEntries was completed."""
         self.lowest_term: int | None = None
         """The lowest term sent on this stream, not counting pre-votes."""
         self.lowest_place = place
         self.matched = Peak(place)
-        """The peak last_log_index in acknowledgements."""
+        """The highest last_log_index in acknowledgements."""
         self.commit = Peak(place)
-        """The peak leader_commit. Its term is that of the last AppendEntries."""
+        """The highest leader_commit in the term of the last AppendEntries."""
         self.ends = Peak(place)
-        """The peak of prev_log_index plus the entry count."""
+        """The highest sum of prev_log_index and the entry count."""
         self.messages = 0
         self.vote_requests: list[VoteRequest | None] = []
-        """The vote requests in order; None for one that is truncated or has an unknown sender."""
+        """The vote requests in order, with None for each one that is truncated or has an unknown sender."""
         self.voted = 0
         """The number of vote responses."""
         self.end: Place | None = None
@@ -242,7 +242,7 @@ class ClusterCoverage:
         _frames(coverage, step)
 
     def lost(self, coverage: Coverage, place: Place) -> None:
-        """Record that messages may be missing before `place`, and that the framing is lost."""
+        """Record that messages may be missing before `place`, and that the message boundaries are no longer known."""
         self.mark_missed(coverage, place)
         coverage.framed, coverage.unbroken = 0, False
 
@@ -263,7 +263,7 @@ class ClusterCoverage:
                 self.lost(coverage, place)
 
     def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:
-        """Record the end of a connection, or of its capture."""
+        """Record that a connection has closed, or that the capture no longer covers it."""
         if reason == "limit":
             self.lost(coverage, place)
         if reason != "capture_end":
@@ -272,9 +272,10 @@ class ClusterCoverage:
                 self._connections.pop(coverage.number, None)
 
     def missing_between(self, sender: int, receiver: int, began_ns: int, until: Place) -> Reason | None:
-        """Return why messages from `sender` to `receiver` in this period may be missing, or None if none is.
+        """Return the reason why messages from `sender` to `receiver` may be missing in this period, or None.
 
-        A connection must be open at the end of the period. Otherwise another one may have escaped the capture.
+        The period counts as complete only if a captured connection is still open at its end. Otherwise the sender may
+        have used another connection that was not captured.
         """
         if self.forgets(sender, receiver, began_ns):
             return "forgotten"
@@ -292,7 +293,7 @@ class ClusterCoverage:
         return next((reason for reason in reasons if reason is not None), None)
 
     def missing_from_any(self, senders: Iterable[int], receiver: int, since: Place, until: Place) -> Reason | None:
-        """Like `misses`, for several senders and starting `GRACE_NS` before `since`."""
+        """Like `missing_between`, but for several senders, and for a period that starts `GRACE_NS` before `since`."""
         reasons = (self.missing_between(sender, receiver, since.time_ns - GRACE_NS, until) for sender in senders)
         return next((reason for reason in reasons if reason is not None), None)
 
@@ -305,10 +306,11 @@ class ClusterCoverage:
                     self._connections.pop(coverage.number, None)
 
     def missing_in_term(self, terms: ServerTerms, sender: int, receiver: int, term: int, until: Place) -> Reason | None:
-        """Return why messages from `sender` to `receiver` in `term` before `until` may be missing, or None.
+        """Return the reason why messages from `sender` to `receiver` in `term` may be missing, or None.
 
-        Completeness requires three things: the sender was seen in a lower term or as this term's candidate; no
-        connection has had a gap since; and each has a later packet, which proves that its tail is not missing.
+        Only messages before `until` are considered. They are known to be complete if three conditions hold. First, the
+        sender was seen in a lower term, or as a candidate in this term. Second, no connection has had a gap since then.
+        Third, each connection has a later packet, which proves that no data is missing at the end.
         """
         if not self.between(sender, receiver):
             return "other_direction"
@@ -321,9 +323,9 @@ class ClusterCoverage:
         return self._missing_in_period(sender, receiver, began_ns, until, term)
 
     def missing_responses(self, terms: ServerTerms, sender: int, leader: int, term: int, until: Place) -> Reason | None:
-        """Return why responses to `leader` in `term` before `until` may be missing, or None.
+        """Return the reason why responses to `leader` in `term` before `until` may be missing, or None.
 
-        All such responses follow the leader's candidacy for that term.
+        All such responses are sent after the leader became a candidate in that term.
         """
         was_candidate = (
             terms.first(leader, term)
@@ -335,11 +337,11 @@ class ClusterCoverage:
         return self.missing_since(sender, leader, was_candidate, until)
 
     def missing_since(self, sender: int, receiver: int, since: Place, until: Place) -> Reason | None:
-        """Return why messages from `sender` to `receiver` between two places may be missing, or None."""
+        """Return the reason why messages from `sender` to `receiver` may be missing between two packets, or None."""
         return self._missing_in_period(sender, receiver, since.time_ns, until, None)
 
     def apart(self, server: int, other: int, since: Place) -> bool:
-        """Whether two servers had captured connections in both directions, which all closed before `since`."""
+        """Whether connections between two servers were captured in both directions, and all closed before `since`."""
         for pair in ((server, other), (other, server)):
             connections = self.between(*pair)
             if not connections or any(coverage.end is None or coverage.end >= since for coverage in connections):
@@ -384,7 +386,7 @@ class ClusterCoverage:
 
 
 def _may_skip_messages(coverage: Coverage, step: Step) -> bool:
-    """Whether messages around this one may be missing. Snaplen truncation does not show as a gap in the stream."""
+    """Whether messages next to this one may be missing. Snaplen truncation does not appear as a stream gap."""
     message = step.message
     if message.offset is None:
         return message.partial

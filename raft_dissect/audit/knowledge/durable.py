@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 VERIFYING = layouts_of(Versions(COWSQL, "v0.20.0"))
-"""Layouts of the releases that acknowledge only entries that the leader has sent."""
+"""The wire formats of releases that acknowledge only the entries that the leader has sent."""
 
 
 class Acknowledgement(NamedTuple):
@@ -29,9 +29,9 @@ class Acknowledgement(NamedTuple):
 class Durable:
     """The committed entries that each server acknowledged.
 
-    An acknowledgement precedes everything that the same server does in a later term, and an entry committed in that
-    term or earlier stays in every log that has it. Terms alone therefore determine what a server must have, and packet
-    order does not matter. Nothing is inferred about a server whose term has decreased.
+    A server's acknowledgement precedes everything that the server does in a later term. An entry that was committed in
+    the acknowledgement's term, or earlier, is never removed from a log. Terms alone therefore determine which entries a
+    server must have, and packet order does not matter. Nothing is inferred about a server whose term has decreased.
     """
 
     def __init__(self, log: ClusterLog) -> None:
@@ -42,8 +42,8 @@ class Durable:
     def message(self, step: Step) -> None:
         """Process a response, before the connection's state is updated.
 
-        Releases that acknowledge their whole log may have entries that the leader lacks. Only an increase between two
-        acknowledgements in one term proves that the entries came from this leader.
+        Some releases acknowledge their whole log, which may include entries that the leader lacks. For those releases,
+        only an increase between two acknowledgements in the same term proves that the entries came from this leader.
         """
         fields = step.fields
         if step.real and step.sender is not None and step.term is not None and step.term < step.coverage.highest_term:
@@ -63,7 +63,7 @@ class Durable:
         self._accepts(step.sender, step.term, Acknowledgement(last, step.place, step.sure))
 
     def bypassed(self, step: Step, last: int, place: Place) -> None:
-        """Record that responses on the fast path acknowledged up to index `last`."""
+        """Record that responses on the fast path acknowledged the entries up to index `last`."""
         if step.sender is not None and step.term is not None and step.sender not in self._fallen:
             self._accepts(step.sender, step.term, Acknowledgement(last, place, step.sure))
 
@@ -78,7 +78,10 @@ class Durable:
         return self._acknowledged.get(server, {}).get(term)
 
     def has(self, server: int, term: int) -> tuple[CommittedEntry, Acknowledgement] | None:
-        """Return the last committed entry that the server had before `term`, and its acknowledgement, if known."""
+        """Return the last committed entry that the server had before `term`, and the acknowledgement as proof.
+
+        Return None if no such entry is known.
+        """
         best: tuple[CommittedEntry, Acknowledgement] | None = None
         for reached, acknowledged in reversed(self._acknowledged.get(server, {}).items()):
             if reached >= term:

@@ -1,4 +1,4 @@
-"""The periods in which the capture is missing messages, and their connections."""
+"""The periods in which the capture is missing messages, and the connections that are affected."""
 
 from __future__ import annotations
 
@@ -34,11 +34,11 @@ class Holes:
         self._longest_ns = max(self._longest_ns, diagnostic.place.time_ns - begin.time_ns)
 
     def overlap(self, first_ns: int, last_ns: int, coverage: Coverage | None = None) -> bool:
-        """Whether messages are missing in this period, on the given connection or on any."""
+        """Whether messages are missing in this period, on the given connection or, if none is given, on any."""
         return self._too_many or any(coverage in (None, of) for of in self._between(first_ns, last_ns))
 
     def overlap_sender(self, first_ns: int, last_ns: int, sender: int | None) -> bool:
-        """Whether messages that `sender` may have sent are missing in this period."""
+        """Whether the messages that are missing in this period could include any from `sender`."""
         return self._too_many or any(of.sender in (None, sender) for of in self._between(first_ns, last_ns))
 
     def _between(self, first_ns: int, last_ns: int) -> list[Coverage]:

@@ -1,4 +1,4 @@
-"""Bounded histories of the log indexes in requests, with the packet that first carried each."""
+"""Bounded histories of the log indexes in requests, with the packet that first carried each index."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ class Indexes:
     def __init__(self) -> None:
         self._named: list[SeenIndex] = []
         self._highest = 0
-        """Higher indexes are certainly new, and need no search."""
+        """An upper bound for the recorded indexes. Any higher index is new, so no search is needed."""
         self._runs = _NO_RUNS
         self.forgets = False
         """Whether any index has been evicted."""
@@ -44,7 +44,7 @@ class Indexes:
             self.forgets = True
 
     def _take(self, index: int) -> SeenIndex | None:
-        """Remove and return an index, if present. The search starts at the end, where it usually is."""
+        """Remove and return an index, if present. The search runs backwards, since the index is usually recent."""
         named = self._named
         for at in range(len(named) - 1, -1, -1):
             known = named[at]
@@ -65,14 +65,14 @@ class Indexes:
         put_last(self._runs, run, _MAX_RUNS)
 
     def place(self, index: int) -> Place | None:
-        """Return the first retained place of an index, or a lower bound for it; None if there is none."""
+        """Return the first retained packet that carried an index, or a lower bound for it; None if there is none."""
         places = [run.place for run in self._runs if run.first <= index <= run.last]
         places += [named.place for named in self._named if named.log_index == index]
         return min(places, default=None)
 
 
 class Ends:
-    """The last index of each of a leader's requests, in order. They usually increase, but retries go back."""
+    """The last log index of each of a leader's requests, in order. The indexes increase, except on retries."""
 
     __slots__ = ("_forgets", "_spans")
 
@@ -86,7 +86,7 @@ class Ends:
             put_last(spans, Span(index, index, place), _MAX_SPANS)
 
     def put_run(self, first: int, last: int, place: Place) -> None:
-        """Record consecutive requests that ended at `first` to `last`, all sent after `place`."""
+        """Record consecutive requests, all sent after `place`, whose last log indexes range from `first` to `last`."""
         put_last(self._spans, Span(first, last, place), _MAX_SPANS)
 
     def forget(self) -> None:
@@ -94,21 +94,21 @@ class Ends:
         self._forgets = True
 
     def _reached(self, index: int) -> int | None:
-        """Return the position of the first span that reached `index`; None if unknown."""
+        """Return the position of the first span that extends to `index` or beyond; None if unknown."""
         found = next((number for number, span in enumerate(self._spans) if span.last >= index), None)
         return None if not found and (self._forgets or len(self._spans) == _MAX_SPANS) else found
 
     def reached(self, index: int) -> Place | None:
-        """Return where `index` was first reached, or a lower bound for that; None if unknown."""
+        """Return the packet at which requests first reached `index`, or a lower bound for it; None if unknown."""
         found = self._reached(index)
         return None if found is None else self._spans[found].place
 
     def before(self, index: int) -> list[Place]:
-        """Return the places of the retained requests that ended below `index`."""
+        """Return the packets of the retained requests whose last log index is below `index`."""
         return [span.place for span in self._spans if span.last < index]
 
     def comes_again(self, index: int, higher: int) -> bool | None:
-        """Whether a request ended at `index` after `higher` was reached; None if unknown."""
+        """Whether a request with last log index `index` followed one that reached `higher`; None if unknown."""
         reached = self._reached(higher)
         if reached is None:
             return None

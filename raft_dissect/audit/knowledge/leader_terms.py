@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _RECENT = 16
-"""Leader terms that retain their request history; the oldest lose it first."""
+"""The number of leader terms whose request history is retained; the oldest history is dropped first."""
 _MAX_LEADERS = 64
-"""Leaders retained per term. Even two are a violation."""
+"""Maximum number of leaders to retain per term. A second leader is already a violation."""
 
 
 class SentState:
@@ -41,18 +41,18 @@ class SentState:
     def __init__(self, place: Place) -> None:
         self.first = place
         self.end = -1
-        """The highest prev_log_index plus entry count."""
+        """The highest sum of prev_log_index and the entry count."""
         self.end_place: Place | None = None
         self.previous = Indexes()
         """Recent values of prev_log_index."""
         self.ends = Ends()
-        """Recent values of prev_log_index plus entry count."""
+        """Recent sums of prev_log_index and the entry count."""
         self.snapshot = -1
         """The highest last_index of any snapshot."""
         self.matched = -1
         """The highest index that the follower acknowledged."""
         self.acknowledged: Place | None = None
-        """The packet with that acknowledgement."""
+        """The packet in which the follower acknowledged `matched`."""
         self.last_response: Place | None = None
         """The follower's last response in this term."""
 
@@ -87,28 +87,28 @@ class LeaderTerm:
         self.leader = leader
         self.term = term
         self.first = place
-        """Its first message as leader."""
+        """The leader's first message in this term."""
         self.last = place
         self.sure = False
-        """Whether any of its messages has a certainly identified sender."""
+        """Whether the sender of at least one of the leader's messages was identified with certainty."""
         self.end = -1
-        """The highest index known to be in its log."""
+        """The highest index known to be in the leader's log."""
         self.end_place: Place | None = None
         self.commit = -1
-        """Its highest leader_commit."""
+        """The highest leader_commit that the leader sent."""
         self.committed = -1
-        """Its entries up to this index have been marked as committed in `ClusterLog`."""
+        """The leader's entries up to this index have been marked as committed in `ClusterLog`."""
         self.sent: dict[int, SentState] = {}
-        """By follower."""
+        """What the leader sent to each follower, by follower id."""
         self.terms = Runs()
-        """The terms of the entries known to be in its log."""
+        """The terms of the entries known to be in the leader's log."""
         self.low: int | None = None
-        """Its lowest leader_commit, an upper bound for the commit index that it inherited."""
+        """The lowest leader_commit that the leader sent: an upper bound for its commit index when elected."""
         self.low_place = place
         self.old = -1
-        """The highest index in its log known to have an earlier term."""
+        """The highest index in the leader's log whose entry is known to be from an earlier term."""
         self.own: int | None = None
-        """The lowest index in its log known to have its own term."""
+        """The lowest index in the leader's log whose entry is known to be from the leader's own term."""
 
     def forget_indexes(self) -> None:
         for sent in self.sent.values():
@@ -116,13 +116,13 @@ class LeaderTerm:
             sent.ends.forget()
 
     def allows(self, first: int, last: int, term: int) -> bool:
-        """Whether these entries keep the log in order, with earlier terms before the leader's own."""
+        """Whether these entries fit the leader's log, where entries from earlier terms must precede its own."""
         if term == self.term:
             return first >= self.old
         return self.own is None or last <= self.own
 
     def has(self, first: int, last: int, term: int) -> None:
-        """Record entries `first` to `last`, all of one term, as part of its log."""
+        """Record entries `first` to `last`, which all have the same term, as part of the leader's log."""
         self.terms.put_run(first, last, term)
         if term < self.term:
             self.old = max(self.old, last)
@@ -142,7 +142,7 @@ class LeaderTerms:
         return self._by_term.get(term, _NONE).get(leader)
 
     def recall(self, step: Step) -> None:
-        """Attach the leader's state so far to a leader message or to its response."""
+        """Attach the leader's current state to a message from the leader, or to a response to the leader."""
         is_response = step.type == table.APPEND_ENTRIES_RESULT
         leader, follower = (step.receiver, step.sender) if is_response else (step.sender, step.receiver)
         if leader is not None and step.term is not None:
@@ -160,7 +160,7 @@ class LeaderTerms:
 
     @property
     def end(self) -> int:
-        """The highest index of any retained leader; -1 if none is known."""
+        """The highest index in the log of any retained leader; -1 if none is known."""
         return max(
             (leadership.end for leaders in self._by_term.values() for leadership in leaders.values()), default=-1
         )

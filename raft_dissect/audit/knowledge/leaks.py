@@ -33,7 +33,7 @@ class Leaks:
         self._addresses = False
 
     def add(self, kind: LeakKind, data: bytes, place: Place, times: int = 1) -> None:
-        """Add the unused bytes of one kind from `times` messages, the last of them at `place`."""
+        """Add the unused bytes of one kind from `times` messages. `place` is the packet of the last message."""
         self.first, self.last = min(self.first, place), max(self.last, place)
         self._sizes[kind] += (len(data) - data.count(0)) * times
         self._messages[kind] += times

@@ -16,11 +16,11 @@ if TYPE_CHECKING:
 COMPILED = not __file__.endswith(".py")
 _FIRST_ROOM = 256
 _MOST_ROOM = 65_536
-"""The maximum ring size. Of two indexes that share a slot, the higher one is kept."""
+"""The maximum size of the ring buffer. If two indexes map to the same slot, the higher index is kept."""
 _MOST_REPLACED = 1024
-"""Overwritten entries retained."""
+"""Maximum number of overwritten entries to retain."""
 LARGEST = 2**62
-"""Indexes and terms this large cannot be real, and are not recorded."""
+"""Indexes and terms at or above this value are implausible, and are not recorded."""
 _UNKNOWN = -1
 
 
@@ -30,12 +30,12 @@ class LogEntry(NamedTuple):
     log_index: int
     term: int
     type: int | None
-    """None if only the term is known, from a prev_log_term."""
+    """The entry's type; None if the entry is known only from a prev_log_term."""
     size: int | None
     digest: int | None
     """The CRC-32 of the entry's data; None if it was not hashed."""
     leader: int
-    """The leader that first sent it."""
+    """The leader that first sent this entry."""
     leader_term: int
     """That leader's term."""
     place: Place
@@ -55,7 +55,7 @@ class _Entries:
         self.index = _column(room, _UNKNOWN)
         self.term = _column(room)
         self.kind = _column(room)
-        """The type in the upper and the size in the lower 32 bits; -1 if unknown."""
+        """The entry's type in the upper 32 bits and its size in the lower 32 bits; -1 if unknown."""
         self.digest = _column(room)
         """The CRC-32 of the data; -1 if unknown."""
         self.leader = _column(room, 0, "Q")  # ids have 64 bits
@@ -132,7 +132,7 @@ class ClusterLog:
         return self._last.before(term)
 
     def learn(self, entry: LogEntry) -> None:
-        """Record a sent entry. If it is already known, only its unknown fields are filled in."""
+        """Record a sent entry. If the entry is already recorded, only its unknown fields are filled in."""
         if entry.log_index >= LARGEST or entry.term >= LARGEST or entry.leader_term >= LARGEST:
             return
         slot = self._slot(entry.log_index)
@@ -184,9 +184,10 @@ class ClusterLog:
         leader_term: int,
         place: Place,
     ) -> tuple[int, int] | None:
-        """Count the message's entries that match a committed entry, and those that match an earlier copy.
+        """Return how many of a message's entries match a committed entry, and how many match one sent earlier.
 
-        Return None if any entry differs or may have been evicted. `entries` is as for `learn_run`.
+        Return None if any entry differs from its recorded copy, or if that copy may have been evicted. `entries` has
+        the same format as in `learn_run`.
         """
         if first <= max(self.forgotten, self.committed_forgotten):
             return None
@@ -246,7 +247,10 @@ class ClusterLog:
         frame: int,
         file: int,
     ) -> bool:
-        """Store an entry given as column values. Return False if it needs `learn`, to grow the ring or to overwrite."""
+        """Store an entry that is given as column values.
+
+        Return False if the caller must use `learn` instead, because the ring must grow or an entry must be overwritten.
+        """
         ring = self._sent
         slot = index % ring.room
         known = ring.index[slot]
@@ -285,7 +289,7 @@ class ClusterLog:
     def mark(
         self, first: int, last: int, term: int, leader: int, leader_term: int, time_ns: int, frame: int, file: int
     ) -> int:
-        """Like `commit_run`, but without updating the last committed entry. Return the first index not marked."""
+        """Like `commit_run`, but do not update the last committed entry. Return the first index that was not marked."""
         ring = self._committed
         index = first
         while index <= last:
@@ -307,7 +311,7 @@ class ClusterLog:
         return index
 
     def commit(self, committed: CommittedEntry) -> None:
-        """Mark an entry as committed. The earliest leader term that commits it is kept."""
+        """Mark an entry as committed. If several leaders commit it, the earliest leader term is recorded."""
         index = committed.log_index
         if index >= LARGEST or committed.term >= LARGEST or committed.leader_term >= LARGEST:
             return

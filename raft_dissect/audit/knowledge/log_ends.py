@@ -1,4 +1,4 @@
-"""Infers where a leader's log ends: AppendEntries carries all remaining entries, unless flow control limits it."""
+"""Infers a leader's last log index: AppendEntries carries all remaining entries, unless flow control limits it."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
 
 WINDOW = 32
-"""The most entries that cowsql/raft v0.20.0 and later have in flight to one follower."""
+"""Maximum number of entries that cowsql/raft v0.20.0 and later keep in flight to one follower."""
 
 
 class LogEnds:
@@ -32,7 +32,7 @@ class LogEnds:
         return max(-1 if leadership is None else leadership.end, -1 if last is None else last[1])
 
     def end(self, step: Step) -> int | None:
-        """Return the leader's last index when it sent this AppendEntries; None if the request may stop short of it."""
+        """Return the leader's last index when it sent this AppendEntries; None if it may have withheld entries."""
         ends = step.ends
         if ends is None or step.type != table.APPEND_ENTRIES or step.sender is None or step.term is None:
             return None
@@ -42,7 +42,7 @@ class LogEnds:
         return ends if self._sends_all(step) or self._fits(step, ends) else None
 
     def is_beyond(self, step: Step) -> bool:
-        """Whether the commit index of this AppendEntries is certainly beyond the leader's log."""
+        """Whether the commit index of this AppendEntries is certainly beyond the end of the leader's log."""
         ends = step.ends
         return ends is not None and step.fields["leader_commit"] > ends and self.end(step) is not None
 
@@ -58,10 +58,11 @@ class LogEnds:
         return bool(step.layouts) and not step.layouts & VERIFYING
 
     def _fits(self, step: Step, ends: int) -> bool:
-        """Whether flow control cannot have withheld entries, given the acknowledgements that the leader had read.
+        """Whether the acknowledgements that the leader had read rule out that flow control withheld entries.
 
-        Those are the ones captured before its previous message on this connection. Heartbeats prove nothing, because a
-        leader sends them without entries while a follower is unreachable.
+        The leader is assumed to have read the acknowledgements that were captured before its previous message on this
+        connection. Heartbeats prove nothing, because a leader sends them without entries while a follower is
+        unreachable.
         """
         coverage = step.coverage
         if (

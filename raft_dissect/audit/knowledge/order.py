@@ -9,31 +9,32 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 SLACK_NS = 100_000_000
-"""The undetectable skew allowed between the capture times of two connections."""
+"""The allowance for undetectable clock skew between the capture times of two connections."""
 _LATE_NS = 1_000_000_000
-"""The skew assumed if the capture has timestamps out of order."""
+"""The clock skew that is assumed if the capture has out-of-order timestamps."""
 
 
 class Order:
     """Orders the messages that two servers exchange on their separate connections.
 
-    If a message to a server passes the capture point after one from that server, the server cannot have received it
-    first, wherever that point is. The two directions may be captured with different clocks, so a margin is added.
+    Suppose that an incoming message passes the capture point after an outgoing message. The server then cannot have
+    received the incoming message before it sent the outgoing one, wherever the capture point is. The two directions may
+    be captured with different clocks, so a margin is added.
     """
 
     def __init__(self, connections: ClusterCoverage) -> None:
         self._connections = connections
 
     def latest_ns(self, sent_at: Place, sender: int, other: int, slack_ns: int = SLACK_NS) -> int | None:
-        """Return the latest capture time of a message from `other` that `sender` may have had when it sent `sent_at`.
+        """Return the latest capture time of any message from `other` that `sender` may have received by `sent_at`.
 
-        In nanoseconds since the epoch; None if unknown.
+        The time is in nanoseconds since the epoch; None if unknown.
         """
         margin_ns = self._margin_ns(sender, other)
         return None if margin_ns is None else sent_at.time_ns + margin_ns + slack_ns
 
     def known_ns(self, sent_ns: int, sender: int, other: int) -> int | None:
-        """Return the latest capture time of a message from `other` that `sender` certainly had at `sent_ns`."""
+        """Return the capture time up to which `sender` had certainly received `other`'s messages at `sent_ns`."""
         margin_ns = self._margin_ns(sender, other)
         return None if margin_ns is None else sent_ns - margin_ns
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_RECENT = 256
-"""Recent acknowledgements and commit indexes retained per pair."""
+"""The number of recent acknowledgements and commit indexes to retain per pair."""
 
 
 class MissingEntry(NamedTuple):
@@ -49,7 +49,7 @@ class Pair:
         self.entry_prev_indexes = Indexes()
         """Recent values of prev_log_index in requests with entries."""
         self.empty_prefix_term: int | None = None
-        """The lowest term with a prev_log_index of 0, whose rejection looks like an acknowledgement."""
+        """The lowest term of any request with prev_log_index 0, whose rejection looks like an acknowledgement."""
         self.lowest_term: int | None = None
         """The lowest term of any request."""
         self.acks: dict[int, int] = {}
@@ -81,7 +81,7 @@ class Pair:
         return self.prev_indexes.forgets or self.entry_prev_indexes.forgets
 
     def add_commit(self, term: int, commit: int, place: Place) -> None:
-        """Record the commit index of a message, or of the last one in a run."""
+        """Record the commit index of a message, or of the last message in a run."""
         last = self.commits[-1] if self.commits else None
         if last is None or (term, commit) > (last.term, last.log_index):
             put_last(self.commits, TermIndex(term, commit, place), _MAX_RECENT)
@@ -141,7 +141,8 @@ class Pair:
     def acked_by(self, term: int, index: int, until_ns: int | None) -> bool:
         """Whether the follower may have acknowledged `index` by `until_ns`, or at any time if that is None.
 
-        It cannot have if it acknowledged a lower index after that time, or `index` more than `SLACK_NS` later.
+        The answer is False if the follower acknowledged a lower index after `until_ns`, or if it first acknowledged
+        `index` more than `SLACK_NS` after `until_ns`.
         """
         acked = self.acked_last
         first = next((ack for ack in acked if ack.term == term and ack.log_index >= index), None)

@@ -13,12 +13,15 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 RETRY_NS = 1_000_000_000
-"""The delay of all releases before they retry a failed connection."""
+"""How long every release waits before it retries a failed connection."""
 MOST = 5
-"""Connections within `WITHIN_NS` that make a storm. A failure, an immediate retry and two timed ones are four."""
+"""The number of connections within `WITHIN_NS` that counts as a storm.
+
+Normal behaviour produces at most four: the failed connection, an immediate retry and two timed retries.
+"""
 WITHIN_NS = 2 * RETRY_NS
 _MAX_KEPT = 1000
-"""Connections per storm whose outcome is retained; later ones are only counted."""
+"""Maximum number of connections per storm whose outcome is retained; further ones are only counted."""
 
 
 class Attempt:
@@ -29,10 +32,10 @@ class Attempt:
     def __init__(self, place: Place, outcome: str = "open") -> None:
         self.place = place
         self.outcome = outcome
-        """`refused`, `ended`, or `open` until one of those happens."""
+        """`open` at first, and later `refused` or `ended`."""
         self.messages = 0
         self.last = ""
-        """The type name of its last message."""
+        """The type name of the connection's last message."""
 
 
 class Storm:
@@ -59,7 +62,7 @@ class Storm:
 
     @property
     def cause(self) -> Cause:
-        """The most common outcome of its connections."""
+        """The most common outcome of the storm's connections."""
         outcomes = Counter(attempt.outcome for attempt in self.attempts if attempt.outcome != "open")
         outcome = outcomes.most_common(1)[0][0] if outcomes else "open"
         alike = [attempt for attempt in self.attempts if attempt.outcome == outcome]
@@ -75,9 +78,9 @@ class Cause(NamedTuple):
     """The most common `Attempt.outcome`."""
     times: int
     messages: int
-    """The most messages on any connection with that outcome."""
+    """The highest number of messages on any connection with that outcome."""
     last: str
-    """The most common type of last message; empty if there was none."""
+    """The most common type of the connections' last messages; empty if there were no messages."""
 
 
 class _Pair:

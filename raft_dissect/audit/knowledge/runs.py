@@ -5,11 +5,11 @@ from __future__ import annotations
 from bisect import bisect_right
 
 _MOST_RUNS = 256
-"""Runs retained; those with the lowest indexes are evicted first."""
+"""Maximum number of runs to retain; those with the lowest indexes are evicted first."""
 
 
 class Runs:
-    """Maps a log's indexes to their terms. Indexes can be unknown."""
+    """Maps a log's indexes to their terms. The terms of some indexes may be unknown."""
 
     def __init__(self) -> None:
         self._starts: list[int] = []
@@ -35,7 +35,7 @@ class Runs:
         return missing
 
     def fitting(self, first: int, last: int, term: int) -> list[tuple[int, int]]:
-        """Return the ranges from `first` to `last` that are not known to have a term other than `term`."""
+        """Return the subranges of `first` to `last` whose term is either `term` or unknown."""
         if self.missing(first, last, term) >= 0:
             return [(first, last)]
         return [(index, index) for index in range(first, last + 1) if self.get(index) in (None, term)]

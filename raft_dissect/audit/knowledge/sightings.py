@@ -1,4 +1,4 @@
-"""Compact records of a log index and the packet that carried it: the most numerous objects in an audit."""
+"""Compact records of a log index and the packet that carried it. They are the audit's most numerous objects."""
 
 from __future__ import annotations
 
@@ -6,7 +6,7 @@ from raft_dissect.values import Place
 
 
 class Sighting:
-    """The packet in which something was seen. Subclasses set these fields directly, because `super()` is slow."""
+    """The packet in which a value was seen. Subclasses set these fields directly, because `super()` is slow."""
 
     __slots__ = ("file", "frame", "time_ns")
 
@@ -49,11 +49,11 @@ class AckedIndex(TermIndex):
         self.log_index = log_index
         self.term = term
         self.since_ns = since_ns
-        """The earliest possible time of the acknowledgement: its own time, unless it took the fast path."""
+        """The earliest possible time of the acknowledgement. This is its packet time, unless it was bypassed."""
 
 
 class Span(Sighting):
-    """A range of indexes that were sent in or after one packet."""
+    """A range of indexes that were sent in a given packet or after it."""
 
     __slots__ = ("first", "last")
 

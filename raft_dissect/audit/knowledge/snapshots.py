@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_PENDING = 64
-"""Unanswered snapshots retained per leader and follower; the oldest are evicted first."""
+"""Maximum number of unanswered snapshots per leader-follower pair; the oldest are evicted first."""
 
 _MAX_PAIRS = 4096
-"""Pairs of leader and follower retained; the oldest are evicted first."""
+"""Maximum number of leader-follower pairs to retain; the oldest are evicted first."""
 
 Answer = Literal["installed", "refused"]
 
@@ -28,24 +28,24 @@ class SentSnapshot:
     def __init__(self, step: Step) -> None:
         self.fields = step.fields
         self.first = step.message.first
-        """Its first packet."""
+        """The snapshot's first packet."""
         self.place = step.place
-        """The packet that completed it."""
+        """The packet that completed the snapshot."""
         self.whole = step.message.missing == 0
-        """Whether it was captured in full, so that its completion time is known."""
+        """Whether the snapshot was captured in full, so that its completion time is known."""
         self.coverage: Coverage = step.coverage
         self.appends: Place | None = None
         """The leader's next AppendEntries on the same connection."""
         self.answered: Place | None = None
         self.answer: Answer | None = None
-        """`installed` also covers a follower that already had the snapshot."""
+        """The follower's response. `installed` includes the case where the follower already had the snapshot."""
         self.response_coverage: Coverage | None = None
         self.campaigned: Place | None = None
-        """The follower's first vote request before its response."""
+        """The first vote request that the follower sent before it responded to the snapshot."""
 
     @property
     def last_index(self) -> int:
-        """The last index that it covers; -1 if that field was truncated."""
+        """The last index that the snapshot covers; -1 if that field was truncated."""
         return self.fields.get("last_index", -1)
 
     @property
@@ -62,7 +62,7 @@ class Snapshots:
         self._leaders: dict[int, set[int]] = {}  # by follower: the leaders that sent it a snapshot
         self._unfollowed: dict[tuple[int, int], list[SentSnapshot]] = {}  # those with no later AppendEntries yet
         self.any = False
-        """Whether any snapshot was seen. Until then, other messages need not be passed in."""
+        """Whether any snapshot has been seen. Until one has, callers need not pass in other messages."""
 
     def pending(self, leader: int, follower: int) -> list[SentSnapshot]:
         """Return the unanswered snapshots, oldest first."""

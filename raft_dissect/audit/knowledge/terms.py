@@ -1,4 +1,4 @@
-"""The terms that each server has sent as its current term, and where each first appeared."""
+"""The terms that each server has sent as its current term, and the packet in which each term first appeared."""
 
 from __future__ import annotations
 
@@ -59,6 +59,6 @@ class ServerTerms:
     def began(self, server: int, term: int) -> bool:
         """Whether the server entered this term during the capture.
 
-        It did if it was seen in a lower term, or as a candidate in this one.
+        This is the case if the server was seen in a lower term, or as a candidate in this term.
         """
         return self.was_candidate(server, term) or self._lowest.get(server, term) < term

@@ -1,4 +1,4 @@
-"""Infers heartbeat intervals and election timeouts from packet times, since they are not on the wire."""
+"""Infers heartbeat intervals and election timeouts from packet times, since messages do not contain these settings."""
 
 from __future__ import annotations
 
@@ -11,9 +11,9 @@ if TYPE_CHECKING:
     from raft_dissect.audit.step import Step
 
 _FEW = 5
-"""Samples needed for a median."""
+"""Minimum number of samples for a median."""
 SHORTEST_NS = 1_000_000
-"""AppendEntries closer together than this are not heartbeats: they were queued, or follow a rejection."""
+"""An AppendEntries that follows another this quickly is not a heartbeat: it was queued, or it is a retry."""
 _MAX_LEADERS = 1024
 
 TIMEOUT_NOTE = (
@@ -24,19 +24,19 @@ TIMEOUT_NOTE = (
 
 
 class Intervals:
-    """The intervals between a leader's consecutive AppendEntries on one connection, from `SHORTEST_NS` up."""
+    """The intervals of at least `SHORTEST_NS` between a leader's consecutive AppendEntries on one connection."""
 
     def __init__(self) -> None:
         self.idle = Histogram()
         """Intervals that end with a heartbeat."""
         self.busy = Histogram()
-        """Intervals that end with entries."""
+        """Intervals that end with a request that carries entries."""
         self._idle = _Median(self.idle)
         self._busy = _Median(self.busy)
 
     @property
     def heartbeat_ns(self) -> int | None:
-        """The median idle interval; None with too few samples."""
+        """The median idle interval; None if there are too few samples."""
         return self._idle.now()
 
     @property
@@ -46,7 +46,7 @@ class Intervals:
 
 
 class _Median:
-    """A cached median, recomputed only after new samples. Election storms query it often."""
+    """A cached median, recomputed only after new samples. It is queried often during election storms."""
 
     __slots__ = ("_intervals", "_median", "_samples")
 
@@ -66,9 +66,9 @@ class _Median:
 class Timers:
     """The heartbeat intervals of all leaders.
 
-    A leader sends an empty AppendEntries after one to two intervals without a request. The estimate is the median time
-    from any AppendEntries to such a heartbeat, within one connection and term. It stays unknown for a leader that is
-    too busy to send heartbeats.
+    A leader sends an empty AppendEntries once it has sent no request for one to two heartbeat intervals. The estimate
+    is the median time between such a heartbeat and the previous AppendEntries on the same connection and in the same
+    term. The interval stays unknown for a leader that is too busy to send heartbeats.
     """
 
     def __init__(self) -> None:
@@ -100,7 +100,7 @@ class Timers:
         self._shared.add(leader)
 
     def heartbeat_ns(self, leader: int | None = None) -> int | None:
-        """Return the leader's heartbeat interval, or else the longest of any leader; None if none is known."""
+        """Return the leader's heartbeat interval, or else the longest interval of any leader; None if none is known."""
         known = None if leader is None else self._intervals.get(leader)
         own = None if known is None else known.heartbeat_ns
         if own is not None:
@@ -109,9 +109,9 @@ class Timers:
         return max((interval for interval in found if interval is not None), default=None)
 
     def pace_ns(self, leader: int) -> int | None:
-        """Return the leader's heartbeat interval or, if it is too busy for heartbeats, its median message interval.
+        """Return the leader's pace: its heartbeat interval or, if it sends no heartbeats, its median message interval.
 
-        Falls back to the shortest pace of any leader; None if none is known.
+        Fall back to the shortest pace of any leader, and return None if no pace is known.
         """
         own = self._own_pace(leader)
         return self.shortest_ns() if own is None else own
@@ -121,7 +121,7 @@ class Timers:
         return None if known is None else known.pace_ns
 
     def shortest_ns(self) -> int | None:
-        """Return the shortest pace of any leader; None if none is known."""
+        """Return the shortest `pace_ns` of any leader; None if none is known."""
         paces = [pace for known in self._intervals.values() if (pace := known.pace_ns) is not None]
         return min(paces) if paces else None
 

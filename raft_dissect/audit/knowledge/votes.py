@@ -16,12 +16,12 @@ if TYPE_CHECKING:
 K = TypeVar("K")
 V = TypeVar("V")
 _MAX_CANDIDATES = 256
-"""Rounds, and voters, retained per term."""
+"""Maximum number of rounds, and of voters, to retain per term."""
 _MAX_PER_ROUND = 128
-"""Requests retained per round, and grants per voter and term."""
+"""Maximum number of requests to retain per round, and of granted votes per voter and term."""
 _MAX_LATE = 16
 _MAX_REQUESTS = 512
-"""Requests retained per connection. Beyond that, responses can no longer be matched by position."""
+"""Maximum number of requests to retain per connection. Later responses cannot be matched by position."""
 
 
 class VoteRequest:
@@ -40,11 +40,11 @@ class VoteRequest:
         """(term, index) of the candidate's last entry; None if it was truncated."""
         self.place: Place = step.place
         self.sure: bool = step.sure and fields.get("candidate_id") == candidate
-        """Whether the sender is certainly identified, and candidate_id matches it."""
+        """Whether the sender is identified with certainty, and candidate_id matches the sender's id."""
 
     @property
     def voter(self) -> int | None:
-        """The recipient. It may be identified only later, since the first requests precede the voter's handshake."""
+        """The recipient, which may be unidentified at first, since early requests precede the voter's handshake."""
         return self.coverage.receiver
 
 
@@ -63,10 +63,10 @@ class VoteResponse:
         """None if the message has no pre-vote flag, as in all releases before v0.11.3."""
         self.coverage: Coverage = step.coverage
         self.number: int = step.coverage.voted
-        """Its position among the vote responses on its connection, from 0."""
+        """The zero-based position of this response among the vote responses on its connection."""
         self.place: Place = step.place
         self.sure: bool = step.sure
-        """Whether the voter is certainly identified."""
+        """Whether the voter is identified with certainty."""
         self.layouts: frozenset[str] = step.layouts
         """The voter's possible wire formats."""
 
@@ -80,9 +80,9 @@ class Round:
         self.pre_vote = request.pre_vote
         self.first = request.place
         self.requests: dict[int, VoteRequest] = {}
-        """By stream number. A repeated pre-vote replaces the earlier one."""
+        """The requests by stream number. A repeated pre-vote request replaces the earlier one."""
         self.last = request.last
-        """The highest (term, index) given as the last entry in these requests."""
+        """The highest (term, index) that these requests give for the candidate's last entry."""
 
     def add(self, request: VoteRequest) -> None:
         if request.place < self.first:
@@ -180,8 +180,8 @@ class Votes:
     def electorate(self, candidate: int, term: int) -> frozenset[int]:
         """Return the candidate and the recipients of its real vote requests; empty with fewer than two recipients.
 
-        These are a subset of the voters in its configuration. Some requests may not have been captured, so this
-        supports a suspect but not a violation.
+        These servers are a subset of the voters in the candidate's configuration. Some requests may not have been
+        captured, so the result can justify the verdict `suspect`, but not `violation`.
         """
         others = set()
         for request in self.requests_in(candidate, term):
@@ -212,7 +212,10 @@ class Votes:
         return any(None in coverage.vote_requests for coverage in self._connections.between(candidate, voter))
 
     def pre_granted(self, voter: int, candidate: int, term: int) -> bool:
-        """Whether the voter granted a flagged pre-vote in `term` or earlier. Some releases send their own term."""
+        """Whether the voter sent a grant with the pre-vote flag in `term` or earlier.
+
+        Earlier terms count because some releases respond with the voter's own term instead of the request's.
+        """
         lowest = self._pre_granted.get((voter, candidate))
         return lowest is not None and lowest <= term
 
@@ -231,7 +234,7 @@ class Votes:
         return [response for response in granted if response.pre_vote is False or self.is_pre_vote(response) is False]
 
     def grants(self, candidate: int, voter: int, term: int) -> VoteResponse | None:
-        """Return a response that may grant the candidate a real vote in `term`; None if there is none."""
+        """Return a response that may have granted the candidate a real vote in `term`; None if there is none."""
         for response in self._granted.get(term, _NO_GRANTS).get(voter, ()):
             if response.candidate == candidate and (response.pre_vote is False or not self.is_pre_vote(response)):
                 return response
@@ -247,15 +250,16 @@ class Votes:
         return kinds.pop() if len(kinds) == 1 else None
 
     def request(self, response: VoteResponse) -> VoteRequest | None:
-        """Return the request that a response belongs to, by position; None if that is ambiguous."""
+        """Return the request that a response answers, matched by position; None if the match is ambiguous."""
         possible = self._possible_requests(response)
         return possible[0] if len(possible) == 1 else None
 
     def _possible_requests(self, response: VoteResponse) -> list[VoteRequest]:
-        """Return the requests that a response may belong to, by position; empty if unknown.
+        """Return the requests that a response may answer, matched by position; empty if unknown.
 
-        A server responds in request order. With one fully captured connection in each direction, the match is one to
-        one. With more, requests may have been lost, so any later request that had already been sent is a candidate.
+        A server responds to requests in order. With one fully captured connection in each direction, requests and
+        responses match one to one. With more connections, requests may have been lost, so the response may also answer
+        any later request that had already been sent.
         """
         outgoing = sorted(self._connections.between(response.candidate, response.voter), key=_first)
         incoming = sorted(self._connections.between(response.voter, response.candidate), key=_first)
@@ -271,7 +275,7 @@ class Votes:
         return [request for request in known if self._can_match(response, request)]
 
     def _can_match(self, response: VoteResponse, request: VoteRequest) -> bool:
-        """Whether a response can belong to a request. A real vote is granted in its request's term."""
+        """Whether a response can answer a request. A real vote is always granted in the term of its request."""
         if self._order.is_too_late(request.place, response.place, response.voter, response.candidate):
             return False
         return request.pre_vote or not response.granted or request.term == response.term
@@ -300,7 +304,7 @@ def parse_request(step: Step) -> VoteRequest | None:
 
 
 def parse_response(step: Step) -> VoteResponse | None:
-    """Parse a vote response, before it is recorded; None if either server is unknown or it is truncated."""
+    """Parse a vote response before it is recorded; None if it is truncated or either server is unknown."""
     if step.sender is None or step.receiver is None or step.term is None or "vote_granted" not in step.fields:
         return None
     return VoteResponse(step, step.sender, step.receiver, step.term)

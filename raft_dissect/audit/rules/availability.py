@@ -1,4 +1,7 @@
-"""LIVE rules that need the whole capture: leaders, elections, commit latency, lag and quorum. None is an error."""
+"""LIVE rules that need the whole capture: leaders, elections, commit latency, lag and quorum.
+
+None of these rules has severity `error`.
+"""
 
 from __future__ import annotations
 
@@ -173,7 +176,7 @@ _GROWN = 64
 _QUARTERS = 4
 _FEW_REQUESTS = 3
 _MANY = 100
-"""Leaderless periods that are reported with their causes; later ones are folded into one finding."""
+"""Maximum number of leaderless periods reported with their causes; further ones are merged into one finding."""
 _HEARTBEAT_BYTES = 64
 """Size of an AppendEntries without entries."""
 
@@ -224,7 +227,7 @@ class AvailabilityRules(Group):
         self._fold_remaining(found[_MANY:])
 
     def _fold_remaining(self, times: Sequence[Leaderless]) -> None:
-        """Fold the remaining leaderless periods into one repeated finding."""
+        """Merge the remaining leaderless periods into one finding with a repeat count."""
         longest = max((period.seconds for period in times), default=0.0)
         text = f"The cluster had no leader {counted(len(times), 'more time')}, for up to {duration(longest)} each."
         for interval in times:
@@ -540,7 +543,7 @@ class AvailabilityRules(Group):
 
 
 def _unseen(facts: ClusterFacts, timeout: float | None) -> Reason | None:
-    """Return why leaderless periods cannot be determined, or None if they can."""
+    """Return the reason why leaderless periods cannot be determined, or None if they can."""
     if not shows_leaders(facts):
         return "other_direction"
     if timeout is None or not facts.leaders:
@@ -549,7 +552,7 @@ def _unseen(facts: ClusterFacts, timeout: float | None) -> Reason | None:
 
 
 def _rivals(elections: Sequence[Election]) -> list[ServerName]:
-    """Return the candidates that split a term's votes: those that refused each other, or else all of them."""
+    """Return the candidates in a split vote: those that refused each other, or else all of the term's candidates."""
     candidates = dict.fromkeys(election.candidate for election in elections)
     split = [election for election in elections if election.outcome == "split"]
     taken = {refusal.voter for election in split for refusal in election.refused if refusal.reason == "already_voted"}
@@ -559,12 +562,12 @@ def _rivals(elections: Sequence[Election]) -> list[ServerName]:
 
 
 def _is_one_sided(facts: ClusterFacts) -> bool:
-    """Whether the capture shows only one server's traffic out of three or more, and so may miss a leader."""
+    """Whether the capture shows the traffic of only one of three or more servers, and so may miss a leader."""
     return len(facts.servers) > 2 and bool(ends_of_all((*facts.traffic, *facts.paths)))
 
 
 def _was_acknowledged(facts: ClusterFacts, silence: Silence) -> bool:
-    """Whether the follower's TCP acknowledged the leader's requests during a silence."""
+    """Whether the follower's host sent TCP ACKs for the leader's requests while the follower was silent."""
     pair = silence.leader, silence.follower
     if not any((path.sender, path.receiver) == pair and path.round_trip_seconds for path in facts.paths):
         return False
@@ -587,7 +590,10 @@ def _span(facts: ClusterFacts, silence: Silence) -> tuple[int, int]:
 
 
 def _stormy(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
-    """Yield the failed rounds in windows with three terms, or with three pre-votes from one candidate."""
+    """Yield the failed election rounds that are part of an election storm.
+
+    A storm is a time window that contains three terms, or three pre-vote rounds from the same candidate.
+    """
     window = STORM_TIMEOUTS * timeout
     close: list[Election] = []
     storm: dict[int, Election] = {}

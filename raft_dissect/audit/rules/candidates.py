@@ -1,4 +1,4 @@
-"""EL rules on candidates: they are voters, pre-vote first, and send every voter the same request."""
+"""EL rules on candidates: a candidate is a voter, runs a pre-vote first, and sends every voter the same request."""
 
 from __future__ import annotations
 
@@ -78,9 +78,9 @@ VOTERS = Rule(
     fault="Non-voter involved in an election",
 )
 _DIRECT = layouts_of(Versions(CANONICAL, "v0.11.3"), Versions(DQLITE), Versions(COWSQL))
-"""Layouts of the releases that skip the pre-vote after TimeoutNow."""
+"""The wire formats of releases that skip the pre-vote after TimeoutNow."""
 _MAX_TIMEOUTS = 64
-"""TimeoutNow messages retained per receiver."""
+"""Maximum number of TimeoutNow messages to retain per receiver."""
 
 
 class CandidateRules(Group):
@@ -129,7 +129,7 @@ class CandidateRules(Group):
             )
 
     def _check_candidacy(self, request: VoteRequest) -> None:
-        """Deferred check of a real vote request, once its pre-votes have been captured."""
+        """Check a real vote request. The check is deferred until the preceding pre-votes have been captured."""
         if not request.disrupt and self.knowledge.votes.any_pre_votes:
             self._pre_vote_first(request)
 
@@ -158,9 +158,10 @@ class CandidateRules(Group):
         self._report(PRE_VOTE_FIRST, request, why)
 
     def _skips_pre_vote(self, real: VoteRequest) -> bool:
-        """Whether the candidate certainly sent this voter no pre-vote since last responding to its leader.
+        """Whether the candidate has certainly sent this voter no pre-vote since it last responded to its leader.
 
-        A round goes to all voters, so one voter is enough. The connection to it must have been open throughout.
+        A candidate sends its pre-vote requests to all voters, so checking one voter is enough. The connection to that
+        voter must have been open for the whole period.
         """
         candidate, voter, term = real.candidate, real.voter, real.term
         if voter is None or self.knowledge.votes.request_to(candidate, voter, term, pre_vote=True) is not None:

@@ -117,7 +117,7 @@ _COWSQL = 2
 
 
 _Tail = tuple[int, int, int, "Place"]
-"""A follower's last acknowledgement in its highest term: leader, term, index and place."""
+"""A follower's last acknowledgement in its highest term: leader, term, index and packet."""
 
 
 class _Commit(NamedTuple):
@@ -203,7 +203,7 @@ class CommitRules(Group):
     # CM-01
 
     def _refute(self, step: Step, leader: int, term: int) -> None:
-        """Check whether this request ends the leader's log below a commit index sent earlier on the connection."""
+        """Check whether this request shows that the leader's log ends below a commit index that it sent earlier."""
         claimed = self._claimed.get(step.coverage.number)
         end = None if claimed is None or claimed.term != term else self.knowledge.log_ends.end(step)
         if claimed is None or end is None:
@@ -217,7 +217,7 @@ class CommitRules(Group):
             self._find(IN_LOG, claimed, message, step.place, sure=claimed.sure)
 
     def _beyond(self, commit: _Commit, stream: int) -> None:
-        """Deferred check of a commit index that was beyond the leader's known log."""
+        """Run the deferred check of a commit index that was beyond the known end of the leader's log."""
         if self._claimed.get(stream) is commit:
             del self._claimed[stream]
         leadership = self.knowledge.leader_terms.of(commit.leader, commit.term)
@@ -331,9 +331,9 @@ class CommitRules(Group):
         return [*dict.fromkeys((first, last, *between))]
 
     def _majority_of_electorate(self, commit: _Commit, leadership: LeaderTerm, *, final: bool) -> None:
-        """Check the majority without a configuration, using the recipients of the leader's vote requests.
+        """Check for a majority when the configuration is unknown, using the recipients of the leader's vote requests.
 
-        There may be more voters than those, so every server that has the entry is counted.
+        The cluster may have more voters than those recipients, so every server that has the entry is counted.
         """
         polled = self.knowledge.votes.electorate(commit.leader, commit.term)
         if not polled or not self.knowledge.configurations.unchanged(commit.leader, commit.term, leadership.end):
@@ -373,7 +373,7 @@ class CommitRules(Group):
         return sum(self._acked(commit, id_) for id_ in ids) >= majority(len(ids))
 
     def _minority(self, commit: _Commit, leadership: LeaderTerm, voters: list[frozenset[int]]) -> None:
-        """Deferred check of an entry that had no known majority when it was committed."""
+        """Run the deferred check of an entry that was committed before a majority was known to have it."""
         have: frozenset[int] = frozenset()
         hidden: list[Reason] = []
         for ids in voters:
@@ -398,7 +398,7 @@ class CommitRules(Group):
         self._find(MAJORITY, commit, message, leadership.end_place, sure=commit.sure and leadership.sure and known)
 
     def _missing_ack(self, commit: _Commit, voter: int) -> Reason | None:
-        """Return why the voter's acknowledgement of this entry may be missing from the capture, or None."""
+        """Return the reason why the capture may lack the voter's acknowledgement of this entry, or None."""
         reason = self._missing_responses(commit, voter)
         sent = None if reason is None else self.knowledge.leader_terms.sent(commit.leader, voter, commit.term)
         first = None if sent is None else sent.ends.reached(commit.log_index)
@@ -407,7 +407,7 @@ class CommitRules(Group):
         return self.knowledge.connections.missing_since(voter, commit.leader, first, commit.place)
 
     def _missing_responses(self, commit: _Commit, voter: int) -> Reason | None:
-        """Return why some of the voter's responses in this term may be missing from the capture, or None."""
+        """Return the reason why the capture may lack some of the voter's responses in this term, or None."""
         pair = self.knowledge.pairs.of(commit.leader, voter)
         if pair is not None and pair.truncated_response is not None:
             return "cut_short"

@@ -1,4 +1,4 @@
-"""ENC rules: each message is encoded as some release writes it, and every release can decode it."""
+"""ENC rules: each message matches the encoding of at least one release, and every release can decode it."""
 
 from __future__ import annotations
 
@@ -171,7 +171,7 @@ SNAPSHOT = Rule(
 )
 _BARRIER_SIZE = 8
 _HEAD = 40
-"""Header bytes before the entries of AppendEntries, and before the configuration of InstallSnapshot."""
+"""The number of header bytes before the entries of AppendEntries, or the configuration of InstallSnapshot."""
 _TRAILER = 8
 _MAX_SHAPES = 4096
 """Size of the cache of valid preambles."""
@@ -179,7 +179,7 @@ _VARIABLE = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT)
 
 
 def _limited(form: table.Form) -> list[tuple[str, int, int, int]]:
-    """Return (name, start offset, end offset, maximum) for each field whose values are limited."""
+    """Return (name, start offset, end offset, maximum) for each field that has a maximum valid value."""
     limited = []
     offset = 0
     for field in form.fields:
@@ -198,7 +198,7 @@ _LIMITED = {
     if message.number not in _VARIABLE
     for form in message.forms
 }
-"""The limited fields of each fixed-size header, by message type, version and header length."""
+"""The fields that have a maximum in each fixed-size header, by message type, version and header length."""
 _OF_PREAMBLES = TYPE, LENGTH, VERSION
 _RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
 """The valid combinations of entry type and entry size modulo 8."""
@@ -532,7 +532,7 @@ class EncodingRules(Group):
         severity: Severity | None = None,
         about: object = None,
     ) -> None:
-        """Report that the sender sent `what` to the receiver; `after` completes the sentence."""
+        """Report that the sender sent `what` to the receiver; `after` is appended to the message text."""
         if (severity or rule.severity) == "error":
             self._doubtful.add(step.message.stream.number)
         self.judge.find(
@@ -586,7 +586,7 @@ def _is_sane(preamble: wire.Preamble) -> bool:
 
 
 def _wrong_servers(servers: Sequence[wire.ConfigurationServer]) -> str | None:
-    """Return why a configuration of these servers is invalid, as the end of a sentence, or None."""
+    """Return a clause that explains why a configuration of these servers is invalid, or None if it is valid."""
     if not servers:
         return ", which has no servers"
     for name, counts in (("id", Counter(s.id for s in servers)), ("address", Counter(s.address for s in servers))):

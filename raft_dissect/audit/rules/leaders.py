@@ -1,4 +1,4 @@
-"""EL rules on leaders: one per term, elected by a majority, with all committed entries."""
+"""EL rules on leaders: each term has at most one leader, which won a majority and has all committed entries."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ STEPS = Rule(
     fault="Implausible term jump",
 )
 _SERVERS = 16
-"""Allowance for unseen servers that take turns as candidates."""
+"""The number of servers outside the capture that are assumed to be able to raise the term by campaigning."""
 
 
 class LeaderRules(Group):

@@ -88,7 +88,7 @@ _BUSY_NS = 500_000_000
 """The minimum heartbeat interval assumed for a leader that is too busy to send heartbeats."""
 _ROUNDS = 3
 _CHECK_NS = 50_000_000
-"""How often a leader's quorum is checked, at most."""
+"""The minimum interval between two checks of a leader's quorum."""
 
 
 class _Gap(NamedTuple):
@@ -130,7 +130,7 @@ class _QuorumWatch:
 
 
 class _Ballots:
-    """The pre-votes from one voter that one candidate discards as stale."""
+    """The pre-vote responses from one voter that one candidate discards as stale."""
 
     def __init__(self) -> None:
         self.term = 0
@@ -204,7 +204,7 @@ class LivenessRules(Group):
             self.judge.later(partial(self._check_step_down, step, leadership, since_ns, watch), step.place)
 
     def _majority_responded_ns(self, leadership: LeaderTerm) -> int | None:
-        """Return when a majority of the voters had last responded, in nanoseconds; None if unknown."""
+        """Return the time at which the leader last had responses from a majority, in nanoseconds; None if unknown."""
         voters = self.knowledge.configurations.voters(leadership.end)
         needed = majority(len(voters)) - (leadership.leader in voters)
         if not voters or needed <= 0:
@@ -233,7 +233,7 @@ class LivenessRules(Group):
         )
 
     def _missing_responses(self, leadership: LeaderTerm, since_ns: int) -> Reason | None:
-        """Return why voters' responses after `since_ns` may be missing from the capture, or None."""
+        """Return the reason why the capture may lack voters' responses after `since_ns`, or None."""
         for voter in self.knowledge.configurations.voters(leadership.end) - {leadership.leader}:
             connections = self.knowledge.connections.between(voter, leadership.leader)
             if not connections:

@@ -171,7 +171,7 @@ class LogMatchingRules(Group):
             self._report_previous(step, index, term, known, committed)
 
     def _report_previous(self, step: Step, index: int, term: int, known: int, committed: CommittedEntry | None) -> None:
-        """Report a prev_log_term that contradicts an entry sent earlier, or a committed one."""
+        """Report a prev_log_term that contradicts a previously sent entry or a committed entry."""
         where, place, sure = "it sent that entry with term", None, True
         if committed is not None:
             where, place = "the committed entry has term", committed.place
@@ -202,7 +202,7 @@ class LogMatchingRules(Group):
             self.judge.hold(OWN)
 
     def _pass_all(self, step: Step, leader: int, leadership: LeaderTerm | None) -> bool:
-        """Pass all entries at once if each is new or unchanged. Return False if they need individual checks."""
+        """Count a pass for all entries if each is new or unchanged. Return False if they need individual checks."""
         assert step.term is not None
         new = 0 if leadership is None else _new(step, leadership)
         if new is None:
@@ -279,7 +279,7 @@ class LogMatchingRules(Group):
 
 
 def _new(step: Step, leadership: LeaderTerm) -> int | None:
-    """Count the entries that the leader has not sent before; None if any contradicts its known log."""
+    """Count the entries that the leader has not sent before; None if any entry contradicts its known log."""
     new = 0
     for first, last, term in step.runs:
         missing = leadership.terms.missing(first, last, term)
@@ -290,7 +290,7 @@ def _new(step: Step, leadership: LeaderTerm) -> int | None:
 
 
 def _difference(known: LogEntry, entry: wire.EntryHeader, digest: int | None) -> tuple[str, str] | None:
-    """Describe the earlier and the current copy of an entry where they differ; None if they are equal."""
+    """Describe how the earlier and the current copy of an entry differ; None if they are equal."""
     if known.type != entry.type:
         return f"type {_type_name(known.type)}", f"type {_type_name(entry.type)}"
     if known.size != entry.size:

@@ -127,13 +127,13 @@ REACHABLE = Rule(
 )
 
 _MAX_SEARCHED = 4096
-"""Entries searched for the previous membership change."""
+"""Maximum number of entries to search for the previous membership change."""
 _MAX_KNOWN = 1024
 _MAX_PAIRS = 10_000
 _LATE_NS = 1_500_000_000
 _TOGETHER_NS = 5_000_000_000
 _ROUND_NS = 50_000_000
-"""Vote requests closer together than this are one round, since any election timeout is longer."""
+"""Vote requests closer together than this belong to the same round, since every election timeout is longer."""
 _TOLERATED_APPENDS = 3
 _ROLES = {table.STANDBY: "standby", table.VOTER: "voter", table.SPARE: "spare"}
 
@@ -182,7 +182,7 @@ class _FirstRequest(NamedTuple):
 
 
 class _Acks:
-    """The period in which one follower acknowledged one leader in its term."""
+    """The period in which one follower sent acknowledgements to one leader, within that leader's term."""
 
     __slots__ = ("first_ns", "last", "last_ns", "sure")
 
@@ -258,7 +258,7 @@ class MembershipRules(Group):
                 self.judge.later(partial(self._follows, change), step.place)
 
     def _follows(self, change: _Change) -> None:
-        """Deferred comparison of a change with the previous one, once the log between them is known."""
+        """Compare a membership change with the previous one. Deferred until the entries between them are known."""
         leadership = self.knowledge.leader_terms.of(change.leader, change.leader_term)
         if leadership is None or leadership.terms.get(change.log_index) != change.term:
             self.judge.skip_all("forgotten", COMMITTED_FIRST, ONE_AT_A_TIME)
@@ -354,7 +354,10 @@ class MembershipRules(Group):
         return found
 
     def _check_snapshot_addresses(self) -> None:
-        """Check the last configuration if it came in a snapshot and no later message from the leader is missing."""
+        """Check the addresses in the last configuration, if it came in a snapshot.
+
+        The check runs only if the capture has all later messages from the leader.
+        """
         latest = self.knowledge.configurations.latest
         snapshot = None if latest is None else self._snapshots.get(latest.conf_index)
         if latest is None or snapshot is None:
@@ -432,7 +435,7 @@ class MembershipRules(Group):
         )
 
     def _missing_responses(self, server: int, leader: int) -> Reason | None:
-        """Return why some of the server's responses to the leader may be missing from the capture, or None."""
+        """Return the reason why the capture may lack some of the server's responses to the leader, or None."""
         connections = self.knowledge.connections.between(server, leader)
         if not connections:
             return "other_direction"

@@ -110,7 +110,7 @@ LOSES_LEADERSHIP = Rule(
     fault="Server acted as leader in a stale term",
 )
 _IN_FLIGHT_NS = 1_000_000_000
-"""How long responses can still belong to requests from before the capture."""
+"""How long after the start of the capture a response can still answer a request that was not captured."""
 _COWSQL = 2
 """The preamble version of responses in cowsql/raft v0.20.0 and later."""
 
@@ -193,7 +193,7 @@ class MonotonicityRules(Group):
             self.judge.later(check, place)
 
     def _restarted(self, server: int, place: Place, term: int, shown: Place) -> None:
-        """Deferred check of a new connection: if the server restarted, its term must not have decreased."""
+        """Run the deferred check of a new connection: if the server restarted, its term must not have decreased."""
         if not self.knowledge.restarts.proven(server, place):
             return
         connections = [
@@ -330,7 +330,7 @@ class MonotonicityRules(Group):
             self._fell(COMMIT, step, commit, before, what)
 
     def _falls(self, rule: Rule, step: Step, index: int | None, before: Peak) -> bool:
-        """Whether `index` is below the peak for its term and connection. Counts a pass otherwise."""
+        """Whether `index` is below the highest value seen in its term on this connection. Counts passed checks."""
         return index is not None and step.term == before.term and not self.judge.holds(rule, index >= before.index)
 
     def _fell(self, rule: Rule, step: Step, index: int | None, before: Peak, what: str) -> None:

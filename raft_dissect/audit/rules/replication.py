@@ -117,7 +117,7 @@ class _FollowerState:
     def __init__(self, term: int) -> None:
         self.term = term
         self.installing: int | None = None
-        """The last index of the snapshot in flight."""
+        """The last index of the snapshot that is in flight."""
         self.rejected_index = 0
         """The last rejected index; 0 if nothing was rejected since the last acknowledgement."""
         self.rejections = 0
@@ -127,11 +127,11 @@ class _FollowerState:
         """prev_log_index and entry count of the last request with entries."""
         self.resent_times = 0
         self.first: Place | None = None
-        """Where those entries were first sent."""
+        """The packet in which the entries of `resent` were first sent."""
         self.acknowledged = -1
         """The highest acknowledged index."""
         self.beyond: list[_Beyond] = []
-        """Requests that exceeded the window and await their deferred check."""
+        """Requests that exceeded the in-flight window and are waiting for their deferred check."""
 
 
 class _Beyond:
@@ -157,7 +157,7 @@ class _Deposition:
         self.by = by
         self.place = place
         self.connections: dict[Coverage, tuple[int, Place]] = {}
-        """By connection: the number of AppendEntries sent since, and the first of them."""
+        """For each connection, the number of AppendEntries sent after that response, and the first of them."""
         self.found = False
 
 
@@ -197,7 +197,7 @@ class ReplicationRules(Group):
             self._result(step, step.receiver, step.sender, step.term)
 
     def _versioned(self, step: Step) -> None:
-        """Record from the preamble version whether the sender's release has flow control."""
+        """Record whether the sender's release has flow control, as shown by the preamble version."""
         new = step.version >= _COWSQL
         if step.sender is not None and new != (step.sender in self._cowsql) and len(self._cowsql) < MOST:
             (self._cowsql.add if new else self._cowsql.discard)(step.sender)
@@ -301,7 +301,7 @@ class ReplicationRules(Group):
         return -1 if pair is None else pair.acked(term)
 
     def _too_many(self, state: _FollowerState, beyond: _Beyond, leader: int, follower: int, term: int) -> None:
-        """Deferred check of a request that exceeded the window."""
+        """Run the deferred check of a request that exceeded the in-flight window."""
         state.beyond.remove(beyond)
         step, ends, acknowledged = beyond.step, beyond.ends, beyond.acknowledged
         if self.judge.holds(WINDOW, ends - acknowledged <= _WINDOW):
@@ -358,7 +358,7 @@ class ReplicationRules(Group):
         )
 
     def _promotes(self) -> None:
-        """Count a pass for each replicated spare that the new configuration no longer lists as a spare."""
+        """Count a pass for each spare that received entries and is no longer a spare in the new configuration."""
         for key in [key for key in self._to_spares if key[2] not in self._spares]:
             del self._to_spares[key]
             self.judge.hold(SPARE)

@@ -195,7 +195,7 @@ class ResponseRules(Group):
         )
 
     def _stale_hint(self, step: Step, follower: int, last: int) -> None:
-        """Check last_log_index in the rejection of a stale request; cowsql sends 0 there."""
+        """Check last_log_index in the rejection of a stale request; cowsql sets this field to 0."""
         known = None if step.term is None else self.knowledge.durable.has(follower, step.term)
         if known is not None and last < known[0].log_index:
             why, place = f"although it had acknowledged index {known[0].log_index}", known[1].place
@@ -215,7 +215,7 @@ class ResponseRules(Group):
         )
 
     def _check_unknown_index(self, step: Step, leader: int, follower: int, rejected: int) -> None:
-        """Deferred check of a rejected index that the leader was not known to have sent."""
+        """Run the deferred check of a rejected index that the leader was not known to have sent."""
         pair = self.knowledge.pairs.of(leader, follower)
         request = None if pair is None else pair.prev_indexes.place(rejected)
         if request is not None and not self._is_later(request, step):
@@ -247,7 +247,7 @@ class ResponseRules(Group):
         return self.knowledge.order.is_too_late(request, step.place, step.sender, step.receiver, 0)
 
     def _missing_requests(self, step: Step, pair: Pair | None, leader: int, follower: int) -> Reason | None:
-        """Return why requests before the response `step` may be missing, or None if all were captured."""
+        """Return the reason why the capture may lack requests before the response `step`, or None."""
         assert step.term is not None
         if pair is None or pair.lowest_term is None:
             return "other_direction"
@@ -265,7 +265,7 @@ class ResponseRules(Group):
             self.judge.later(partial(self._unchecked, step, leader, follower, term, last), step.place)
 
     def _unchecked(self, step: Step, leader: int, follower: int, term: int, last: int) -> None:
-        """Deferred check of an acknowledgement beyond what the leader was known to have sent."""
+        """Run the deferred check of an acknowledgement for entries that the leader was not known to have sent."""
         sent, pair = self.knowledge.leader_terms.sent(leader, follower, term), self.knowledge.pairs.of(leader, follower)
         end = -1 if sent is None else sent.highest
         if sent is not None and last <= end:
@@ -326,7 +326,7 @@ class ResponseRules(Group):
         )
 
     def _ends_below_later(self, step: Step, sent: SentState, last: int) -> bool:
-        """Whether requests sent after the acknowledgement still end below index `last`."""
+        """Whether requests sent after the acknowledgement still have a last log index below `last`."""
         order = self.knowledge.order
         return any(
             order.is_too_late(place, step.place, step.sender or 0, step.receiver or 0)
@@ -334,7 +334,7 @@ class ResponseRules(Group):
         )
 
     def _missing_entries(self, step: Step, pair: Pair, leader: int, follower: int, last: int) -> Reason | None:
-        """Return why the follower may have received entries that are not in the capture, or None."""
+        """Return the reason why the follower may have received entries that are not in the capture, or None."""
         assert step.term is not None
         if pair.empty_prefix_term is not None and pair.empty_prefix_term < step.term:
             return "unknown_release"
@@ -396,7 +396,7 @@ class ResponseRules(Group):
         )
 
     def _silent(self, state: _FollowerState, step: Step, leader: int, follower: int) -> None:
-        """Deferred check: report the request `step` if it still has no response."""
+        """Report the request `step` if it still has no response. This is a deferred check."""
         state.scheduled = False
         if state.waiting is not step:
             self._wait(state, leader, follower)
@@ -416,7 +416,10 @@ class ResponseRules(Group):
 
 
 def _has_own(step: Step, leadership: LeaderTerm, pair: Pair, last: int) -> bool:
-    """Whether the follower already acknowledged an entry of this term, after which it has no older entries."""
+    """Whether the follower has already acknowledged an entry of this term.
+
+    If it has, the rest of its log cannot contain entries from earlier terms.
+    """
     return leadership.own is not None and any(
         ack.term == step.term and leadership.own <= ack.log_index < last and ack.place < step.place
         for ack in pair.acked_last

@@ -1,4 +1,4 @@
-"""SN rules on content: snapshots agree with the log and with each other."""
+"""SN rules on snapshot content: snapshots agree with the log and with each other."""
 
 from __future__ import annotations
 
@@ -47,11 +47,11 @@ SAME = Rule(
     fault="Different snapshots for the same index",
 )
 _MAX_KNOWN = 256
-"""Snapshots retained; the oldest are evicted first."""
+"""Maximum number of snapshots to retain; the oldest are evicted first."""
 
 
 class _Content(NamedTuple):
-    """The size and checksum of one leader's snapshot up to one entry."""
+    """The size and checksum of one leader's snapshot at a given log index."""
 
     size: int | None
     digest: int | None
@@ -84,7 +84,7 @@ class SnapshotRules(Group):
         self._contradicts(step, f"with a configuration from the later index {index}", "conf_index")
 
     def _check_sequence(self, step: Step, before: SentSnapshot | None) -> None:
-        """Check that snapshots only advance, and that one conf_index always has the same configuration."""
+        """Check that snapshots never go backwards, and that the same conf_index always has the same configuration."""
         last, index, servers = step.fields["last_index"], step.fields["conf_index"], step.message.configuration
         if (
             before is not None
@@ -109,7 +109,7 @@ class SnapshotRules(Group):
         self.judge.find(CONTENT, step.place, text, step.subject(last), sure=step.sure, evidence=evidence, about=about)
 
     def _content(self, step: Step, leader: int) -> None:
-        """Deferred comparison of a snapshot with the log."""
+        """Compare a snapshot with the log. This is a deferred check."""
         leadership = self.knowledge.leader_terms.of(leader, step.term or 0)
         index, term = step.fields["last_index"], step.fields["last_term"]
         known = self._term_at(leadership, index)

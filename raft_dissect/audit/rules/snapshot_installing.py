@@ -75,7 +75,7 @@ INSTALLING = Rule(
 )
 _FEW_INTERVALS = 3
 _MAX_KNOWN = 256
-"""Server pairs whose outstanding requests are tracked; the oldest are evicted first."""
+"""Maximum number of server pairs whose outstanding requests are tracked; the oldest are evicted first."""
 _ENDS = {"fin": "its connection was closed", "rst": "its connection was reset", "reused": "its connection was replaced"}
 
 
@@ -143,7 +143,7 @@ class SnapshotInstallingRules(Group):
                 waiting[1] -= 1
 
     def _accepts(self, step: Step, pending: list[SentSnapshot], waiting: int) -> None:
-        """Report an acknowledgement below the snapshot's last index, if it can belong to no other request."""
+        """Report an acknowledgement below the snapshot's last index, unless it may answer another request."""
         index = step.fields["last_log_index"]
         if len(pending) != 1 or waiting or step.fields["rejected"] or not index:
             return
@@ -164,7 +164,7 @@ class SnapshotInstallingRules(Group):
         )
 
     def _over(self, transfer: SentSnapshot, leader: int, follower: int) -> None:
-        """Deferred checks of a snapshot that has its response."""
+        """Run the deferred checks of a snapshot whose response has arrived."""
         if transfer.answered is None or transfer.response_coverage is None:
             return
         if not transfer.whole:
@@ -175,7 +175,10 @@ class SnapshotInstallingRules(Group):
             self._campaign(transfer, transfer.answered, transfer.response_coverage, leader, follower)
 
     def _silence(self, transfer: SentSnapshot, leader: int, follower: int, until: Place) -> None:
-        """Check for heartbeats between a snapshot and its response, or the leader's last message if that is earlier."""
+        """Check that the leader sent heartbeats while it waited for the response to a snapshot.
+
+        The period ends at the response, or at the leader's last message if that is earlier.
+        """
         heartbeat = self.knowledge.timers.heartbeat_ns(leader)
         if heartbeat is None:
             self.judge.skip(HEARTBEATS, "unknown_timers")
@@ -237,7 +240,7 @@ class SnapshotInstallingRules(Group):
             )
 
     def diagnostic(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
-        """Remember an unfinished snapshot; `closed` is called for its connection next."""
+        """Remember an unfinished snapshot for the call to `closed` that follows on the same connection."""
         message = diagnostic.message
         if diagnostic.kind == "unfinished" and message is not None and message.type == table.INSTALL_SNAPSHOT:
             self._cut = coverage, diagnostic

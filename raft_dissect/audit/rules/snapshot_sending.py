@@ -1,4 +1,4 @@
-"""SN rules on sending: leaders send no needless snapshots."""
+"""SN rules on sending snapshots: leaders do not send unnecessary snapshots."""
 
 from __future__ import annotations
 
@@ -63,7 +63,7 @@ TRAILING = Rule(
 _TIMEOUT_NS = 30_000_000_000
 _SHORT_LOG = 128
 _MAX_KNOWN = 256
-"""Server pairs whose last rejection is retained; the oldest are evicted first."""
+"""Maximum number of server pairs whose last rejection is retained; the oldest are evicted first."""
 
 
 class _Rejection(NamedTuple):
@@ -130,7 +130,10 @@ class SnapshotSendingRules(Group):
             self.judge.hold(BLIND)
 
     def _repeated(self, step: Step, before: SentSnapshot, leader: int, follower: int, asked_for: bool) -> None:
-        """Deferred check of a resent snapshot. `asked_for` means that the follower had rejected its last index."""
+        """Run the deferred check of a resent snapshot.
+
+        `asked_for` means that the follower had rejected the snapshot's last index.
+        """
         if before.answered is not None and before.answered.time_ns <= step.message.first.time_ns:
             self.judge.hold(AGAIN)
             return
@@ -166,7 +169,7 @@ class SnapshotSendingRules(Group):
         )
 
     def _missing_in_period(self, follower: int, leader: int, since_ns: int) -> Reason | None:
-        """Return why the follower's responses after `since_ns` may be missing from the capture, or None."""
+        """Return the reason why the capture may lack the follower's responses after `since_ns`, or None."""
         if self.knowledge.connections.forgets(follower, leader, since_ns):
             return "forgotten"
         connections = [
@@ -181,7 +184,10 @@ class SnapshotSendingRules(Group):
         return None
 
     def _others_respond(self, leader: int, follower: int, step: Step, since_ns: int) -> bool:
-        """Whether a response would have been captured: this follower's TCP ACKs and other followers' responses are."""
+        """Whether a response from this follower would have been captured.
+
+        This is assumed if the capture contains both this follower's TCP ACKs and other followers' responses.
+        """
         leadership = self.knowledge.leader_terms.of(leader, step.term or 0)
         acknowledges = step.coverage.stream.round_trips is not None
         return (

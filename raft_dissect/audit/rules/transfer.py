@@ -85,11 +85,11 @@ ONE_TARGET = Rule(
     fault="Concurrent leadership transfers",
 )
 _MAX = 1024
-"""Transfers retained."""
+"""Maximum number of transfers to retain."""
 _WAIT = 5
-"""Heartbeat intervals after TimeoutNow that must be captured; a target campaigns immediately."""
+"""How long the capture must continue after TimeoutNow, in heartbeat intervals. A target campaigns immediately."""
 _CAMPAIGN_WAIT = 30
-"""Heartbeat intervals allowed for the target's vote request."""
+"""How long the target may take to send its vote request, in heartbeat intervals."""
 
 
 class Handover(NamedTuple):
@@ -102,7 +102,7 @@ class Handover(NamedTuple):
     """(term, index) of the leader's last entry."""
     place: Place
     since: int | None
-    """Nanoseconds since the previous message on its connection; None if it is the first."""
+    """Nanoseconds since the previous message on the same connection; None if there was no previous message."""
     sure: bool
 
     def subject(self) -> Subject:

@@ -146,7 +146,7 @@ _VERSIONED = ("RequestVote", "RequestVoteResult", "AppendEntriesResult")
 """Message types that some releases cannot decode."""
 _SINGLE_NS = 1_000_000_000
 _BOTH = -1
-"""Replaces the stream number if both directions of a connection carry Raft."""
+"""Used in place of the stream number if both directions of a connection carry Raft messages."""
 
 
 class TransportRules(Group):
@@ -273,7 +273,7 @@ class TransportRules(Group):
         before: tuple[str, Place] | None,
         owner: tuple[int, Place] | None,
     ) -> None:
-        """Deferred check of an advertised address, which leaves time for a new configuration to appear."""
+        """Check an advertised address. The check is deferred to leave time for a new configuration to appear."""
         known = self.knowledge.configurations
         if any(member.id == server and member.address == address for seen in known for member in seen.servers):
             self.judge.hold(ADDRESS)
@@ -298,7 +298,10 @@ class TransportRules(Group):
         self.judge.find(ADDRESS, place, text, Subject(server, coverage.receiver), evidence=evidence, about=address)
 
     def _member(self, coverage: Coverage, place: Place, before: Configuration | None) -> None:
-        """Deferred check that the connecting server is a member; `before` is the configuration when it connected."""
+        """Run the deferred check that the connecting server is a member.
+
+        `before` is the configuration at the time when the server connected.
+        """
         latest = self.knowledge.configurations.latest
         known = before or latest
         if latest is None or known is None:

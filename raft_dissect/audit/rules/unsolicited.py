@@ -1,4 +1,4 @@
-"""EL-14 and REPL-11: servers send no more responses than they receive requests."""
+"""EL-14 and REPL-11: a server never sends more responses than the number of requests that it received."""
 
 from __future__ import annotations
 
@@ -50,7 +50,7 @@ RESULTS = Rule(
 )
 _MAX_RETAINED = 1024
 _AT_ONCE = 64
-"""Requests evicted together, because each eviction shifts the whole list."""
+"""The number of requests to evict at once, because each eviction shifts the whole list."""
 _REQUESTS = {
     table.APPEND_ENTRIES_RESULT: (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT),
     table.REQUEST_VOTE_RESULT: (table.REQUEST_VOTE,),
@@ -67,7 +67,7 @@ class _StreamCount:
         self.coverage = coverage
         self.count = 0
         self.latest: list[tuple[int, int]] | None = []
-        """The time and ordinal of recent requests; None once the connection has closed."""
+        """The time and sequence number of each recent request; None once the connection has closed."""
 
     def until(self, time_ns: int) -> int:
         """Return an upper bound for the number of messages up to `time_ns`."""
@@ -83,7 +83,7 @@ class _PairCount:
         self.connections: list[Coverage] = []
         """The connections included in `counts`."""
         self.changes = -1
-        """`ClusterCoverage.changes` when `connections` was last updated."""
+        """The value of `ClusterCoverage.changes` when `connections` was last updated."""
         self.counts = dict.fromkeys(_TYPES, 0)
 
 
@@ -113,7 +113,7 @@ class UnsolicitedRules(Group):
         self._check_response(step, VOTES)
 
     def _add_messages(self, step: Step, times: int = 1) -> _StreamCount:
-        """Count `times` messages like `step`."""
+        """Count `times` messages that are equivalent to `step`."""
         key = step.coverage.number, step.type
         counter = self._counters.get(key)
         if counter is None:

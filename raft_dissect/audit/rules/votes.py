@@ -1,4 +1,4 @@
-"""EL rules on votes: one per term, and only for a candidate with all committed entries."""
+"""EL rules on votes: a server votes once per term, and only for a candidate that has all committed entries."""
 
 from __future__ import annotations
 
@@ -92,11 +92,11 @@ LOYAL = Rule(
     fault="Vote granted despite an active leader",
 )
 _MIRRORING = layouts_of(Versions(CANONICAL, "v0.14.0"), Versions(DQLITE), Versions(COWSQL))
-"""Layouts of the releases that respond to a pre-vote with the request's term."""
+"""The wire formats of releases that respond to a pre-vote with the request's term."""
 _MAX_REPLIES = 64
-"""Recent responses retained per server."""
+"""The number of recent responses to retain per server."""
 Reply = tuple[int, int, int, "Place", "Coverage"]
-"""One response to a leader: time in nanoseconds, leader, term, place and connection."""
+"""One response to a leader: time in nanoseconds, leader, term, packet and connection."""
 
 
 class VoteRules(Group):
@@ -140,7 +140,7 @@ class VoteRules(Group):
             self.judge.later(partial(self._check_response, response, replies, len(replies)), response.place)
 
     def _check_response(self, response: VoteResponse, replies: list[Reply], before: int) -> None:
-        """Deferred check of a vote response. The first `before` items of `replies` precede it."""
+        """Run the deferred check of a vote response. The first `before` items of `replies` precede that response."""
         votes = self.knowledge.votes
         pre_vote = votes.is_pre_vote(response) if response.pre_vote is None else response.pre_vote
         if pre_vote is None:
@@ -272,7 +272,7 @@ class VoteRules(Group):
             self._report_grant(ANSWERS, response, "which requested no vote in that term")
 
     def _missing_request(self, response: VoteResponse) -> Reason | None:
-        """Return why a vote request in this term may be missing from the capture, or None."""
+        """Return the reason why the capture may lack a vote request in this term, or None."""
         knowledge = self.knowledge
         if knowledge.terms.was_candidate(response.candidate, response.term):
             return "gap"
@@ -361,7 +361,7 @@ class VoteRules(Group):
         )
 
     def _campaigned(self, response: VoteResponse, since: int) -> bool:
-        """Whether the voter campaigned after term `since`, which clears its current leader."""
+        """Whether the voter campaigned after term `since`. Campaigning makes a server forget its current leader."""
         votes, voter = self.knowledge.votes, response.voter
         terms = {since + 1, response.term, response.term - 1}
         return any(votes.round(voter, term, pre_vote=pre) is not None for term in terms for pre in (False, True))

@@ -1,1 +1,1 @@
-"""The audit's results, one module for each format: text, JSON, SARIF, JUnit; and a trace for formal checking."""
+"""Output formats for audit results (text, JSON, SARIF and JUnit), and a trace for formal verification."""

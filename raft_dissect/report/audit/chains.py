@@ -20,11 +20,11 @@ class Chain(NamedTuple):
     level: Level
     findings: list[AuditFinding]
     consequences: list[AuditFinding]
-    """In time order."""
+    """The consequences, in time order."""
 
 
 def chains(findings: Sequence[AuditFinding]) -> list[Chain]:
-    """Return the chains by severity, then by time. A chain is as severe as its worst consequence."""
+    """Return the chains sorted by severity, then by time. A chain is as severe as its worst consequence."""
     first: dict[tuple[int, str], AuditFinding] = {}  # by cluster and rule
     for finding in sorted(findings, key=lambda finding: finding.place):
         first.setdefault((finding.cluster, finding.rule.id), finding)

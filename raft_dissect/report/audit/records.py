@@ -22,7 +22,7 @@ Record = dict[str, Any]
 
 
 class AuditRecords:
-    """Builds the records of `audit --json`. Records name their file only if there are several `files`."""
+    """Builds the records of `audit --json`. A record includes its file name only if there are several `files`."""
 
     def __init__(self, files: Sequence[str], clock: Clock) -> None:
         self._files = files if len(files) > 1 else ()
@@ -74,7 +74,7 @@ class AuditRecords:
 
 
 def rule_record(rule: Rule, defects: Sequence[Defect]) -> Record:
-    """Return the record of a rule; `defects` are those that can explain its findings."""
+    """Return the record of a rule; `defects` are the known defects that can explain its findings."""
     return {
         "rule": rule.id,
         "title": rule.title,

@@ -1,4 +1,4 @@
-"""The audit as a SARIF log, for code hosts and editors.
+"""The audit as a SARIF log, for code hosting platforms and editors.
 
 Source: Static Analysis Results Interchange Format (SARIF) Version 2.1.0 with Errata 01, an OASIS Standard.
 """
@@ -143,10 +143,10 @@ class _Locator:
 
 
 def _uri(file: str) -> str:
-    """Return a file name as a URI reference (RFC 3986), escaping colons so that they do not start a scheme.
+    """Return a file name as a URI reference (RFC 3986), escaping colons so that no prefix is read as a scheme.
 
-    SARIF forbids `..` segments (section 3.10.2), so such a path becomes absolute. Symbolic links are resolved then,
-    because `link/..` is the parent of the link's target.
+    SARIF forbids `..` segments (section 3.10.2), so a path that contains one is made absolute. Symbolic links are
+    resolved in that case, because `link/..` is the parent of the link's target.
     """
     if ".." in file.split("/"):
         file = os.path.realpath(file)

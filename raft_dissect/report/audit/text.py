@@ -25,9 +25,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_FINDINGS = 5
-"""Findings shown per rule and level; the JSON output has all of them."""
+"""Maximum number of findings shown per rule and level; the JSON output has all of them."""
 _MAX_EVIDENCE = 6
-"""Evidence frames shown per finding."""
+"""Maximum number of evidence frames shown per finding."""
 _COLOURS: dict[Level, str] = {
     "violation": "red",
     "suspect": "yellow",
@@ -37,7 +37,7 @@ _COLOURS: dict[Level, str] = {
 }
 _LABEL = max(map(len, LEVELS)) + 4
 _NO_BREAK = "_"
-"""A placeholder for a non-breaking space. It occurs in no rule id or reason."""
+"""A placeholder for a non-breaking space. This character never occurs in a rule id or a reason."""
 _NEVER = "no applicable messages in the capture"
 
 
@@ -50,7 +50,7 @@ def audit_text(
     full: bool = True,
     names: ServerNames | None = None,
 ) -> Iterator[str]:
-    """Yield the findings and the summary; with `full`, also how often each rule was evaluated."""
+    """Yield the findings and the summary. With `full`, also show how often each rule was evaluated."""
     verdicts = audited.verdicts
     writer = FindingText(clock, style, width, len(audited.files) > 1, names)
     sections: dict[str, list[AuditFinding]] = {"Findings": [], "Measurements": [], "Unused bytes": []}
@@ -65,7 +65,7 @@ def audit_text(
 
 
 def closing(audited: Audited, style: Style, width: int | None, *, full: bool) -> Iterator[str]:
-    """Yield the summary line; with `full`, first how often each rule was evaluated."""
+    """Yield the summary line. With `full`, precede it with how often each rule was evaluated."""
     if full:
         yield style.paint("Rules", "bold")
         yield from _rules(audited.verdicts.tallies, width)
@@ -85,14 +85,14 @@ class FindingText:
         self._clusters = 1
 
     def findings(self, title: str, findings: Sequence[AuditFinding], clusters: int) -> Iterator[str]:
-        """Yield a titled section: most severe first, grouped by rule, with consequences under their cause."""
+        """Yield a titled section of findings: most severe first, grouped by rule, with consequences under causes."""
         yield self._page.style.paint(title, "bold")
         for chain in chains(findings):
             yield from self._same(chain.rule, chain.level, chain.findings, clusters)
             yield from self._consequences(chain.consequences, clusters)
 
     def _consequences(self, findings: Sequence[AuditFinding], clusters: int) -> Iterator[str]:
-        """Yield the first consequence of each rule."""
+        """Yield the consequences, showing only the first one for each rule."""
         by_rule: dict[Rule, list[AuditFinding]] = {}
         for finding in findings:
             by_rule.setdefault(finding.rule, []).append(finding)
@@ -117,7 +117,7 @@ class FindingText:
             yield from self._indented(text)
 
     def one(self, finding: AuditFinding) -> Iterator[str]:
-        """Yield a single finding for streaming output. Its cluster is shown once there is more than one."""
+        """Yield a single finding for streaming output. Its cluster is shown only once several clusters are known."""
         self.clusters(finding.cluster + 1)
         yield from self._head(finding.rule, level(finding))
         yield from self._finding(finding, self._clusters)
@@ -125,7 +125,7 @@ class FindingText:
             yield from self._indented(text)
 
     def clusters(self, number: int) -> None:
-        """Note that there are at least `number` clusters."""
+        """Record that there are at least `number` clusters."""
         self._clusters = max(self._clusters, number)
 
     def _head(self, rule: Rule, level_: Level) -> Iterator[str]:

@@ -1,7 +1,7 @@
 """The messages as a trace for TLA+ validation, in the format of etcd's raft (docs/reference/trace.md).
 
-Source: the events and keys that etcd-io/raft logs when it is built for trace validation, and that its TLA+ module
-Traceetcdraft reads: `event` with `name`, `nid`, `state`, `role`, `log`, `conf`, `msg` and `prop`.
+Source: the events and keys that etcd-io/raft logs when it is built for trace validation. Its TLA+ module Traceetcdraft
+reads them: `event` with `name`, `nid`, `state`, `role`, `log`, `conf`, `msg` and `prop`.
 """
 
 from __future__ import annotations
@@ -30,22 +30,25 @@ Record = dict[str, Any]
 
 FOLLOWER, CANDIDATE, LEADER = "StateFollower", "StateCandidate", "StateLeader"
 _YOUNG = 4096
-"""Events buffered per cluster, for as long as `Clusters` can still merge it into another one."""
+"""The number of events buffered per cluster while `Clusters` may still merge that cluster into another."""
 _AHEAD = 1000
-"""Messages of lookahead for identifying servers, since a receiver may only send later."""
+"""How many messages to look ahead, since a receiver may be identified only by a message that it sends later."""
 _MAX_SERVERS = 1024
-"""Servers, and pairs of servers, tracked per cluster; the oldest are evicted first."""
+"""Maximum number of servers, and of server pairs, tracked per cluster; the oldest are evicted first."""
 _MAX_WAITING = 256
-"""Messages per server that await evidence of receipt. Beyond this, the oldest is assumed received."""
+"""Maximum number of messages per server that await evidence of receipt.
+
+Above this limit, the oldest message is assumed to have been received.
+"""
 _MAX_CHANGES = 64
-"""Unacknowledged configurations retained per server."""
+"""Maximum number of unacknowledged configurations to retain per server."""
 
 
 class StateTrace:
     """Writes one JSON line per server event while the capture is read."""
 
     def __init__(self, file: TextIO, clock: Clock, files: Sequence[str]) -> None:
-        """Records name their file only if there are several `files`."""
+        """A record includes its file name only if there are several `files`."""
         self._file = file
         self.where = FactRecords(files, clock).place
         """Returns the keys that identify a record's packet."""
@@ -79,11 +82,11 @@ class _InFlight(NamedTuple):
     commit: int
     """The leader's commit index, for AppendEntries and snapshots."""
     changes: tuple[tuple[int, tuple[str, ...]], ...]
-    """Its configuration entries: the index and the voters' ids of each."""
+    """The message's configuration entries, each as its index and its voters' ids."""
 
 
 class _Replica:
-    """One server's state, as far as its messages show it."""
+    """One server's state, as far as it can be inferred from the server's messages."""
 
     __slots__ = ("changes", "commit", "commit_sent", "conf", "id", "known", "log", "role", "term", "vote", "waiting")
 
@@ -96,12 +99,12 @@ class _Replica:
         self.role = FOLLOWER
         self.conf: tuple[str, ...] = ()
         self.known: set[str] = set()
-        """The names of the known fields above; the others are 0 or empty."""
+        """The names of the fields above whose values are known; the other fields are 0 or empty."""
         self.waiting: deque[_InFlight] = deque()
         self.commit_sent = 0
-        """The highest commit index that it was sent."""
+        """The highest commit index that was sent to this server."""
         self.changes: dict[int, tuple[str, ...]] = {}
-        """Its unacknowledged configurations, by index."""
+        """The configurations that this server has not yet acknowledged, by index."""
 
     def knows(self, **values: Any) -> None:
         """Set fields of the state, and mark them as known."""
@@ -220,7 +223,10 @@ class _Tracer:
         handle(self, message, self._replica(sender), self._replica(receiver))
 
     def _is_pre_vote(self, message: Message, sender: int, receiver: int) -> bool:
-        """Whether a message is part of a pre-vote. Old releases' responses have no flag, so their request is used."""
+        """Whether a message is part of a pre-vote.
+
+        Responses from old releases have no pre-vote flag, so the matching request is checked instead.
+        """
         if message.type == table.REQUEST_VOTE:
             pre_vote = bool(message.fields.get("pre_vote"))
             self._last_was_pre_vote[sender, receiver] = pre_vote
@@ -338,7 +344,7 @@ class _Tracer:
             self._applies(follower, follower.changes.pop(index))
 
     def _leads(self, leader: _Replica, term: int) -> None:
-        """Record that a server sent a leader message in `term`."""
+        """Record that a server acted as leader in `term`."""
         leads = leader.term == term and leader.role == LEADER
         begins = not leads and term >= leader.term
         self._deliver_queued(leader, term - 1 if begins and leader.role != CANDIDATE else term)
@@ -380,7 +386,10 @@ class _Tracer:
     # Inferred receipt of messages
 
     def _deliver_queued(self, replica: _Replica, term: int, answers: int | None = None) -> None:
-        """Before a server sends, deliver its queued messages up to `term`, and any vote request from `answers`."""
+        """Deliver the queued messages that a server must have received before it sends a message in `term`.
+
+        These are the messages whose term is at most `term`, and any vote request from the server `answers`.
+        """
         waiting, replica.waiting = replica.waiting, deque()
         for sent in waiting:
             answered = answers == sent.sender and sent.message["type"] == "MsgVote"

@@ -49,7 +49,7 @@ class Audited(NamedTuple):
 
     verdicts: Verdicts
     files: tuple[str, ...]
-    """The capture's files; none if the packets came from elsewhere."""
+    """The capture's files; empty if the packets were not read from files."""
     packets: int
     first_ns: int | None
     """Nanoseconds since the Unix epoch; None when there was no packet."""
@@ -57,7 +57,7 @@ class Audited(NamedTuple):
 
 
 def with_names(audited: Audited, names: ServerNames) -> Audited:
-    """Return the audit with server names instead of ids in its messages. The id fields are unchanged."""
+    """Return the audit with server names instead of ids in its message texts. The id fields are unchanged."""
     findings = (finding._replace(message=names.shortened(finding.message)) for finding in audited.verdicts.findings)
     return audited._replace(verdicts=audited.verdicts._replace(findings=tuple(findings)))
 
@@ -93,7 +93,7 @@ def explained(finding: AuditFinding) -> list[str]:
 
 
 def rule_details(rule: Rule) -> list[tuple[str, str]]:
-    """Return the documentation of a rule as (label, text) pairs, without empty ones."""
+    """Return the documentation of a rule as (label, text) pairs, omitting those with empty text."""
     details = [
         ("Requirement", rule.statement),
         ("Reported as", rule.fault),

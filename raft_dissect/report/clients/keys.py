@@ -115,7 +115,11 @@ STATEMENT: dict[str, Key] = {
         "bool",
     ),
 }
-"""These follow the request's first packet: `frame`, `file` if there are several, `time` and `time_ns`."""
+"""The keys of a statement.
+
+They come after the keys that locate its first packet: `frame`, `file` (if there are several files), `time` and
+`time_ns`.
+"""
 
 VALUES: dict[str, Key] = {
     "text": Key("SQL as sent", lambda item: item.sql),
@@ -148,14 +152,17 @@ GROUP: dict[str, Key] = {
 
 
 def plain(value: Value) -> Any:
-    """Convert a value for JSON. A blob is `{"blob": hex}`, and a non-finite float is like `{"float": "-Infinity"}`."""
+    """Convert a value for JSON.
+
+    A blob becomes `{"blob": hex}`, and a non-finite float becomes an object such as `{"float": "-Infinity"}`.
+    """
     if isinstance(value.value, float) and not isfinite(value.value):
         return {"float": json.dumps(value.value)}
     return {"blob": value.value.hex()} if isinstance(value.value, bytes) else value.value
 
 
 class ClientRecords:
-    """Builds the records of statements. They name their file if there are several `files`."""
+    """Builds the records of statements. A record includes its file name if there are several `files`."""
 
     def __init__(self, files: Sequence[str], clock: Clock, *, values: bool = False) -> None:
         self._files = files if len(files) > 1 else ()

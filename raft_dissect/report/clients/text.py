@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.wire.client_codec import Value
 
 _WIDE = 120
-"""Minimum width for the database, transaction and wait columns, and for microseconds."""
+"""Minimum line width at which the database, transaction and wait columns, and microseconds, are shown."""
 _CLIENT, _NARROW_CLIENT = 21, 11
 _DATABASE = 12
 _START = "{:>7} {:<15}"
@@ -34,7 +34,7 @@ _SELECTED = re.compile(r"\b(SELECT(?: DISTINCT)?) (?!\.\.\. ).{4,}? FROM\b", re.
 _TO_LAST_FROM = re.compile(r".* FROM\b", re.IGNORECASE | re.DOTALL)
 _INSERTED = re.compile(r"\b(INTO \S+) ?\([^()]{4,}\)", re.IGNORECASE)
 _SLOW_SECONDS = 0.02
-"""Shortest average wait that is reported as a bottleneck."""
+"""The shortest average wait that is reported as a bottleneck."""
 _LONGEST = {
     "execution": "SQLite's execution, or statements queued before it",
     "lock": "the write lock",
@@ -42,7 +42,7 @@ _LONGEST = {
     "leader": "the leader's own disk",
 }
 _MAX_SHOWN = 2000
-"""Limit on the words, values and value lengths in a line. `visible` truncates at the same length."""
+"""Maximum number of words or values in a line, and maximum length of a value. `visible` uses the same limit."""
 _UNKNOWN = "(prepared before the capture)"
 
 
@@ -103,7 +103,7 @@ class StatementLines:
         return f"{place.file + 1}:{place.frame}" if self._several else str(place.frame)
 
     def _client(self, stream: Stream) -> str:
-        """Return the client's host or name with its port; cached, because few clients send many statements."""
+        """Return the client's host or name with its port. The result is cached, since each client appears often."""
         client = self._clients.get(stream)
         if client is None:
             client = shortened(_client(self._names, stream.source), _CLIENT if self._roomy else _NARROW_CLIENT)
@@ -126,14 +126,17 @@ class StatementLines:
         return cut(line, width)
 
     def _waited(self, statement: Statement, text: str, width: int | None) -> str:
-        """Describe a statement that waited for the lock, with the holder and, if it fits, the holder's transaction."""
+        """Describe a statement that waited for the write lock, and name the client that held the lock.
+
+        If there is room, also describe the holder's transaction.
+        """
         error = "" if statement.failure is None else f"{statement.failure.text}; "
         start = f"{error}waited for a lock held {self._holder(statement)}"
         full = f"{start} ({_writing(statement)}): {text}"
         return full if width is None or len(full) <= width else f"{start}: {text}"
 
     def _holder(self, statement: Statement) -> str:
-        """Name the client that held the write lock, and for how long."""
+        """Describe which client held the write lock, and for how long."""
         holder, ended = statement.locked_by, statement.ended
         if holder is None or ended is None:
             return ""
@@ -142,7 +145,7 @@ class StatementLines:
 
 
 def _writing(statement: Statement) -> str:
-    """Describe the statement with which the holder took the lock."""
+    """Describe the statement with which the lock holder acquired the lock."""
     holder = statement.locked_by
     if holder is None:
         return ""
@@ -206,7 +209,7 @@ def _result(statement: Statement) -> str:
 
 
 def waited_for(groups: Groups, names: ServerNames, width: int | None) -> list[str]:
-    """Return the wrapped sentences on where the clients' time went, lock conflicts and the longest transaction."""
+    """Return wrapped text that summarizes client latency, lock conflicts and the longest transaction."""
     sentences = [
         *where_time_went(groups.writes, groups.waits, groups.lock_wait_seconds),
         *_worst_lock_holder(groups, names),
@@ -220,7 +223,7 @@ def _client(names: ServerNames, client: Endpoint) -> str:
 
 
 def _worst_lock_holder(groups: Groups, names: ServerNames) -> Iterator[str]:
-    """Yield a sentence on the lock holder that blocked the most statements."""
+    """Yield a sentence about the lock holder that blocked the most statements."""
     held = [(conflict, holder) for conflict in groups.conflicts.known() if (holder := conflict.holder) is not None]
     if not held:
         return
@@ -249,7 +252,10 @@ def _longest_transaction(groups: Groups, names: ServerNames) -> Iterator[str]:
 
 
 def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Iterator[str]:
-    """Yield the breakdown of the time of `changes` writes. `lock_wait_seconds` is part of `waits.execution`."""
+    """Yield the latency breakdown of the writes, whose number is `changes`.
+
+    `lock_wait_seconds` is included in `waits.execution`.
+    """
     if not changes:
         return
     seconds = {**waits._asdict(), "execution": max(waits.execution - lock_wait_seconds, 0.0), "lock": lock_wait_seconds}
@@ -266,7 +272,7 @@ def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Ite
 
 
 def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | None) -> list[str]:
-    """Return the table of the groups with the most total time, and their errors. A limit of 0 shows all."""
+    """Return a table of the statement groups with the highest total time, and their errors. Limit 0 shows all."""
     total, failures = sum(group.count for group in groups), sum(group.failures for group in groups)
     lines = [in_all(total, sum(group.seconds for group in groups), failures)]
     lines += group_table(groups, limit or None, style, width)
@@ -278,7 +284,7 @@ def top_lines(groups: Sequence[Group], limit: int, style: Style, width: int | No
 
 
 def _error_table(groups: Sequence[Group], limit: int | None, style: Style, width: int | None) -> list[str]:
-    """List errors by frequency. They need their own table, because fast failures rank low by time."""
+    """List errors by frequency. They need a separate table, because statements that fail fast rank low by time."""
     errors = [(count, error, group) for group in groups for error, count in group.errors.items()]
     errors.sort(key=lambda row: row[0], reverse=True)
     rows = [[f"{count:,}", error, fitted(text_of(group), width)] for count, error, group in errors[:limit]]

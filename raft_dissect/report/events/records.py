@@ -30,7 +30,7 @@ class EventRecords:
         self._records = MessageRecords(files, clock)
 
     def record(self, event: ClusterEvent) -> Record:
-        """Return the record of an event. `cluster` counts from 0."""
+        """Return the record of an event. `cluster` is zero-based."""
         keys = {key: value for key, value in self._fact(event.fact).items() if key not in _PLACED}
         return {
             "event": event.kind,

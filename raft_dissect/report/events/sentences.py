@@ -1,7 +1,7 @@
-"""Fills the sentence templates of `events/kinds.py` with the attributes of a fact.
+"""Fills the message templates of `events/kinds.py` with the attributes of a fact.
 
-- `{leader}` is an attribute. Its name selects the format: a server here, a duration for `{seconds}`.
-- `{behind:entries}` is the attribute `behind` in the format of `entries`.
+- `{leader}` is an attribute. Its name selects the format: `{leader}` is a server, and `{seconds}` is a duration.
+- `{behind:entries}` is the attribute `behind`, formatted like an attribute named `entries`.
 - `[ after {seconds}]` is omitted if the attribute is None. Outside brackets, None becomes a question mark.
 """
 
@@ -40,7 +40,7 @@ _WORDS: dict[str, Mapping[Any, str]] = {
 
 
 class Sentences:
-    """Formats the sentences of events with consistent server names."""
+    """Formats the message text of events, with consistent server names."""
 
     def __init__(self, names: ServerNames) -> None:
         self._names = names
@@ -60,7 +60,7 @@ class Sentences:
         }
 
     def sentence(self, kind: Kind, fact: object) -> str:
-        """Return the sentence for a fact, with control characters from the wire escaped."""
+        """Return the message text for a fact, escaping any control characters that came from the capture."""
         text = kind.sentence if isinstance(kind.sentence, str) else kind.sentence(fact)
         parts = re.split(r"[\[\]]", text)  # the odd parts were in brackets
         result = (self._part(part, fact, in_brackets=number % 2 == 1) for number, part in enumerate(parts))

@@ -28,7 +28,7 @@ _ENDLESS = 10_000
 
 
 def severity(event: ClusterEvent) -> str:
-    """Return the severity that determines an event's colour. A finding has its own."""
+    """Return the severity that determines an event's colour. For a finding, this is the finding's severity."""
     if event.kind == "finding_begun" and isinstance(event.fact, Finding):
         return event.fact.severity
     return KINDS[event.kind].severity
@@ -53,7 +53,7 @@ class EventText:
         return self.timed(event.place.time_ns, self.sentence(event), severity(event))
 
     def folded(self, events: Iterable[ClusterEvent]) -> list[str]:
-        """Return the lines for new events, omitting those that are folded as repetitions."""
+        """Return the lines for new events, omitting repeated events that are only counted."""
         return self._all(item for event in events for item in self.folding.take(event))
 
     def passed(self, now_ns: int, *, is_over: bool = False) -> list[str]:
@@ -70,7 +70,7 @@ class EventText:
         return lines
 
     def repetitions(self, found: Repetitions) -> str:
-        """Return the sentence that counts folded events by kind."""
+        """Return a summary of the suppressed repetitions, with a count for each kind of event."""
         when = "the last minute" if found.minutes == 1 else f"the last {found.minutes} minutes"
         most = found.kinds.most_common(_MAX_KINDS)
         others = found.kinds.total() - sum(times for _, times in most)
@@ -79,7 +79,7 @@ class EventText:
         return f"{found.kinds.total():,} more events in {when}: {', '.join(kinds)} ({frames})"
 
     def sentence(self, event: ClusterEvent) -> str:
-        """Return an event's sentence with its frame, and with its cluster if there are several."""
+        """Return an event's message text with its frame, and with its cluster if there are several clusters."""
         self._clusters = max(self._clusters, event.cluster + 1)
         cluster = f"cluster {event.cluster + 1}: " if self._clusters > 1 else ""
         frame = f" (frame {self._page.frame(event.place)})" if event.place.frame else ""
@@ -95,7 +95,7 @@ class EventText:
         return self.timed(time_ns, self._sentences.sentence(kind, fact), kind.severity)
 
     def timed(self, time_ns: int, sentence: str, level: str) -> list[str]:
-        """Return a sentence as lines, prefixed with its time and coloured by `level`."""
+        """Return a message text as lines, prefixed with its time and coloured by `level`."""
         start = f"{self._page.time(time_ns)}  "
         first, *others = wrapped(sentence, self._page.width or _ENDLESS, start, " " * len(start))
         colour = SEVERITY_COLOURS.get(level)

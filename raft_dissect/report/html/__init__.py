@@ -13,7 +13,7 @@ __all__ = ["Watched", "Watcher", "html_page"]
 
 
 def __getattr__(name: str) -> Any:
-    """Import the renderer on first use, so that its 5 MB of memory are not taken while the capture is read."""
+    """Import the renderer on first use, so that it does not occupy 5 MB of memory while the capture is read."""
     if name != "html_page":
         raise AttributeError(f"module {__name__!r} has no attribute {name!r}")
     from raft_dissect.report.html.page import html_page

@@ -36,7 +36,7 @@ class Context(Writer):
         self._begin = ""
 
     def within(self, begin: str) -> Context:
-        """Return a context whose element ids have the prefix `begin`, for one of several clusters."""
+        """Return a context for one of several clusters, whose element ids have the prefix `begin`."""
         other = copy(self)
         other._begin = begin
         return other
@@ -46,7 +46,7 @@ class Context(Writer):
         return self._begin + key
 
     def sentence(self, kind: str, fact: object) -> str:
-        """Return the event sentence of this kind for a fact."""
+        """Return the message text for an event of this kind about a fact."""
         return self._sentences.sentence(KINDS[kind], fact)
 
     def titled_server(self, name: ServerName) -> Element:
@@ -57,14 +57,17 @@ class Context(Writer):
     # Frames
 
     def filter(self, place: Place) -> str:
-        """Return the Wireshark display filter for a packet; empty if the place has no frame."""
+        """Return the Wireshark display filter for a packet; empty if `place` has no frame number."""
         if not place.frame:
             return ""
         file = f" in {self._files[place.file]}" if self.several else ""
         return f"frame.number == {place.frame}{file}"
 
     def frame(self, place: Place | None, *, row: bool = True) -> Element | str:
-        """Return a frame number that copies its display filter on click. The first `row` with it becomes its anchor."""
+        """Return a frame number that copies its display filter when clicked.
+
+        The first table row that shows a frame, as indicated by `row`, becomes the link target for that frame.
+        """
         if place is None or not place.frame:
             return NOTHING
         key = _key(place)
@@ -88,7 +91,7 @@ class Context(Writer):
         return element("span", before, copied, class_="frame", title=f"{self.time(place, 6)}")
 
     def link(self, place: Place | None, *children: Element | str | None, **attributes: str) -> Element:
-        """Wrap part of a drawing in a link to the table row of its frame, if there is one."""
+        """Wrap part of a drawing in a link to the table row of its frame, if such a row exists."""
         known = place is not None and _key(place) in self._rows
         href = f"#{_key(place)}" if known and place is not None else None
         return element("a" if known else "g", *children, href=href, **attributes)

@@ -11,21 +11,21 @@ if TYPE_CHECKING:
 
 
 class Crowd(NamedTuple):
-    """Marks that would overlap; often a single one."""
+    """A group of marks that would overlap. It often contains only one mark."""
 
     x: float
     marks: list[Mark]
 
 
 class Bar(NamedTuple):
-    """Stretches that would overlap or touch; often a single one."""
+    """A group of stretches that would overlap or touch. It often contains only one stretch."""
 
     left: float
     right: float
     stretches: list[Stretch]
 
     def share(self, x: Callable[[int], float]) -> float | None:
-        """Return the fraction of a grouped bar that its stretches cover, at least 0.2 so that it stays visible."""
+        """Return the fraction of the bar that its stretches cover, but at least 0.2 so that the bar stays visible."""
         if len(self.stretches) == 1:
             return None
         covered = sum(x(stretch.last_ns) - x(stretch.first_ns) for stretch in self.stretches)
@@ -43,7 +43,7 @@ def short_count(count: int) -> str:
 def crowds(marks: Iterable[Mark], x: Callable[[int], float], apart: float) -> list[Crowd]:
     """Group marks that are less than `apart` pixels from a group's first mark.
 
-    A group is drawn with its count, so it needs more distance than a single mark.
+    A group is drawn with its count, so it needs more space than a single mark.
     """
     found: list[Crowd] = []
     for mark in sorted(marks, key=lambda mark: mark.place.time_ns):

@@ -1,4 +1,4 @@
-"""Collects a bounded number of messages for the page's ladder while the capture is read."""
+"""Collects a bounded number of messages for the page's ladder diagram while the capture is read."""
 
 from __future__ import annotations
 
@@ -23,16 +23,16 @@ if TYPE_CHECKING:
     Of = Callable[[Stream], bool]
 
 MOST_MESSAGES = 2000
-"""Maximum number of messages kept of a selected interval."""
+"""Maximum number of messages to keep from an interval that the user selected."""
 _BEFORE = 12
-"""Messages kept before a trigger: a RequestVote, InstallSnapshot or TimeoutNow."""
+"""The number of messages to keep before a trigger, which is a RequestVote, InstallSnapshot or TimeoutNow."""
 _AFTER = 140
-"""Messages kept from a trigger on, for at most `_AFTER_NS`."""
+"""The number of messages to keep starting at a trigger. They span at most `_AFTER_NS`."""
 _AFTER_NS = 2_000_000_000
 _AGAIN_NS = 500_000_000
 """A trigger that comes this long after the previous one starts a new excerpt."""
 _FEW = 30
-"""An excerpt with fewer messages is extended by the adjacent ones."""
+"""An excerpt with fewer messages than this is extended with adjacent excerpts."""
 _PLACES = 4
 """Maximum number of excerpts per type of trigger."""
 _TYPE = 0xFF
@@ -50,9 +50,9 @@ class Sighting(NamedTuple):
     """The message type, or the kind of the diagnostic."""
     details: str
     quiet: bool
-    """Whether it is a heartbeat or a successful response."""
+    """Whether the message is a heartbeat or a successful response."""
     steady: bool
-    """Whether it is any AppendEntries or a successful response."""
+    """Whether the message is an AppendEntries, with or without entries, or a successful response."""
     refusal: bool
     diagnostic: bool
 
@@ -64,7 +64,7 @@ class Excerpt(NamedTuple):
     first_ns: int
     last_ns: int
     left_out: int
-    """Messages of the interval that exceeded the limit."""
+    """The number of messages in the interval that were dropped because of the size limit."""
     asked_for: bool
     """Whether the user selected this interval."""
 
@@ -112,7 +112,7 @@ class IntervalCollector:
 
 
 class HighlightCollector:
-    """Keeps excerpts around the first triggers, because the most notable one is known only at the end."""
+    """Keeps excerpts around the first few triggers, since the most notable trigger is known only at the end."""
 
     def __init__(self) -> None:
         self._excerpts: list[list[_Kept]] = [[]]
@@ -139,7 +139,7 @@ class HighlightCollector:
                 self._current.append(event)
 
     def _continue(self, batch: MessageBatch, row: int) -> int:
-        """Extend the current excerpt from `row`, and return the first row that it does not take."""
+        """Extend the current excerpt from `row`, and return the first row that is not included."""
         assert self._current is not None
         wanted = self._wanted()
         while row < len(batch) and self._left:
@@ -160,7 +160,7 @@ class HighlightCollector:
         return [type_ for type_ in _TRIGGERS if self._places[type_] < _PLACES]
 
     def _next_trigger(self, batch: MessageBatch, begin: int) -> int:
-        """Start an excerpt at the next trigger, and return its row, or the batch's length if there is none."""
+        """Start an excerpt at the next trigger. Return the trigger's row, or the batch's length if there is none."""
         wanted = self._wanted()
         rows = len(batch)
         shapes = values(batch.shapes, begin, rows)
@@ -179,7 +179,7 @@ class HighlightCollector:
         return row
 
     def ladder(self, identities: Identities, of: Of, moments: Sequence[int], _: int) -> Excerpt:
-        """Return the excerpt that covers the first possible of `moments`, for the streams that match `of`."""
+        """Return the excerpt for the first of `moments` that any excerpt covers, for the streams that match `of`."""
         found = [_sightings(excerpt, identities, of) for excerpt in self._excerpts]
         numbers = [number for number, sightings in enumerate(found) if sightings]
         if not numbers:
@@ -193,7 +193,7 @@ class HighlightCollector:
     def _extended(
         self, number: int, sightings: tuple[Sighting, ...], identities: Identities, of: Of
     ) -> tuple[Sighting, ...]:
-        """Extend an excerpt by those that directly continue it, until it has enough messages."""
+        """Extend an excerpt with the excerpts that directly continue it, until it has enough messages."""
         kept = list(self._excerpts[number])
         for excerpt, shared in zip(self._excerpts[number + 1 :], self._shared[number + 1 :], strict=True):
             if shared is None or len(sightings) >= _FEW:

@@ -1,4 +1,4 @@
-"""The message ladder of the HTML page: a sequence diagram of a few seconds."""
+"""The message ladder of the HTML page: a sequence diagram that covers a few seconds."""
 
 from __future__ import annotations
 
@@ -55,7 +55,7 @@ class MessageLadder:
         )
 
     def _rows(self) -> Iterator[list[Sighting]]:
-        """Yield the messages of each row: one, or a collapsed run.
+        """Yield the messages of each row: either a single message or a collapsed run.
 
         In an interval that the user selected, only heartbeats and successful responses are collapsed.
         """

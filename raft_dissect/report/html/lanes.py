@@ -51,7 +51,7 @@ class Mark(NamedTuple):
 
     kind: MarkKind
     about: object
-    """The argument of `words`. The text is built lazily, because few marks of a storm are shown."""
+    """The argument for `words`. The text is built lazily, because most marks in a storm are never shown."""
     place: Place
     words: Callable[[Any], str] = str
 
@@ -70,7 +70,7 @@ class Stretch(NamedTuple):
     place: Place | None
     words: Callable[[Any], str] = str
     term: int | None = None
-    """The term of a leadership."""
+    """The term, if this stretch is a period of leadership."""
 
     @property
     def seconds(self) -> float:
@@ -90,14 +90,14 @@ class Lane(NamedTuple):
     terms: list[Mark]
     """One mark per term change, whose text is the new term."""
     did: list[Mark]
-    """Its own actions: elections, transfers and restarts."""
+    """The server's own actions: elections, transfers and restarts."""
     answered: list[Mark]
-    """Its responses: votes, rejections and truncations."""
+    """The server's responses: votes, rejections and truncations."""
     snapshots: list[Stretch]
-    """Snapshots that it received."""
+    """The snapshots that the server received."""
     missing: list[Stretch]
     faults: list[Stretch]
-    """Faults of its outgoing links."""
+    """The faults on the server's outgoing links."""
 
 
 class Link(NamedTuple):
@@ -162,13 +162,13 @@ def _seen(
 
 
 def _cut_out(intervals: list[Interval], begin: int, end: int) -> None:
-    """Remove `begin` to `end` from sorted, disjoint intervals, in place."""
+    """Remove the range from `begin` to `end` from a list of sorted, disjoint intervals, in place."""
     near = slice(max(bisect_left(intervals, (begin, 0)) - 1, 0), bisect_left(intervals, (end, 0)))
     intervals[near] = _without(intervals[near], begin, end)
 
 
 def _without(intervals: Iterable[Interval], begin: int, end: int) -> Iterator[Interval]:
-    """Yield the parts of the intervals outside `begin` to `end`."""
+    """Yield the parts of the intervals that lie outside the range from `begin` to `end`."""
     for first, last in intervals:
         if last <= begin or first >= end:
             yield first, last
@@ -180,7 +180,7 @@ def _without(intervals: Iterable[Interval], begin: int, end: int) -> Iterator[In
 
 
 def _common(intervals: Sequence[Interval], first: int, last: int) -> int:
-    """Return the overlap of `first` to `last` with sorted, disjoint intervals."""
+    """Return the intersection of the range from `first` to `last` with sorted, disjoint intervals."""
     begin = max(bisect_left(intervals, (first, 0)) - 1, 0)
     end = bisect_left(intervals, (last, 0))
     return sum(max(0, min(last, until) - max(first, since)) for since, until in intervals[begin:end])
@@ -234,9 +234,10 @@ def _add_elections(made: Mapping[ServerName, Lane], facts: ClusterFacts, context
 
 
 class _CandidateEnds:
-    """Finds the end of a candidacy: the next round, a leader of its term or later, or another term change.
+    """Finds the end of a candidacy.
 
-    If the capture shows none of these, the last response is used, which underestimates the duration.
+    A candidacy ends at the next round, when a leader appears in the same or a later term, or at another term change. If
+    the capture shows none of these, the last response is used, which underestimates the duration.
     """
 
     def __init__(self, facts: ClusterFacts) -> None:
@@ -301,7 +302,7 @@ def _add_faults(made: Mapping[ServerName, Lane], facts: ClusterFacts, context: C
 
 
 def finding_stretches(findings: Sequence[Finding], context: Context, last_ns: int) -> list[Stretch]:
-    """Return the warnings and problems that have evidence, from their first packet until their end."""
+    """Return a stretch for each warning or problem that has evidence, from its first packet until it ended."""
     found = []
     for finding in findings:
         if finding.evidence and finding.severity != "note":

@@ -21,7 +21,8 @@ WIDTH = 1200
 def element(tag: str, *children: Child, **attributes: Value) -> Element:
     """Return an element. Children are elements or text, and None is skipped.
 
-    In attribute names, `_` becomes `-` and a trailing one is dropped, as in `class_`. None omits an attribute.
+    In attribute names, `_` becomes `-`, and a trailing underscore is dropped, as in `class_`. An attribute whose value
+    is None is omitted.
     """
     made = Element(tag)
     for name, value in attributes.items():

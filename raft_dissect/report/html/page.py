@@ -33,7 +33,7 @@ if TYPE_CHECKING:
     from raft_dissect.results.model import CaptureFacts, Report
 
 _MAX_EVIDENCE = 12
-"""Frames listed per finding."""
+"""Maximum number of frames listed per finding."""
 _ESTIMATE = (
     "The Raft messages are encrypted. Roles are estimated from the sizes and timing of TLS records, and faults from "
     "TCP, ARP and ICMP."
@@ -49,7 +49,7 @@ def html_page(
 ) -> Iterator[str]:
     """Yield the page in fragments, to be written as UTF-8. `watched` has one item per cluster.
 
-    `given` holds the user's names for servers, and `ports` are known to carry Raft.
+    `given` holds the user's names for servers, and `ports` lists the ports that are known to carry Raft.
     """
     context = Context(clock, report.capture.files, names_in(report.all_clusters, given))
     page = _Page(report, context, watched, ports)
@@ -83,7 +83,7 @@ class _ClusterPart(NamedTuple):
     """None for an estimated cluster, which has no messages."""
     context: Context
     title: str
-    """Prefix of its headings; empty if there is only one cluster."""
+    """The prefix of the cluster's headings; empty if there is only one cluster."""
     tables: list[TablePart]
 
 
@@ -292,7 +292,7 @@ class _Page:
 
 
 def _with_code(text: str) -> Iterator[Element | str]:
-    """Split a text at backticks, and make `code` elements of the commands between them."""
+    """Split a text at backticks, and wrap the commands between them in `code` elements."""
     return (element("code", part) if number % 2 else part for number, part in enumerate(text.split("`")))
 
 

@@ -15,14 +15,14 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 Interval = tuple[int, int]
-"""First and last nanosecond."""
+"""The start and the end of an interval, in nanoseconds."""
 
 _BRIDGE_NS = 200_000_000
-"""Shorter silences count as activity."""
+"""Silences shorter than this are bridged, and so count as activity."""
 _CHUNK = 128
-"""This many messages are handled as one interval if they span less than the bridge."""
+"""This many messages are treated as one interval if they span less than the bridging threshold."""
 _MAX_INTERVALS = 20_000
-"""Maximum intervals over all streams. Beyond it, the bridge is doubled."""
+"""Maximum number of intervals across all streams. Above this limit, the bridging threshold is doubled."""
 
 
 class PresenceCollector:

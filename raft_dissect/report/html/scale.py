@@ -22,7 +22,7 @@ _STEPS = (
     *(factor * _H for factor in (1, 2, 3, 6, 12)),
     *(factor * _DAY for factor in (1, 2, 7, 14, 30, 60, 120, 365)),
 )
-"""Round tick intervals, in nanoseconds."""
+"""The candidate intervals between ticks, in nanoseconds. All are round numbers."""
 
 
 _MAX_TICKS = 13
@@ -51,7 +51,7 @@ class TimeScale:
         return self.left + (within - self.first_ns) * self._per_ns
 
     def ticks(self, clock: Clock) -> Iterator[Tick]:
-        """Yield as many ticks at round times as fit."""
+        """Yield ticks at round times, as many as fit on the axis."""
         span = self.last_ns - self.first_ns
         step = next(
             (s for s in _STEPS if span / s <= (_MAX_LONG_TICKS if s < _S or span > _DAY else _MAX_TICKS)), _STEPS[-1]

@@ -12,10 +12,10 @@ if TYPE_CHECKING:
 
 
 class StreamClusters:
-    """Assigns a stream to the cluster of the server that listens at its destination.
+    """Assigns a stream to the cluster of the server that listens at the stream's destination.
 
-    Several clusters may use the same ids and advertised addresses. A listening endpoint is therefore identified through
-    the frame of the first message between two servers, which `ClusterFacts.traffic` records.
+    Several clusters may use the same ids and advertised addresses. A listening endpoint is therefore identified by the
+    frame of the first message between two servers, which `ClusterFacts.traffic` records.
     """
 
     def __init__(self, clusters: Sequence[ClusterFacts], first: Mapping[Stream, Place]) -> None:

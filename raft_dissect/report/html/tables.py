@@ -1,4 +1,4 @@
-"""The HTML tables of facts. Each row names the frame that shows it."""
+"""The HTML tables of facts. Each row includes the frame that shows its fact."""
 
 from __future__ import annotations
 
@@ -25,7 +25,7 @@ _MAX_ROWS = 300
 _MAX_NOTES = 100
 """Maximum notes per table."""
 _LONG = 12
-"""Longer tables get their own scroll area."""
+"""Tables with more rows than this get their own scroll area."""
 _TIMES = ("time", "first seen", "last seen")
 """Titles of columns that hold times of day."""
 
@@ -45,7 +45,7 @@ def _kind(title: str) -> str | None:
 
 
 def table(titles: Sequence[str], rows: Sequence[_Row], caption: str) -> Element:
-    """Return a table. `#` before a title marks numbers, and each row's first cell is its header."""
+    """Return a table. A `#` before a title marks a numeric column, and each row's first cell is the row header."""
     kinds = [_kind(title) for title in titles]
     heads = (
         element("th", title.lstrip("#~"), scope="col", class_=kind) for title, kind in zip(titles, kinds, strict=True)
@@ -88,7 +88,7 @@ class Tables:
                 yield TablePart(key, title, content)
 
     def _rows(self, section: Section) -> tuple[list[_Row], int]:
-        """Return the rows that are shown, and the number of omitted ones."""
+        """Return the rows to show, and the number of omitted rows."""
         cells = [cell for _, title, cell in section.columns if title]
         facts = section.rows(self._facts)
         shown = facts[:_MAX_ROWS]
@@ -96,7 +96,7 @@ class Tables:
         return rows, len(facts) - len(rows)
 
     def _notes(self, key: str) -> Iterator[list[Child]]:
-        """Return the notes below a table, which are shown even if it has no rows."""
+        """Return the notes below a table. They are shown even if the table has no rows."""
         notes = {"servers": self._releases, "leaders": self._unseen, "leaderless": self._unknown}.get(key)
         return iter(()) if notes is None else notes()
 

@@ -35,23 +35,23 @@ _BAND = 22
 _SNAPSHOT = 12
 _FAULT = 16
 _MAX_FAULTS = 4
-"""Maximum rows of findings, and of one server's link faults. Further ones share the last row."""
+"""Maximum number of rows for findings, or for one server's link faults. Further items share the last row."""
 _GAP = 14
 _APART = 14
 """Minimum distance between marks, in pixels."""
 _MAX_LINKS = 16
-"""With more arrows between lanes than this, none is drawn, because they would hide the lanes."""
+"""If there are more arrows between lanes than this, none is drawn, because they would hide the lanes."""
 _MAX_CROWDS = 26
-"""Maximum marks per row; more are grouped."""
+"""Maximum number of marks per row. Above this limit, marks are grouped."""
 _MANY = 20
-"""This many adjacent rounds of a candidate are an election storm, not one election."""
+"""This many adjacent rounds from one candidate count as an election storm rather than one election."""
 _TERM_APART = 4
 _MAX_TERMS = 60
-"""With more term boundaries than this, none is drawn. `_TERM_APART` is their minimum distance in pixels."""
+"""If there are more term boundaries than this, none is drawn. `_TERM_APART` is their minimum spacing in pixels."""
 _MIN_LABEL = 8
-"""Shortest label that is shown, in characters."""
+"""A bar gets a label only if it has room for at least this many characters."""
 _CHARACTER = 6.3
-"""Approximate width of a label's character, in pixels."""
+"""The approximate width of one character in a label, in pixels."""
 
 _MARKS: dict[str, tuple[str, str]] = {
     "won": ("election won", "M0-6L6 5H-6Z"),
@@ -217,7 +217,7 @@ class Timeline:
         return element("g", label, class_=class_)
 
     def _leaderless(self) -> Element:
-        """Shade the leaderless periods across all lanes, with their duration if it fits."""
+        """Shade the leaderless periods across all lanes, and label each with its duration if there is room."""
         group = element("g", class_="leaderless")
         stretches = [
             Stretch(interval.first.time_ns, interval.last.time_ns, interval, interval.first, _leaderless_text)

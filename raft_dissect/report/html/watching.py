@@ -35,7 +35,7 @@ class Watched(NamedTuple):
 
     ladder: Excerpt
     presence: Mapping[ServerName, list[Interval]]
-    """The intervals in which each server sent messages. A server that sent none is absent."""
+    """The intervals in which each server sent messages. Servers that sent no messages are omitted."""
     diagnostics: Sequence[Diagnostic] = ()
     """The diagnostics of the cluster's streams, and those that belong to no stream."""
 
@@ -44,7 +44,7 @@ class Watcher:
     """Consumes the same batches as the report, and collects a `Watched` for each cluster."""
 
     def __init__(self, begin: Moment | None = None, end: Moment | None = None) -> None:
-        """The ladder covers `begin` to `end`. If both are None, it covers the most notable moment."""
+        """The ladder covers the time from `begin` to `end`, or the most notable moment if both are None."""
         asked = begin is not None or end is not None
         self._excerpt = IntervalCollector(begin, end) if asked else HighlightCollector()
         self._presence = PresenceCollector()

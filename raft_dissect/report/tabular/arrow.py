@@ -1,4 +1,4 @@
-"""Typed tables as Arrow batches and Parquet files. Call `require_pyarrow` before importing this."""
+"""Typed tables as Arrow batches and Parquet files. Call `require_pyarrow` before importing this module."""
 
 from __future__ import annotations
 
@@ -23,9 +23,9 @@ TYPES: dict[ColumnType, Any] = {
     "time": pa.timestamp("ns", "UTC"),
 }
 _ROWS = 8192
-"""Rows per batch, which limits the Python objects alive at once."""
+"""The number of rows per batch. This limits how many Python objects are in memory at once."""
 _INTEGERS = {"int": (-(2**63), 2**63 - 1), "time": (-(2**63), 2**63 - 1), "uint": (0, 2**64 - 1)}
-"""Value ranges. Sums of lengths in a malicious capture can exceed them."""
+"""The value range of each integer type. Sums of lengths in a malicious capture can exceed these ranges."""
 _CODES = {"int": "q", "time": "q", "uint": "Q", "float": "d"}
 
 
@@ -34,9 +34,10 @@ def arrow_schema(schema: Schema) -> Any:
 
 
 def arrow_array(values: Sequence[Any], type_: ColumnType) -> Any:
-    """Build an Arrow array. An integer out of range becomes null, and text that is not valid UTF-8 is escaped.
+    """Build an Arrow array. An out-of-range integer becomes null, and text that is not valid UTF-8 is escaped.
 
-    It is built from buffers, because `pyarrow.array` imports pandas if available, which takes longer than most exports.
+    The array is built from buffers, because `pyarrow.array` imports pandas if it is installed, and that import takes
+    longer than most exports.
     """
     if fitting := _INTEGERS.get(type_):
         values = [value if value is not None and fitting[0] <= value <= fitting[1] else None for value in values]

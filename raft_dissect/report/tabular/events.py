@@ -1,4 +1,4 @@
-"""The table of events: the common keys of `events --json`, the sentence, and the remaining keys as JSON."""
+"""The table of events: the common keys of `events --json`, the message text, and the remaining keys as JSON."""
 
 from __future__ import annotations
 
@@ -37,7 +37,7 @@ EVENTS: Schema = {
 def event_table(
     events: Iterable[ClusterEvent], files: Sequence[str], clock: Clock, names: ServerNames | None = None
 ) -> Table:
-    """`names` are used in the column `text`; the other columns have ids."""
+    """Return the table of events. The column `text` uses the server `names`, and the other columns use ids."""
     return Table(EVENTS, _rows(events, files, clock, names))
 
 

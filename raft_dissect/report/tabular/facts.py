@@ -33,7 +33,7 @@ _PART_TYPES: dict[str, ColumnType] = {
 }
 """Types of the parts of a packet, stream or distribution. Other parts are text."""
 _POSITIONS = ("term", "index", "old", "new", "rejected", "matched")
-"""Final words of the names of attributes that hold terms or log indexes."""
+"""Name suffixes of the attributes that hold terms or log indexes."""
 
 
 class Count(NamedTuple):
@@ -44,7 +44,7 @@ class Count(NamedTuple):
 
 
 def fact_table(report: Report, clock: Clock, name: str) -> Table:
-    """A table of `TABLES` with typed columns."""
+    """Return one table of `TABLES` with typed columns."""
     schema = fact_schema(name)
     return Table(schema, (row_of(schema, record) for record in fact_records(report, clock, name, clock.nanoseconds)))
 
@@ -78,7 +78,10 @@ def _type(owners: Iterable[type], of: str) -> ColumnType:
 
 
 def fact_records(report: Report, clock: Clock, name: str, time: Callable[[int], object]) -> Iterator[dict[str, Any]]:
-    """Yield the rows of a table of `TABLES` as dictionaries. Lists become tuples of text; `time` converts times."""
+    """Yield the rows of a table of `TABLES` as dictionaries.
+
+    Lists become tuples of strings, and the function `time` converts times.
+    """
     values = _Values(clock, report.capture.files, time)
     columns = TABLES[name].items()
     for cluster, item in _numbered_items(report, name):

@@ -1,8 +1,8 @@
 """The table of messages as Arrow batches, built from the columns of `MessageBatch` without per-message objects.
 
-It has the same rows as `message_table`. Values that are constant per stream or header shape are stored once and
-repeated by Arrow. The fields of plain headers are extracted from the header words; other messages are converted one by
-one.
+The table has the same rows as `message_table`. Values that are constant per stream or header shape are stored once and
+repeated by Arrow. The fields of plain headers, which contain only integers, are extracted from the header words. Other
+messages are converted one by one.
 """
 
 from __future__ import annotations
@@ -41,7 +41,7 @@ Positions = tuple[tuple[str, int, int], ...]
 
 
 def message_batches(batches: Iterable[MessageBatch], records: MessageRecords, files: Sequence[str]) -> Iterator[Any]:
-    """Yield `pyarrow.RecordBatch` objects with the schema `MESSAGES`. `records` must be unused."""
+    """Yield `pyarrow.RecordBatch` objects with the schema `MESSAGES`. `records` must be a fresh instance."""
     collector = _Collector(records, files)
     for batch in batches:
         collector.feed(batch)
@@ -59,14 +59,14 @@ class _Chunk:
         self.ends: dict[Row, int] = {}
         """The distinct values of `ENDS`, with their indexes."""
         self.ends_of = array("i")
-        """The index into `ends` of each message whose servers have been identified so far."""
+        """For each message whose servers have been looked up so far, its index into `ends`."""
         self.contents: list[Row] = []
         """Values of `CONTENT`."""
         self.positions: list[Positions] = []
-        """For each item of `contents`, the fields to extract from the header words; empty unless it is plain."""
+        """For each item of `contents`, the fields to extract from the header words; empty unless the item is plain."""
         self.content_of = array("i")
         self.by_shape: dict[int, int] = {}
-        """The index of `contents` for the plain messages of each shape."""
+        """For each header shape of plain messages, its index into `contents`."""
 
     def is_full(self) -> bool:
         return len(self.streams) >= _ROWS or len(self.contents) >= _CONTENTS
@@ -83,11 +83,11 @@ class _Collector:
         self._files = files
         self._chunks = deque([_Chunk()])
         self._events = 0
-        """Events in the batches before the current one."""
+        """The number of events in all previous batches."""
         self._others: deque[int] = deque()
-        """Positions, among all events, of the recent events that are not messages."""
+        """The positions in the event sequence of the recent events that are not messages."""
         self._identified = 0
-        """Events, messages or not, for which servers have been looked up."""
+        """The number of events, including those that are not messages, whose servers have been looked up."""
 
     def feed(self, batch: MessageBatch) -> None:
         informative = self._add(batch) if batch.rows else []
@@ -136,7 +136,7 @@ class _Collector:
         return found
 
     def _knows_shapes(self, chunk: _Chunk, batch: MessageBatch, shapes: list[int]) -> bool:
-        """Add the new shapes of a batch of whole messages; return whether all are plain."""
+        """Register the new header shapes in a batch of complete messages, and return whether all are plain."""
         for shape in set(shapes).difference(chunk.by_shape):
             message = batch.message(shapes.index(shape))
             if not is_plain_shape(message.preamble):
@@ -160,7 +160,7 @@ class _Collector:
         self._records.learn(event)
 
     def _identify(self, events: int) -> None:
-        """Identify the servers of the messages among the first `events` events, from current knowledge."""
+        """Identify the servers of the messages among the first `events` events, using the identities known so far."""
         rows = max(events - self._identified, 0)
         self._identified += rows
         while self._others and self._others[0] < events:

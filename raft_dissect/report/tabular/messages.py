@@ -53,7 +53,7 @@ MESSAGES: Schema = {**PLACE, **ENDS, "offset": "int", **CONTENT}
 
 
 def message_table(events: Iterable[Event], records: MessageRecords, files: Sequence[str]) -> Table:
-    """Return the table of the messages in `events`. `records` must learn from each event before it is consumed."""
+    """Return the table of the messages in `events`. Each event must be passed to `records.learn` beforehand."""
     return Table(MESSAGES, (message_row(event, records, files) for event in events if isinstance(event, Message)))
 
 

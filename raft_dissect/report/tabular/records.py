@@ -1,4 +1,4 @@
-"""A typed table as an iterator of dictionaries, which data frames can also read through Arrow."""
+"""A typed table as an iterator of dictionaries. Data frame libraries can also read the table through Arrow."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 
 
 def require_pyarrow() -> None:
-    """Raise ImportError, with the command that installs pyarrow, if it is missing."""
+    """Raise ImportError if pyarrow is missing. The error message includes the command that installs it."""
     try:
         import_module("pyarrow")
     except ImportError as error:
@@ -27,14 +27,14 @@ def require_pyarrow() -> None:
 
 
 class Records(Iterator[dict[str, Any]]):
-    """The rows of one table, each with all of its columns. They can be read once."""
+    """The rows of one table, each with all of the table's columns. The rows can be read only once."""
 
     def __init__(
         self, table: Table, close: Callable[[], None] | None = None, batches: Callable[[], Iterable[Any]] | None = None
     ) -> None:
-        """`close` releases the capture when the records are discarded, read or not.
+        """`close` releases the capture when the records are discarded, whether or not they were read.
 
-        `batches` is a faster source of the same rows, as Arrow batches; it is used unless a row was taken.
+        `batches` is a faster source of the same rows, as Arrow batches. It is used only if no row has been read yet.
         """
         if close is not None:
             finalize(self, close)
@@ -53,7 +53,10 @@ class Records(Iterator[dict[str, Any]]):
         return record
 
     def __arrow_c_stream__(self, requested_schema: object = None) -> object:
-        """The Arrow PyCapsule interface, by which Polars, DuckDB and pyarrow get the types. Requires pyarrow."""
+        """Implement the Arrow PyCapsule interface, which gives Polars, DuckDB and pyarrow the column types.
+
+        Requires pyarrow.
+        """
         require_pyarrow()
         import pyarrow as pa  # an optional package
 
@@ -63,7 +66,11 @@ class Records(Iterator[dict[str, Any]]):
         return reader.__arrow_c_stream__(requested_schema)
 
     def _remaining_batches(self) -> Iterator[Any]:
-        """A generator, so that nothing is consumed early: DuckDB opens one stream for the schema, another to read."""
+        """Yield the remaining rows as Arrow batches.
+
+        This is a generator so that nothing is consumed early: DuckDB opens one stream to get the schema, and another to
+        read the data.
+        """
         from raft_dissect.report.tabular.arrow import arrow_batches  # lazy import: startup time
 
         batches, self._batches = self._batches, None

@@ -1,4 +1,4 @@
-"""The types of columns, and how they follow from the annotations of facts."""
+"""The column types, and how they are derived from the type annotations of facts."""
 
 from __future__ import annotations
 
@@ -8,9 +8,9 @@ if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
 ColumnType = Literal["text", "int", "uint", "float", "bool", "time"]
-"""`int` and `uint` have 64 bits; `uint` is for terms and log indexes, which use all of them on the wire.
+"""`int` and `uint` have 64 bits. `uint` is for terms and log indexes, which can use all 64 bits on the wire.
 
-Server ids are `text`: a data frame turns a column of integers with nulls into floats, which rounds them.
+Server ids are `text`, because data frames convert an integer column with nulls to floats, which rounds the ids.
 """
 Schema = dict[str, ColumnType]
 Row = tuple[Any, ...]

@@ -21,7 +21,7 @@ STATEMENTS: Schema = {**PLACE, **{name: key.type for name, key in STATEMENT.item
 def statement_table(
     statements: Iterable[Statement], files: Sequence[str], clock: Clock, *, values: bool = False
 ) -> Table:
-    """Return the table. `values` adds the columns with private content, in which lists are encoded as JSON."""
+    """Return the table of statements. `values` adds the columns with private content, with lists encoded as JSON."""
     schema = STATEMENTS | ({name: key.type for name, key in VALUES.items()} if values else {})
     records = ClientRecords(files, clock, values=values)
 

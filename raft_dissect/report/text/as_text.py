@@ -25,14 +25,14 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _MAX_DIAGNOSTICS = 10
-"""Diagnostics that are listed; the JSON report has more."""
+"""Maximum number of diagnostics to list; the JSON report has more."""
 _MAX_FILES = 40
 _MAX_FINDINGS = 12
 _MAX_EFFECTS = 3
 _FIRST_SCREEN = 13
-"""Lines available for findings, so that the short report fits a 24-line terminal."""
+"""The number of lines available for findings, chosen so that the short report fits a 24-line terminal."""
 _MAX_EVIDENCE = 6
-"""Frames listed per finding."""
+"""Maximum number of frames listed per finding."""
 
 
 def report_text(
@@ -48,8 +48,8 @@ def report_text(
 ) -> Iterator[str]:
     """Yield the lines of the report, wrapped at `width`. `given` holds the user's names for servers.
 
-    Without `full`, the tables are omitted. If `report` is filtered, the status line comes from `whole`. `ports` are
-    known to carry Raft.
+    Without `full`, the tables are omitted. If `report` is filtered, the status line comes from the unfiltered report
+    `whole`. `ports` lists the ports that are known to carry Raft.
     """
     whole = whole or report
     page = Page(clock, style, names_in(whole.all_clusters, given), width, len(report.capture.files) > 1)

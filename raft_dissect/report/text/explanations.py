@@ -18,7 +18,7 @@ _NO_BREAK = "\N{NO-BREAK SPACE}"
 
 
 def definition_text(name: str, category: str, meaning: str, style: Style, width: int) -> Iterator[str]:
-    """Yield the meaning of a kind of finding or event, under its name."""
+    """Yield the name of a kind of finding or event, followed by its definition."""
     yield f"{style.paint(name, 'bold')} ({category})"
     yield from _paragraph(f"{meaning[:1].upper()}{meaning[1:]}.", width, "  ")
 
@@ -43,7 +43,7 @@ def index_text(heading: str, meanings: Mapping[str, str], style: Style, width: i
 
 
 def _paragraph(markdown: str, width: int, label: str) -> list[str]:
-    """Wrap text behind a label. Code that fits on a line is never split, so that it can be copied."""
+    """Wrap text after a label. Code that fits on one line is never split, so that it can be copied."""
 
     def unbroken(code: re.Match[str]) -> str:
         return code[0].replace(" ", _NO_BREAK) if len(label) + len(code[0]) < width else code[0]

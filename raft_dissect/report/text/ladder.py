@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic, Endpoint, Place, Stream
 
 _LONGEST_NAME = 9
-"""Longest name in a column header. Longer ones are replaced by a letter with a legend."""
+"""Maximum length of a name in a column header. Longer names are replaced by a letter, explained in a legend."""
 _WIDEST, _NARROWEST = 12, 4
 """Distance between columns, in characters."""
 _LABEL = 44
@@ -46,12 +46,12 @@ class LadderStep(NamedTuple):
 class Ladder:
     """Collects the first messages of a ladder.
 
-    An AppendEntries without entries, or a successful response, is collapsed if its fields equal those of the previous
-    one on its stream.
+    An AppendEntries without entries, or a successful response, is collapsed if it has the same fields as the previous
+    such message on its stream.
     """
 
     def __init__(self, identities: Identities, names: ServerNames, limit: int, every: bool) -> None:
-        """Keep at most `limit` messages, or all if it is 0. With `every`, no heartbeat is collapsed."""
+        """Keep at most `limit` messages, or all messages if `limit` is 0. With `every`, no heartbeat is collapsed."""
         self._identities = identities
         self._names = names
         self._limit = limit
@@ -109,7 +109,7 @@ class Ladder:
 
 
 def _name(id_: int | None, end: Endpoint, other: Endpoint) -> ServerName:
-    """Return the id if known, or else the host, with the port if both ends share the host."""
+    """Return the server's id if known, or else its host. The port is added if both ends are on the same host."""
     if id_ is not None:
         return id_
     return str(end) if end.host == other.host else end.host
@@ -184,7 +184,7 @@ class Drawing:
     """Draws the graphical part of each line: the servers' lifelines and the arrows between them."""
 
     def __init__(self, heads: Sequence[str], room: int | None) -> None:
-        """`heads` are the column headers. The drawing exceeds `room` if they need it."""
+        """`heads` are the column headers. The drawing is wider than `room` if the headers would not fit otherwise."""
         self._heads = heads
         gaps = max(len(heads) - 1, 1)
         least = max(*map(len, heads), _NARROWEST - 1, 0) + 1 if heads else _NARROWEST

@@ -25,7 +25,7 @@ _COLOURS = {
     table.TIMEOUT_NOW: "yellow",
 }
 _WIDE = 100
-"""Minimum width for microseconds and two-space gaps."""
+"""Minimum line width at which times include microseconds and columns are separated by two spaces."""
 _NAME_WIDTH = max(len(name) for name in table.MESSAGE_NAMES.values() if name != "InstallSnapshotResult")
 
 
@@ -56,7 +56,7 @@ class MessageLines:
         self._digits = 6 if roomy else 3
 
     def head(self) -> str:
-        """Return the header. Call it once the first message is known, because the names determine the column width."""
+        """Return the header line. Call this once the first message is known, since names determine column widths."""
         self._names.learn_identities(self._identities)
         names = map(self._names.short, self._identities.addresses)
         self._server_width = max(map(len, names), default=1)

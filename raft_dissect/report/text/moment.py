@@ -1,4 +1,4 @@
-"""The output of `report --at`: the leader at one time, as a sentence or a JSON record."""
+"""The output of `report --at`: the leader at a given time, as a sentence or a JSON record."""
 
 from __future__ import annotations
 
@@ -20,7 +20,10 @@ if TYPE_CHECKING:
 
 
 def leader_sentence(report: Report, time_ns: int, clock: Clock, given: Mapping[str, str] | None = None) -> str:
-    """Return the leader at `time_ns`, in nanoseconds since the Unix epoch, with the frames that show it."""
+    """Return a sentence that names the leader at `time_ns` and cites the supporting frames.
+
+    `time_ns` is in nanoseconds since the Unix epoch.
+    """
     page = Page(clock, Style(), names_in(report.all_clusters, given), None, len(report.capture.files) > 1)
     when = f"Leader at {clock.time(time_ns, 3)}"
     capture = report.capture
@@ -59,12 +62,15 @@ def _describe(facts: ClusterFacts, time_ns: int, page: Page) -> str:
 
 
 def _in_term(leadership: Leadership) -> str:
-    """Empty for an estimated leader, whose term is unknown."""
+    """Return a suffix with the leader's term; empty for an estimated leader, whose term is unknown."""
     return f" (term {leadership.term})" if leadership.term else ""
 
 
 def leader_record(report: Report, time_ns: int, clock: Clock) -> dict[str, Any]:
-    """Return the leader at `time_ns` as a record; null if none is seen. Several clusters are under `clusters`."""
+    """Return a record of the leader at `time_ns`, in which the leader is null if none was seen.
+
+    If there are several clusters, they are listed under `clusters`.
+    """
     record: dict[str, Any] = {"time": clock.iso(time_ns), "time_ns": clock.nanoseconds(time_ns)}
     if report.estimated:
         record["estimate"] = True

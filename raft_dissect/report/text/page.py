@@ -30,5 +30,5 @@ class Page(Writer):
         return table(head, rows, self.style, frozenset(right), width=self.width, flexible=flexible)
 
     def note(self, text: str, indent: str = "    ") -> list[str]:
-        """Return an indented, wrapped sentence for below a row."""
+        """Return an indented, wrapped note to print below a table row."""
         return wrapped(text, self.width, indent, indent)

@@ -21,17 +21,17 @@ if TYPE_CHECKING:
     Rows = list[tuple[str, ...]]
 
 _NOTABLE = 0.1
-"""Shortest leaderless period that is listed, in seconds. Every leader change causes a shorter one."""
+"""The shortest leaderless period that is listed, in seconds. Even a normal leader change causes a brief one."""
 _SPARKS = 20
 """Maximum width of a sparkline."""
 _MAX_WRITTEN = 10
-"""Tables and indexes that are listed; an application may have hundreds."""
+"""Maximum number of database tables and indexes to list; an application may have hundreds."""
 _MAX_ROWS = 3
-"""Tables whose most written row is shown."""
+"""Maximum number of database tables for which the most frequently written row is shown."""
 _MAX_LINES = 40
 """Maximum lines per table, and per list of notes. The JSON report has all rows."""
 _FEW_PATHS = 6
-"""With more paths than this, only those with errors are listed."""
+"""If there are more network paths than this, only those with errors are listed."""
 
 
 def section_lines(key: str, section: Section, facts: Any, page: Page) -> list[str]:
@@ -101,13 +101,13 @@ _NOTABLE_FACTS: dict[str, Callable[[ClusterFacts], ClusterFacts]] = {
     "paths": _troubled_paths,
     "writes": _most_written,
 }
-"""By section: drops the facts that are not worth a row."""
+"""For each section, a filter that drops the facts that are too minor to list."""
 
 # Sparklines
 
 
 def _add_sparklines(titles: list[str], rows: Rows, facts: ClusterFacts, page: Page) -> bool:
-    """Insert the lag over time before the last column if it fits, and return whether it did."""
+    """Insert a sparkline of the lag before the last column if there is room. Return whether it was inserted."""
     characters, title = _room(titles, rows, page)
     if not characters:
         return False
@@ -130,7 +130,7 @@ def _room(titles: Sequence[str], rows: Rows, page: Page) -> tuple[int, str]:
 
 
 def _over_time(lags: Sequence[Lag], begin: int, end: int, count: int) -> list[float | None]:
-    """Return the maximum lag in each of `count` equal intervals; None for one without samples."""
+    """Return the maximum lag in each of `count` equal intervals, with None for intervals that have no samples."""
     parts: list[float | None] = [None] * count
     for lag in lags:
         part = (lag.place.time_ns - begin) * count // max(end - begin, 1)
@@ -199,7 +199,7 @@ def _with_votes(lines: list[str], elections: Sequence[Election], page: Page) -> 
 
 
 def _votes(election: Election, page: Page) -> list[str]:
-    """Return the notes on an election: who refused or did not respond, and how long the leader had been silent."""
+    """Return an election's notes: which voters refused or did not respond, and how long the leader was silent."""
     asked = election.requests
     parts = []
     if election.refused or len(election.granted) < len(asked):
@@ -234,7 +234,7 @@ def _heartbeats(lines: list[str], facts: SealedFacts, page: Page) -> list[str]:
 
 
 def _about_writes(lines: list[str], facts: ClusterFacts, page: Page) -> list[str]:
-    """Add the size of the sample to the table of writes, and with `--values` the most written rows."""
+    """Add the sample size to the table of writes. With `--values`, also add the most frequently written rows."""
     if not facts.writes:
         return lines
     added = [f"based on the first {counted(facts.writes[0].of_entries, 'log entry')} that modify a database"]
@@ -254,4 +254,4 @@ _ADDITIONS: dict[str, Callable[[list[str], Any, Page], list[str]]] = {
     "writes": _about_writes,
     "sealed_leaders": _heartbeats,
 }
-"""By section: adds notes to its table."""
+"""For each section, a function that adds notes to the section's table."""

@@ -52,7 +52,7 @@ def _is_current(leadership: Leadership, condition: Condition) -> bool:
 
 
 def members_up(members: Quorum, *, leads: bool) -> str:
-    """Return the number of servers that are up, with the fault tolerance if one `leads`, or else the quorum size."""
+    """Describe how many servers are up. Add the fault tolerance if `leads` is true, or else the quorum size."""
     kind = "voters" if members.is_known else "servers"
     # A server that is cut off may be running, so without a leader "up" would be misleading.
     is_parted = not leads and any(absence.kind == "cut_off" for absence in members.missing)

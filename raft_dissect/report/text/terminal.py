@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 _CODES = {"bold": "1", "dim": "2", "red": "31", "green": "32", "yellow": "33", "cyan": "36"}
 SEVERITY_COLOURS = {"problem": "red", "warning": "yellow", "note": "cyan", "good": "green"}
-"""The colour of each severity that has one."""
+"""The colour of each severity. Severities that are not listed are not coloured."""
 _BLOCKS = "▁▂▃▄▅▆▇█"
 _ASCII_BARS = "_.-:=+*#"
 _DEFAULT_WIDTH = 80
@@ -37,7 +37,7 @@ class Style:
     def sparkline(self, values: Sequence[float | None]) -> str:
         """Return one bar per value, or a blank for None.
 
-        Only zero gets the lowest bar, so that a small value remains visible beside a large one.
+        The lowest bar is reserved for zero, so that a small value remains visible beside a large one.
         """
         top = max((value for value in values if value is not None), default=0)
         return "".join(" " if value is None else self._bar(value, top) for value in values)
@@ -89,7 +89,7 @@ def wrapped(text: str, width: int | None, indent: str = "  ", hanging: str | Non
 
 
 def _cut_cell(text: str, width: int) -> str:
-    """Truncate a cell. For `one > other`, keep the ends of both names, because that is where hosts differ."""
+    """Truncate a cell. For `one > other`, keep the end of each name, because host names usually differ at the end."""
     one, pointer, other = text.partition(_POINTER)
     room = width - len(pointer)
     if _columns(text) <= width or not pointer or room < 4:
@@ -99,7 +99,7 @@ def _cut_cell(text: str, width: int) -> str:
 
 
 def shortened(name: str, longest: int) -> str:
-    """Truncate a name from the left, because hosts differ at the end."""
+    """Truncate a name from the left, because host names usually differ at the end."""
     return name if len(name) <= longest else "~" + name[len(name) - longest + 1 :]
 
 
@@ -115,9 +115,9 @@ def table(
 ) -> list[str]:
     """Return the lines of a table. The columns whose indexes are in `right` are right-aligned.
 
-    To fit `width`, gaps are narrowed, then the column `flexible` is truncated, then other text columns. Numeric columns
-    are dropped rather than truncated, which a `>` after the header indicates. Pass `has_pairs=False` if cells can
-    contain ` > ` without being pairs of servers, as SQL does.
+    To fit `width`, the gaps are narrowed first, then the column `flexible` is truncated, and then the other text
+    columns. Numeric columns are dropped rather than truncated, and a `>` after the header indicates this. Pass
+    `has_pairs=False` if cells can contain ` > ` without being pairs of servers, as in SQL text.
     """
     body = [list(map(visible, row)) for row in rows]
     widths = _widths(head, body)
