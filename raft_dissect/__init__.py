@@ -59,7 +59,7 @@ _MODULES = {
 }
 """The module that defines each public name. Names are imported on first use, because Scapy is slow to import.
 
-`api.audit` and `api.events` are not listed: subpackages already have those names.
+`api.audit` and `api.events` are not listed, because subpackages already have those names.
 """
 
 
@@ -96,7 +96,8 @@ def unbind(port: int, *ports: int) -> None:
 def scapy_ext(ext: Any) -> None:
     """Register the Scapy extension, so that `load_contrib("raft_dissect")` works.
 
-    Scapy calls this for `conf.exts.load("raft_dissect")`. `ext` is a `scapy.config.ScapyExt`, which is untyped.
+    Scapy calls this function from `conf.exts.load("raft_dissect")`. `ext` is a `scapy.config.ScapyExt`, which has no
+    type annotations.
     """
     from pathlib import Path
 

@@ -32,9 +32,9 @@ class Health(NamedTuple):
     state: HealthState
     """`healthy`, `degraded`, `no_leader` or `unknown`. With several clusters, the worst of their states."""
     clusters: tuple[Condition, ...]
-    """Leader, members and next step for each cluster.
+    """The leader, members and recommended next step for each cluster.
 
-    A capture without a cluster gives one item, in state `unknown`.
+    If the capture contains no cluster, there is a single item whose state is `unknown`.
     """
 
 
@@ -180,9 +180,9 @@ def databases(
     tls_keys: Path | None = None,
     via_tshark: bool = False,
 ) -> tuple[Content, ...]:
-    """Return, for each dqlite cluster, the databases that it had replicated by the end of the capture.
+    """Return the databases that each dqlite cluster had replicated by the end of the capture.
 
-    Payloads of any size are read. Arguments and errors are as for `messages`.
+    Payloads are read regardless of their size. Arguments and errors are as for `messages`.
     """
     from raft_dissect.content import ContentBuilder
 

@@ -33,7 +33,7 @@ _COMMANDS = (
     "record",
     "wireshark",
 )
-"""Each has a module of this name in `commands/`, and its task and examples in `commands/guide.py`."""
+"""Each command has a module of the same name in `commands/`, and a description with examples in `commands/guide.py`."""
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -107,7 +107,7 @@ def _dispatch(arguments: Sequence[str]) -> int:
 
 
 def _parser(wanted: str | None = None) -> ArgumentParser:
-    """Build the parser. If `wanted` is a command, add only that one, which saves importing the others."""
+    """Build the parser. If `wanted` names a command, add only that command, to avoid importing the others."""
     from argparse import SUPPRESS
 
     from raft_dissect.commands.arguments import CommandParser, ProgramParser, Version

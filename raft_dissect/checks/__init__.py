@@ -1,1 +1,1 @@
-"""Pass-or-fail checks of whole captures: an assertion for tests, and one row for each of many captures."""
+"""Pass/fail checks of whole captures: an assertion for tests, and batch checks that produce one row per capture."""

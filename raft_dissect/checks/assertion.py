@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 
 def check_options(fail_on: FailOn, off: Collection[str]) -> None:
-    """Raise ValueError for a level or a rule that does not exist."""
+    """Raise ValueError if the options name an unknown level or rule."""
     if fail_on not in FAIL_ON:
         raise ValueError(f"fail_on is {fail_on!r}; choose one of {', '.join(FAIL_ON)}")
     if unknown := sorted(set(off) - {rule.id for rule in RULES}):
@@ -44,7 +44,7 @@ def failure(
 
 
 def no_raft(dissection: Dissection, ports: Collection[int] | None) -> str:
-    """Describe what a capture without Raft messages holds instead."""
+    """Describe the contents of a capture that has no Raft messages."""
     seen = dissection.statistics
     where = f" on port {', '.join(map(str, sorted(ports)[:3]))}" if ports else ""
     others = other_connections(seen.streams, [port for port, _ in seen.tls_ports.most_common()])

@@ -1,7 +1,7 @@
 """Run one check on many captures: in this process, in a process pool, or on a Dask cluster.
 
-Each function yields the position of a capture with its result, in the order of completion. A capture is never split:
-the rules of the audit need its whole history.
+Each function yields a capture's index together with its result, in order of completion. A capture is never split,
+because the audit rules need its whole history.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ def in_pool(check: Check, paths: Sequence[str], jobs: int) -> Results:
 def _until_broken(
     check: Check, paths: Sequence[str], waiting: deque[int], jobs: int
 ) -> Generator[tuple[int, Checked], None, list[int]]:
-    """Take captures from `waiting` until there are no more or a worker dies; return those that were interrupted."""
+    """Check the captures in `waiting` until none remain or a worker dies. Return the interrupted captures."""
     from concurrent.futures import FIRST_COMPLETED, BrokenExecutor, wait  # imported lazily: `in_loop` does not need it
 
     running: dict[Future[Checked], int] = {}
@@ -79,7 +79,7 @@ def _pool(jobs: int) -> Iterator[ProcessPoolExecutor]:
 
 
 def _prepare_worker() -> None:
-    """Leave Ctrl-C to the main process, and exit if that is killed."""
+    """Let the main process handle Ctrl-C, and make the worker exit if the main process is killed."""
     from multiprocessing import parent_process  # imported lazily: `in_loop` does not need it
     from threading import Thread
 

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 def read_all(dissection: Dissection, feed: Callable[[MessageBatch], object]) -> str | None:
-    """Feed every batch; return a description of the first place where a file is damaged or truncated, if any."""
+    """Feed every batch, and return a description of the first file damage or truncation, if any."""
     damage = None
     for batch in dissection.batches():
         feed(batch)
@@ -29,7 +29,7 @@ def read_all(dissection: Dissection, feed: Callable[[MessageBatch], object]) -> 
 
 
 def open_for_audit(source: Source, **reading: Any) -> Dissection:
-    """Open a capture for `read_audit`; `reading` are further arguments of `Dissection`."""
+    """Open a capture for `read_audit`. `reading` holds additional arguments for `Dissection`."""
     return Dissection(source, digest_data=True, time=RunningTime(), **reading)
 
 

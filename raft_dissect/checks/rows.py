@@ -1,4 +1,4 @@
-"""The result of `audit` or `health` for one of many captures, as one flat row. This is what workers run."""
+"""Summarizes the result of `audit` or `health` for one capture as a flat row. Worker processes run this code."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ HEALTH: Schema = {
 
 
 class Problem(NamedTuple):
-    """Why a capture was not checked, or only in part."""
+    """The reason why a capture was not checked, or was only partly checked."""
 
     kind: Literal["damaged", "unavailable", "internal"]
     text: str
@@ -49,7 +49,7 @@ class Checked(NamedTuple):
 
 
 def check_capture(check: Callable[[Sequence[str]], Checked], path: str) -> Checked:
-    """Check a file, or the capture files in a folder as one capture. Every error becomes the result's `problem`."""
+    """Check a file, or treat a folder's capture files as one capture. Errors are returned in the `problem` field."""
     try:
         files, skipped = _files_in(path) if os.path.isdir(path) else ([path], None)
         checked = check(files)
@@ -71,9 +71,10 @@ def _describe(error: CaptureError, path: str) -> str:
 
 
 def _files_in(folder: str) -> tuple[list[str], CaptureError | None]:
-    """Return the captures directly in a folder, and the error of the first unreadable file named like a capture.
+    """Return the capture files in a folder, without recursing, and the first read error, if any.
 
-    Other files, such as logs, are ignored. Raises CaptureError if there is no capture.
+    Only files that are named like captures can cause a read error. Other files, such as logs, are ignored. Raises
+    CaptureError if the folder contains no capture.
     """
     try:
         paths = sorted(entry.path for entry in os.scandir(folder) if entry.is_file())
@@ -93,7 +94,7 @@ def _files_in(folder: str) -> tuple[list[str], CaptureError | None]:
 
 
 def audit_row(files: Sequence[str], *, reading: Mapping[str, Any], off: Collection[str], fail_on: FailOn) -> Checked:
-    """Audit one capture; `reading` are arguments of `Dissection`. Repeats of a finding count once."""
+    """Audit one capture, counting repeated findings once. `reading` holds arguments for `Dissection`."""
     from raft_dissect.report.audit.words import LEVELS, fails, level  # `health` does not need it
 
     dissection = open_for_audit(files, **reading)
@@ -113,7 +114,7 @@ def audit_row(files: Sequence[str], *, reading: Mapping[str, Any], off: Collecti
 def health_row(
     files: Sequence[str], *, reading: Mapping[str, Any], servers: int, zone: tzinfo, names: Mapping[str, str]
 ) -> Checked:
-    """Check the health of one capture, and describe its worst cluster. `reading` are arguments of `Dissection`."""
+    """Check one capture and describe its least healthy cluster. `reading` holds arguments for `Dissection`."""
     from raft_dissect.report.health import health_lines, worst  # `audit` does not need it
     from raft_dissect.report.names import names_in
     from raft_dissect.report.times import Clock

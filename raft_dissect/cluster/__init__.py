@@ -1,7 +1,7 @@
 """Reconstructs the state of a Raft cluster from its traffic: servers, terms, leaders, elections and replication.
 
-This package estimates, and merges identities, to give the most likely account. `audit/knowledge/` tracks similar state
-but keeps only what is proven, so the two are separate on purpose.
+This package uses estimates and merges server identities to determine what most likely happened. `audit/knowledge/`
+tracks similar state but keeps only what is proven, so the two are deliberately separate.
 """
 
 from raft_dissect.cluster.analysis import Analysis

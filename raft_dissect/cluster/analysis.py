@@ -1,4 +1,4 @@
-"""Passes the messages of one cluster to the trackers in a single pass, and assembles their results into facts."""
+"""Feeds one cluster's messages to the trackers in a single pass, and assembles the trackers' results into facts."""
 
 from __future__ import annotations
 
@@ -68,7 +68,10 @@ _AWAITED_NS = 30_000_000_000
 _NO_ANSWER = ("unanswered", "unacknowledged")
 """Failures that prove nothing if the capture holds only one direction of each connection."""
 _REJECTIONS = 128
-"""Minimum number of rejections in a poll. One message can cause dozens, and they show which servers respond."""
+"""Minimum number of recent rejections that a poll includes.
+
+One message can cause dozens of rejections, and rejections show which servers are responding.
+"""
 
 
 class Analysis:
@@ -202,7 +205,10 @@ class Analysis:
             hook(message, sender, receiver)
 
     def _direction(self, message: Message) -> tuple[Server, Server, Flow]:
-        """Return a message's sender, receiver and counters. A snapshot or vote request may itself identify a server."""
+        """Return a message's sender, receiver and traffic counters.
+
+        The contents of a snapshot or vote request may also identify a server.
+        """
         stream, servers = message.stream, self.servers
         servers.identities.message(message)
         sender, receiver = servers.sender(stream), servers.receiver(stream)
@@ -214,7 +220,7 @@ class Analysis:
         return direction
 
     def _share_term(self, fields: dict[str, int]) -> None:
-        """Make consecutive messages of one term share a single int object, because many facts retain it."""
+        """Make consecutive messages share one int object for their term, to save memory in the facts."""
         term = fields.get("term", 0)
         if term != self._term:
             self._term = term
@@ -306,13 +312,13 @@ class Analysis:
         return concluded(facts, evidence, gaps[-1][0] if gaps else None, since_ns)
 
     def evidence(self, end_ns: int) -> Evidence:
-        """Return the observations of this cluster up to a time, in nanoseconds since the epoch."""
+        """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
         return Evidence(
             self.paths.observations, self.paths.topology(), Place(end_ns, 0), partial(self._is_bulk, end_ns)
         )
 
     def _is_bulk(self, end_ns: int, sender: ServerName, receiver: ServerName) -> bool:
-        """Whether a leader is sending a follower one long message, or is waiting for it to install a snapshot."""
+        """Whether a leader is sending a long message to a follower, or waiting for a snapshot to be installed."""
         links = [link for link in self.paths.topology().links[sender] if link[:2] == (sender, receiver)]
         # In a file, the observations can be ahead of the messages that were fed.
         sent = (found.sent.timeline().last_until(end_ns) for link in links for found in link.connections.open)
@@ -324,7 +330,7 @@ class Analysis:
         )
 
     def _changed_ns(self, end_ns: int) -> int:
-        """Return the time before which no election or leadership has changed since the previous poll."""
+        """Return a time such that all earlier elections and leaderships are unchanged since the previous poll."""
         election, leadership = self.elections.first_rebuilt, self.leaders.first_rebuilt
         election_ns = end_ns if election is None else election.place.time_ns
         # An ongoing leadership does not affect the time up to its start.

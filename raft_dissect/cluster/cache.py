@@ -14,7 +14,7 @@ F = TypeVar("F")
 
 
 class FactCache(Generic[K, F]):
-    """The facts of the previous poll, each with a version. Renaming a server invalidates all of them."""
+    """The versioned facts from the previous poll. Renaming a server invalidates all cached facts."""
 
     def __init__(self, servers: Servers) -> None:
         self._servers = servers

@@ -26,18 +26,21 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 _MAX_EVENTS = 4096
-"""Maximum initial events retained per cluster. They are replayed if it has to be merged with another cluster."""
+"""Maximum number of initial events retained per cluster, for replay when two clusters are merged."""
 _MAX_BYTES = 4 << 20
-"""Maximum size of those events: headers, and payloads if these are kept."""
+"""Maximum size of one cluster's retained events, counting headers and any retained payloads."""
 _MAX_ALL_BYTES = 32 << 20
 """Maximum size of the retained events of all clusters together."""
 _MAX_ANONYMOUS = 1024
 """Maximum number of streams whose sender is still being identified."""
 _MAX_FAILURES = 1000
 _FAILURES = ("refused", "unanswered", "asking", "answered", "unacknowledged", "acknowledged", "unheard", "untaken")
-"""Transport events about reachability. Every cluster gets them, since only it knows its servers' addresses."""
+"""Transport events that concern reachability.
+
+They are sent to every cluster, because only a cluster's own listener knows the addresses of its servers.
+"""
 _EVENT_BYTES = 512
-"""Estimated memory of an event, excluding its header."""
+"""Estimated memory use of an event, excluding its header."""
 
 
 class Listener(Protocol):
@@ -72,12 +75,12 @@ class _Cluster(Generic[L]):
     def __init__(self, number: int, analysis: L) -> None:
         self.number = number
         self.parts = frozenset([number])
-        """Its own number and those of the clusters that were merged into it."""
+        """This cluster's number, and the numbers of the clusters that were merged into it."""
         self.analysis = analysis
         self.into: _Cluster[L] | None = None
         """The cluster that this one was merged into."""
         self.log: list[tuple[int, Event]] | None = []
-        """The retained events with their sequence numbers; None once there were too many."""
+        """The retained events with their sequence numbers; None after the log has overflowed and been discarded."""
         self.full = False
         """Whether `log` has reached its limit, and so lacks the latest events."""
         self.size = 0
@@ -89,7 +92,7 @@ class _Cluster(Generic[L]):
 
     @property
     def root(self) -> _Cluster[L]:
-        """The cluster that this one was finally merged into, or itself."""
+        """The cluster at the end of the chain of merges; this cluster if it was never merged."""
         return self if self.into is None else self.into.root
 
 
@@ -131,7 +134,7 @@ class Clusters(Generic[L]):
         self._forget_logs()
 
     def feed_rows(self, batch: MessageBatch, row: int, end: int) -> None:
-        """Consume the messages from `row` up to `end`, and none of the batch's other events."""
+        """Consume the messages from `row` up to `end`, ignoring the batch's other events."""
         self._place_all(batch, row, end)
         if len(self._live) == 1 and not self._live[0].whole:
             self._live[0].analysis.feed_rows(batch, row, end)
@@ -180,7 +183,7 @@ class Clusters(Generic[L]):
         return self._in_order()
 
     def parts(self) -> tuple[frozenset[int], ...]:
-        """Return a stable identity for each cluster: its own number and those of the clusters merged into it."""
+        """Return a stable identity for each cluster: its number plus the numbers of the clusters merged into it."""
         return tuple(cluster.parts for cluster in sorted(self._live, key=lambda cluster: cluster.number))
 
     def holding(self, stream: Stream) -> L | None:
@@ -238,7 +241,7 @@ class Clusters(Generic[L]):
     def _listens(self, end: Endpoint) -> None:
         """Record a listening address.
 
-        It may identify the sender of anonymous streams from that host to the same port.
+        The address may identify the sender of anonymous streams that run from the same host to the same port number.
         """
         ports = self._ports.setdefault(end.host, set())
         if end.port in ports:
@@ -261,7 +264,7 @@ class Clusters(Generic[L]):
         self._anonymous.clear()
 
     def _join_anonymous(self) -> None:
-        """Identify unknown senders by their host's only listening port, or by matching requests with responses."""
+        """Identify unknown senders by the sole listening port on their host, or by matching requests to responses."""
         for stream in list(self._anonymous):
             ports = self._ports.get(stream.source.host, set())
             if len(ports) == 1:
@@ -270,7 +273,7 @@ class Clusters(Generic[L]):
             self._match()
 
     def _match(self) -> None:
-        """Merge clusters whose streams respond to each other, or carry the vote requests of one candidate."""
+        """Merge clusters whose streams match as requests and responses, or carry one candidate's vote requests."""
         log = sorted((event for cluster in self._live for event in cluster.log or ()), key=_order_of)
         messages = [message for _, message in log if isinstance(message, Message)]
         for stream, other in (*partners(messages), *same_candidate(messages)):
@@ -301,7 +304,10 @@ class Clusters(Generic[L]):
         return cluster
 
     def _join(self, clusters: set[_Cluster[L]]) -> _Cluster[L]:
-        """Merge clusters by replaying their events, and return the result. Those without a complete log stay apart."""
+        """Merge clusters by replaying their events, and return the merged cluster.
+
+        Clusters without a complete event log remain separate.
+        """
         ordered = sorted(clusters, key=lambda cluster: (cluster.whole, cluster.number))
         first, parts = ordered[0], [cluster for cluster in ordered[1:] if cluster.whole]
         if not parts:

@@ -1,54 +1,67 @@
-"""The times and counts that decide "silent", "missing" and "back", each with its reason. Times are in nanoseconds."""
+"""Thresholds that decide when a server counts as silent, missing or recovered. All times are in nanoseconds."""
 
 from raft_dissect.util.units import SECOND_NS
 
 IN_FLIGHT_NS = 200_000_000
 """A packet that was sent before a fault may still arrive for this long."""
 TOGETHER_NS = SECOND_NS
-"""A process that exits loses all its connections within this time, and a restarted one reopens them."""
+"""An exiting process loses all its connections within this time, and a restarted process reopens them as quickly."""
 JUST_NOW_NS = SECOND_NS
-"""Nothing is concluded about the last second of a capture: the response may be on its way."""
+"""No conclusions are drawn about the last second of a capture, because a response may still be in flight."""
 FOLLOWING_NS = 2 * SECOND_NS
-"""A follower responds at least this often: a dqlite leader sends at least once a second."""
+"""A follower responds at least this often, because a dqlite leader sends a request at least once a second."""
 NEW_REQUEST_NS = 900_000_000
-"""A message sent this long after its receiver's last one is a request, not a late response: no election timeout in
-use is shorter."""
+"""A message counts as a new request, not a late response, if its receiver has sent nothing for this long.
+
+No election timeout in use is shorter than this.
+"""
 UNANSWERED_NS = 2 * SECOND_NS
-"""A Raft request that is unanswered for this long is not merely slow."""
+"""If a Raft request is unanswered for this long, the receiver is considered unresponsive rather than slow."""
 HUNG_NS = 3 * SECOND_NS
-"""A process that is silent for dqlite's election timeout has failed. On an overloaded host shorter stalls are usual."""
+"""A process counts as hung after this much silence, which equals dqlite's election timeout.
+
+Shorter stalls are common on an overloaded host.
+"""
 HANDSHAKE_NS = 5 * SECOND_NS
-"""A TLS handshake without a response for this long is not waiting for the CPU."""
+"""If a TLS handshake gets no response for this long, CPU contention is not the explanation."""
 GONE_NS = 2 * SECOND_NS
 """Linux has retransmitted three times after this long, so a host that acknowledged nothing is unreachable."""
 BLOCKED_NS = 3 * SECOND_NS
 """Linux has retransmitted four times after this long, so a link that delivered nothing is blocked."""
 CAMPAIGN_NS = 7 * SECOND_NS
-"""A running voter without a leader sends something this often: dqlite's randomized election timeout is at most 6 s."""
+"""A running voter without a leader sends a message at least this often.
+
+dqlite's randomized election timeout is at most 6 s.
+"""
 RECONNECT_NS = 10 * SECOND_NS
-"""A refused connection belongs to connections that ended at most this long before: a leader retries every second, but
-a follower only when it campaigns."""
+"""A refused connection is attributed to the same outage as connections that ended at most this long before.
+
+A leader retries every second, but a follower reconnects only when it starts an election.
+"""
 ELECTION_NS = 13 * SECOND_NS
-"""A quorum elects a leader within this time, which allows dqlite two rounds."""
+"""A quorum elects a leader within this time, which is long enough for two election rounds in dqlite."""
 STARTING_NS = 15 * SECOND_NS
 """On a busy host, a restarted server can take this long to load its log and to connect to the leader."""
 LOSSY_STALL_NS = 15 * SECOND_NS
-"""Random loss stalls a connection for up to this long: at 25 % loss, six lost retransmissions in a row do occur."""
+"""Random loss can stall a connection for this long. At 25 % loss, six retransmissions in a row are sometimes lost."""
 VANISHED_NS = 17 * SECOND_NS
-"""A host with open connections sends a packet this often: Go's TCP keep-alive period is 15 s."""
+"""A host with open connections sends a packet at least this often, because Go's TCP keep-alive period is 15 s."""
 FAILING_NS = 5 * SECOND_NS
-"""Writes that fail for this long are not a client's brief retry."""
+"""Write failures that last this long are more than a brief retry by a client."""
 STALE_NS = 10 * SECOND_NS
-"""A client with a timeout has found the new leader after this long."""
+"""A client that uses timeouts finds the new leader within this time."""
 WRITING_NS = 15 * SECOND_NS
-"""A write counts as evidence of the current state for this long. An idle LXD writes every 10 s."""
+"""A write counts as evidence of the cluster's current state for this long. An idle LXD writes every 10 s."""
 RECENT_NS = 15 * SECOND_NS
-"""A poll re-evaluates the evidence of this long before the previous poll."""
+"""Each poll re-evaluates the evidence starting this long before the previous poll."""
 
 MIN_REFUSALS = 3
-"""Fewer refused connections are normal while the servers of a cluster start one after another."""
+"""Minimum number of refused connections. Fewer are normal while a cluster's servers start one after another."""
 MIN_LOSSES = 5
 MIN_LOSS_RATE = 0.02
-"""A link is lossy from this many lost segments and this share of all; congestion control alone loses fewer."""
+"""A link counts as lossy if it loses at least `MIN_LOSSES` segments and at least this fraction of all segments.
+
+Ordinary congestion causes less loss than this.
+"""
 LARGE_SEGMENT = 1000
-"""Bytes of payload from which a segment may exceed the MTU of a tunnel."""
+"""A segment with at least this many bytes of payload may exceed the MTU of a tunnel."""

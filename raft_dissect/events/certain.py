@@ -1,4 +1,4 @@
-"""Derives events from a cluster's facts: decides when each is certain, and which packet proves it."""
+"""Derives events from a cluster's facts, deciding when each event is certain and which packet proves it."""
 
 from __future__ import annotations
 
@@ -18,13 +18,13 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message
 
 _INSTANT_NS = 50_000_000
-"""Queued messages arrive within this time, and a deposed leader learns of its successor within it."""
+"""Queued messages arrive within this time. A deposed leader also learns of its successor within this time."""
 _SILENCE_NS = 1_000_000_000
-"""A round without a winner, or a leader without a message, is over after this much silence."""
+"""After this much silence, an undecided election round or a leadership is considered to have ended."""
 _ANSWER_NS = 30_000_000_000
 """A follower may take this long to install a snapshot before the snapshot counts as unanswered."""
 _SEEN_AT_ONCE = tuple((name, kind.each) for name, kind in KINDS.items() if kind.each)
-"""The event kinds that are certain as soon as their fact exists, each with its attribute of `ClusterFacts`."""
+"""The event kinds that are certain as soon as their fact exists, each with its `ClusterFacts` attribute."""
 _TRANSFER_NS = 5_000_000_000
 """After this time, a transfer can no longer make its target the leader."""
 
@@ -38,24 +38,24 @@ class CertainEvent(NamedTuple):
     key: tuple[object, ...]
     """Identifies the event among those of its kind."""
     name: tuple[object, ...] = ()
-    """Identifies the event regardless of its place.
+    """Identifies the event regardless of its packet position.
 
-    Delayed reassembly can reveal an earlier packet for the same one.
+    Delayed reassembly can reveal an earlier packet for the same event.
     """
 
 
 class EndedLeadership(NamedTuple):
-    """A leadership whose end has been emitted."""
+    """A leadership whose end has been emitted as an event."""
 
     leader: ServerName
     last: Place
-    """Its last message at that time."""
+    """The leader's last message at the time when the event was emitted."""
     is_final: bool
-    """Whether it has a successor or has stepped down, so that further messages from it are irrelevant."""
+    """Whether the leader has a successor or has stepped down, so that its further messages are irrelevant."""
 
 
 Endings = dict[int, dict["Place", EndedLeadership]]
-"""The emitted ends by term, and then by the leader's first message as known at that time."""
+"""The leaderships whose end was emitted, keyed by term and then by the leader's first message as known at the time."""
 
 
 class Horizon(NamedTuple):
@@ -65,7 +65,7 @@ class Horizon(NamedTuple):
     complete_ns: int
 
     def silence(self, last: Place) -> int:
-        """Return the nanoseconds of certain silence after `last`."""
+        """Return the nanoseconds elapsed since `last` or since the latest capture drop, whichever is later."""
         return self.now_ns - max(last.time_ns, self.complete_ns)
 
 
@@ -74,7 +74,8 @@ def certain_events(
 ) -> Iterator[CertainEvent]:
     """Yield all events that are certain by now, possibly including some that were emitted before.
 
-    This also updates `endings`, the emitted ends of leaderships, and `emitted`, the facts with no events left.
+    This also updates `endings`, which holds the leaderships whose end has been emitted, and `emitted`, which holds the
+    facts that have no events left to emit.
     """
     yield from _servers(facts, emitted)
     yield from _connections(facts, emitted)
@@ -192,7 +193,7 @@ def _is_out_of_sight(leadership: Leadership, facts: ClusterFacts) -> bool:
 
 
 def _is_stale(leadership: Leadership, facts: ClusterFacts) -> bool:
-    """Whether a leader's only messages may be a stale burst, from TCP's queue or from a process that just resumed."""
+    """Whether all of a leader's messages may be one stale burst, from a TCP queue or a process that just resumed."""
     if leadership.last.time_ns - leadership.first.time_ns >= _INSTANT_NS:
         return False
     if any(election.term == leadership.term for election in facts.elections):
@@ -207,7 +208,10 @@ def _is_stale(leadership: Leadership, facts: ClusterFacts) -> bool:
 
 
 def _emitted_as(leadership: Leadership, reported: dict[Place, EndedLeadership]) -> Place:
-    """Return the first message under which a leadership's end was emitted. An earlier one may have arrived since."""
+    """Return the first message that was known for a leadership when its end was emitted.
+
+    An earlier message from the same leadership may have arrived since then.
+    """
     for first, ended in reported.items():
         if first > leadership.first and ended.leader == leadership.leader:
             return first

@@ -1,4 +1,4 @@
-"""The events of clusters whose Raft messages cannot be read: TLS without keys, or no Raft traffic at all."""
+"""Emits events for clusters without readable Raft messages, because TLS keys are missing or no Raft traffic flows."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class EstimatedCluster:
 
     @property
     def is_settled(self) -> bool:
-        """Whether no absence or finding is open, which time alone could decide or end."""
+        """Whether there is no ongoing server outage or finding that the passage of time alone could confirm or end."""
         is_absent = any(absence.ended is None for absence in self.facts.absences)
         return self.facts.confirmed and not is_absent and not self.findings.is_pending
 
@@ -82,7 +82,7 @@ class EstimatedWatch:
         return self._found.present(self._dissection.observations, self._dissection.encrypted, now_ns)
 
     def _refresh(self, now_ns: int) -> None:
-        """Keep the facts that live views show current to the second, even while no poll is due."""
+        """Update the facts shown in live views once a second, even when no poll is due."""
         ends = (cluster.facts.end for cluster in self.clusters.values())
         if any(end is not None and end.time_ns // POLL_NS < now_ns // POLL_NS for end in ends):
             for analysis in self._present(now_ns):

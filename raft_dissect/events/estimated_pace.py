@@ -14,13 +14,13 @@ if TYPE_CHECKING:
 
 POLL_NS = SECOND_NS
 _IDLE_NS = 60 * SECOND_NS
-"""Polls become rarer after this long with nothing but heartbeats; every timeout of the diagnosis is shorter."""
+"""Polling slows down after this long with only heartbeats. All timeouts used in the diagnosis are shorter than this."""
 _MAX_INTERVAL_NS = 300 * SECOND_NS
 """Even an idle cluster is polled this often, because its round-trip times may change."""
 
 
 class EstimatedPace:
-    """The schedule depends only on the packets, so that a file gives the same events as the live capture."""
+    """The polling schedule. It depends only on the packets, so a file yields the same events as the live capture."""
 
     def __init__(self, observations: Observations) -> None:
         self._observations = observations
@@ -28,17 +28,17 @@ class EstimatedPace:
         self._changes = 0, 0
         self._poll_ns = 0
         self._active_ns = 0
-        """The last poll before which anything but heartbeats had happened."""
+        """The time of the latest poll that followed any activity other than heartbeats."""
 
     def note(self, batch: MessageBatch) -> None:
-        """Take a batch. Anything but the expected heartbeats restores the usual interval."""
+        """Process a batch. Any traffic other than the expected heartbeats restores the normal polling interval."""
         changes = self._observations.changes, self._observations.clients.changed_ns
         if batch.others or changes != self._changes or not self._heartbeats.is_met:
             self._changes = changes
             self.cancel()
 
     def cancel(self) -> None:
-        """Expect no heartbeats until the next poll."""
+        """Stop tracking the expected heartbeats until the next poll, which restores the normal polling interval."""
         self._heartbeats.expect([], 0)
 
     def due_ns(self) -> int:
@@ -46,7 +46,7 @@ class EstimatedPace:
         return self._heartbeats.due_ns()
 
     def is_due(self, now_ns: int) -> bool:
-        """Whether to poll at this beat."""
+        """Whether a poll is due at this tick."""
         if self._heartbeats.is_overdue(now_ns):
             self.cancel()
         if not self._heartbeats.senders:
@@ -54,7 +54,7 @@ class EstimatedPace:
         return now_ns >= self._poll_ns
 
     def polled(self, now_ns: int, traffic: EncryptedTraffic | None, *, is_settled: bool) -> None:
-        """Schedule the next poll. `is_settled` is true if this one left no condition open."""
+        """Schedule the next poll. `is_settled` is true if the current poll found no ongoing outage or finding."""
         if not is_settled or not self._heartbeats.senders:
             self._active_ns = now_ns
         next_ns = now_ns + max(POLL_NS, min(now_ns - self._active_ns - _IDLE_NS, _MAX_INTERVAL_NS))

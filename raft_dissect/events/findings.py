@@ -1,4 +1,4 @@
-"""Emits the findings of the report as events: each when it has become certain, and again when it is over."""
+"""Emits the report's findings as events: once when a finding becomes certain, and again when it ends."""
 
 from __future__ import annotations
 
@@ -22,15 +22,19 @@ if TYPE_CHECKING:
     _Key = tuple[str, frozenset[ServerName]]
 
 _CERTAIN_NS = 3 * SECOND_NS
-"""A finding must persist this long: the next retransmission or vote request may still change the explanation."""
+"""How long a finding must persist to be emitted. The next retransmission or vote request may change the diagnosis."""
 _LIKE_LOSS = ("lost_one_way", "large_packets_lost")
 _LOSS_SHOWS_NS = 12 * SECOND_NS
-"""Random loss can stall one direction as these faults do, until it has hit enough other segments to be recognized."""
+"""How long the findings in `_LIKE_LOSS` must persist to be emitted.
+
+Random packet loss can stall one direction just as those faults do, and is recognized only after it has affected enough
+other segments.
+"""
 _CLIENTS_GIVE_UP_NS = 20 * SECOND_NS
-"""A client with a timeout has reconnected and written again by then."""
+"""A client that uses timeouts reconnects and resumes writing within this time."""
 _POLL_NS = SECOND_NS
 _NS_PER_FACT = SECOND_NS // 10
-"""A poll's cost is proportional to the history, so each fact adds this much time between polls."""
+"""Each fact adds this much time between polls, because the cost of a poll grows with the length of the history."""
 _MAX_REMEMBERED = 1000
 
 
@@ -41,20 +45,20 @@ class FindingEvents:
         self.due_ns = 0
         """No poll is needed before this time."""
         self._pending: dict[_Key, int] = {}
-        """When each finding that is not certain yet first appeared."""
+        """For each finding that is not yet certain, the time at which it first appeared."""
         self._open: dict[_Key, Finding] = {}
         self._closed: dict[_Key, int] = {}
-        """When the last emitted finding of each key ended."""
+        """For each key, the time at which its last emitted finding ended."""
         self.lasting: Sequence[Finding] = ()
         """The root causes at the last poll."""
 
     @property
     def is_pending(self) -> bool:
-        """Whether time alone may make a finding certain, or end one."""
+        """Whether the passage of time alone may confirm or end a finding."""
         return bool(self._pending) or any(KINDS[finding.kind].tracks_end for finding in self._open.values())
 
     def poll(self, facts: ClusterFacts, evidence: Evidence, cluster: int, *, is_last: bool) -> Iterator[ClusterEvent]:
-        """Yield the findings that began or ended since the previous poll. With `is_last`, none is held back."""
+        """Yield the findings that began or ended since the previous poll. With `is_last`, no finding is held back."""
         now = evidence.end
         history = len(facts.elections) + len(facts.configurations) + sum(len(path.events) for path in facts.paths)
         self.due_ns = now.time_ns + max(_POLL_NS, _NS_PER_FACT * history)
@@ -126,7 +130,7 @@ def _wait_ns(finding: Finding, facts: ClusterFacts) -> float:
 
 
 def _key(finding: Finding) -> _Key:
-    """Return the identity of a finding, which stays the same while it lasts."""
+    """Return a key that identifies a finding for as long as the finding lasts."""
     return finding.kind, frozenset(() if finding.kind in ("no_leader", "partition") else finding.servers[:1])
 
 

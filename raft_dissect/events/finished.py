@@ -9,7 +9,7 @@ if TYPE_CHECKING:
 
 F = TypeVar("F")
 _FEW = 64
-"""Outdated facts per kind that are tolerated before they are purged."""
+"""The number of outdated facts of each kind that may accumulate before they are purged."""
 
 
 class EmittedFacts:

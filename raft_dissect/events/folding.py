@@ -1,7 +1,7 @@
 """Folds repetitive events in text output: the first few are shown, and the rest are summarized as counts.
 
-A lasting loss is never folded, and neither is its recovery. This applies to the loss of a leader for longer than an
-election takes, and to the loss of a quorum, a server or a follower.
+An event that reports a lasting loss is never folded, and neither is the matching recovery event. A loss here means that
+the cluster has no leader for longer than an election takes, or that it has lost its quorum, a server or a follower.
 """
 
 from __future__ import annotations
@@ -25,12 +25,12 @@ if TYPE_CHECKING:
 _MAX_SHOWN = 20
 """Number of events of one kind about the same servers that are shown before folding starts."""
 _PAUSE_NS = 600_000_000_000
-"""Folding of similar events stops after this long without one."""
+"""Folding stops once no similar event has occurred for this long."""
 LASTING_NS = 10_000_000_000
-"""A loss that lasts this long is shown, however many preceded it."""
+"""A loss that lasts this long is always shown, no matter how many similar losses preceded it."""
 _MINUTE_NS = 60_000_000_000
 _MINUTES = 10
-"""After this many one-minute summaries in a row, each summary covers this many minutes."""
+"""After this many consecutive one-minute summaries, the summary period is extended to this many minutes."""
 RECOVERIES = {
     **dict.fromkeys(("leader", "leader_returned"), "leader_ended"),
     **{name: BEGINNINGS[name] for name in ("quorum_back", "server_back", "follower_returned")},
@@ -38,7 +38,7 @@ RECOVERIES = {
 """Maps each kind of recovery to the kind of loss that it ends."""
 LOSSES = frozenset(RECOVERIES.values())
 _GROUP_BY = ("kind", *SUBJECTS)
-"""Events are similar if their facts agree in these attributes."""
+"""Events count as similar if their facts have equal values for these attributes."""
 
 
 class Repetitions(NamedTuple):
@@ -80,7 +80,7 @@ class _Loss(NamedTuple):
 
 
 class Folding:
-    """Decides which events to show to a person, and counts the others."""
+    """Decides which events to display, and counts the rest."""
 
     def __init__(self) -> None:
         self._alike: dict[tuple[object, ...], tuple[int, int]] = {}  # (count, time of the latest)
@@ -94,7 +94,7 @@ class Folding:
         self._forgot_ns = 0
 
     def tells(self, kind: str, place: Place, *about: object) -> bool:
-        """Whether to show an item that is not a cluster event, such as an audit finding. If not, it is counted.
+        """Whether to show an item that is not a cluster event, such as an audit finding. Hidden items are counted.
 
         Items are similar if they have the same `kind` and `about`.
         """
@@ -127,7 +127,7 @@ class Folding:
             self._count(event.kind, event.place)
 
     def due_ns(self) -> int:
-        """Return when `pass_to` will next yield something, unless another event comes first."""
+        """Return the time at which `pass_to` will next yield something, unless another event arrives first."""
         due = [loss.event.place.time_ns + LASTING_NS for loss in self._losses.values() if not loss.is_shown]
         if self._counted is not None:
             due.append(self._counted.time_ns)
@@ -150,7 +150,7 @@ class Folding:
             self._alike = {key: entry for key, entry in self._alike.items() if now_ns - entry[1] < _PAUSE_NS}
 
     def _is_new(self, alike: tuple[object, ...], place: Place) -> bool:
-        """Count an event, and return whether few enough similar ones preceded it."""
+        """Count an event, and return whether it should be shown because few similar events preceded it."""
         times, last_ns = self._alike.get(alike, (0, 0))
         if place.time_ns - last_ns >= _PAUSE_NS:
             times = 0
@@ -158,7 +158,7 @@ class Folding:
         return times < _MAX_SHOWN
 
     def _has_successor(self, event: ClusterEvent) -> bool:
-        """Whether a later term than that of the lost leader already has a leader."""
+        """Whether a leader has already been elected for a later term than the lost leader's."""
         return isinstance(event.fact, Leadership) and event.fact.term < self._terms.get(event.cluster, 0)
 
     def _count(self, kind: str, place: Place) -> None:
@@ -179,7 +179,7 @@ def _subject_of(fact: type) -> Callable[[object], object]:
 
 
 def topic_of(event: ClusterEvent) -> tuple[object, ...]:
-    """Return the key that a loss shares with its recovery."""
+    """Return the key that links a loss event to the matching recovery event."""
     fact = event.fact
     about = None if isinstance(fact, Leadership) else getattr(fact, "follower", getattr(fact, "server", None))
     return RECOVERIES.get(event.kind, event.kind), event.cluster, about

@@ -24,12 +24,12 @@ if TYPE_CHECKING:
 
 
 class Following:
-    """Consumes `Dissection.beats(together=True)`, and emits the same events as a poll at every tick would."""
+    """Consumes `Dissection.beats(together=True)`, and emits the same events as polling at every tick would."""
 
     def __init__(
         self, clusters: Clusters[Analysis], watch: Watch, dissection: Dissection, folding: Folding | None = None
     ) -> None:
-        """`folding` is the consumer of the events, if any. It needs a poll whenever its held-back output is due."""
+        """`folding` is the consumer of the events, if any. A poll is made whenever its deferred output is due."""
         self._clusters = clusters
         self._watch = watch
         self._dissection = dissection

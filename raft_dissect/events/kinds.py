@@ -1,4 +1,4 @@
-"""The kinds of events, with their meanings, sentences and severities."""
+"""The event kinds, with their definitions, message texts and severities."""
 
 from __future__ import annotations
 
@@ -25,20 +25,23 @@ class Kind(NamedTuple):
     """The description of one kind of event."""
 
     meaning: str
-    """Its definition, for `explain` and the manual."""
+    """The definition shown by `explain` and in the manual."""
     sentence: str | Callable[[Any], str] = ""
-    """A template for `report/events/sentences.py`, or a function that returns one for a fact.
+    """The message template for `report/events/sentences.py`, or a function that returns the template for a fact.
 
     Empty for kinds that have their own formatter.
     """
     severity: Literal["problem", "warning", "note", "good", "routine"] = "routine"
     """Determines the colour of the line."""
     noun: str = ""
-    """The noun under which the summary of `live` counts it; empty if it is not counted."""
+    """The noun that the `live` summary uses to count these events; empty if they are not counted."""
     each: str = ""
-    """The list of facts whose every item emits this event at its `place`; empty if the event has its own detector."""
+    """The name of the fact list that generates this event: one event per fact, at the fact's `place`.
+
+    Empty if the event has its own detector.
+    """
     topics: tuple[str, ...] = ()
-    """Names of the troubleshooting topics in `diagnosis/topics.py` that `explain` prints for it."""
+    """The names of the troubleshooting topics in `diagnosis/topics.py` that `explain` prints for this kind."""
 
 
 def _server(fact: ServerFact) -> str:
@@ -226,7 +229,7 @@ KINDS: dict[str, Kind] = {
         topics=("capture",),
     ),
 }
-"""The events of `events` and `live`, in the order of the manual."""
+"""The event kinds that the `events` and `live` commands emit, in the order in which the manual lists them."""
 BEGINNINGS = {
     "election_ended": "election_begun",
     "follower_returned": "follower_silent",
@@ -238,7 +241,7 @@ BEGINNINGS = {
     "configuration_committed": "configuration",
     "configuration_rolled_back": "configuration",
 }
-"""Maps each kind that ends something to the kind that began it."""
+"""Maps each event kind that ends a condition to the kind that starts the condition."""
 LIVE_KINDS: dict[str, Kind] = {
     "finding": Kind("an audit finding, with the keys of `audit --json`"),
     "snapshot_progress": Kind(
@@ -255,7 +258,7 @@ LIVE_KINDS: dict[str, Kind] = {
     "on_time": Kind("the analysis has caught up", "the analysis has caught up", "good"),
     "summary": Kind("the last line: totals, and received and dropped packets per interface"),
 }
-"""The events that only `live` emits: its own status, and progress of unfinished facts."""
+"""The event kinds that only `live` emits: its own status, and the progress of operations that are still running."""
 
 
 class Restart(NamedTuple):
@@ -284,7 +287,7 @@ class ConnectionChange(NamedTuple):
     """A TCP connection between two servers was opened, closed, reset, refused or timed out."""
 
     sender: ServerName
-    """The server that opened it, or tried to."""
+    """The server that opened the connection, or tried to open it."""
     receiver: ServerName
     event: PathEvent
 
@@ -295,8 +298,8 @@ class ClusterEvent(NamedTuple):
     kind: str
     """One of `KINDS`."""
     place: Place
-    """The packet that shows it. For a silence, the last packet before it."""
+    """The packet that shows the event. If the event is a silence, this is the last packet before the silence."""
     fact: object
-    """The subject, as known when the event is emitted: a fact, a finding, a diagnostic, or a class of this module."""
+    """What the event is about, as known when it is emitted: a fact, a finding, a diagnostic or a type defined here."""
     cluster: int = 0
-    """Index of the cluster, from 0, in order of appearance."""
+    """The zero-based index of the cluster, in order of appearance."""

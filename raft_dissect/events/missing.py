@@ -27,23 +27,26 @@ _LASTING_NS: dict[AbsenceKind, int] = {
     "cut_off": 4_000_000_000,
     "unresponsive": 4_000_000_000,
 }
-"""How long each kind of absence must last before it is certain.
+"""How long a server must be missing before the event is certain, for each kind of `Absence`.
 
 Linux retransmits after 0.2, 0.6, 1.4 and 3 seconds, and only the last attempt shows whether the other host is up.
 """
 _IN_DOUBT_NS = 15_000_000_000
 _SILENCE_NS = 1_000_000_000
-"""The cluster may be leaderless after this long without a leader's message, counted also from a vote request."""
+"""The cluster may be leaderless after this long without a message from a leader.
+
+The same delay applies after a vote request.
+"""
 _IN_FLIGHT_NS = 200_000_000
 """Messages that a server sent before it failed may still arrive for this long."""
 _SETTLED_NS = 30_000_000_000
-"""An unchanged absence that ended this long ago produces no more events."""
+"""An `Absence` that ended at least this long ago and has not changed produces no more events."""
 _CAMPAIGN_NS = 10_000_000_000
-"""Every voter has been asked for its vote after this long: dqlite's election timeout is at most 6 s."""
+"""Every voter is asked for its vote within this time, because dqlite's election timeout is at most 6 s."""
 
 
 class AbsenceEvents:
-    """Remembers which absences of one cluster were reported, because their times still shift as packets arrive."""
+    """Remembers which of a cluster's `Absence` facts were reported, because their times can shift as packets arrive."""
 
     def __init__(self) -> None:
         self._reported: dict[ServerName, Absence] = {}  # the latest of each server
@@ -64,7 +67,7 @@ class AbsenceEvents:
         yield from self._voters(facts, horizon)
 
     def _rename(self, facts: ClusterFacts) -> None:
-        """Rekey the absences of servers whose ids became known, unless a different server now has that address."""
+        """Rekey the outages of servers whose ids have become known, unless a different server now has the address."""
         if not self._reported:
             return
         kept = {absence.server for absence in facts.absences}
@@ -94,7 +97,7 @@ class AbsenceEvents:
                 yield from self._back(absence, absence.ended, facts)
 
     def _returned(self, facts: ClusterFacts, horizon: Horizon) -> Iterator[CertainEvent]:
-        """Yield the return of each reported server that has sent a message since, and is no longer absent."""
+        """Yield a recovery event for each server that was reported missing, but has since resumed sending."""
         if not self._reported:
             return
         missing = {absence.server for absence in facts.absences if absence.ended is None}
@@ -136,7 +139,10 @@ class AbsenceEvents:
 
 
 def _awaits_retransmission(absence: Absence, facts: ClusterFacts, horizon: Horizon) -> bool:
-    """Whether only TCP's next retransmission can show that an unreachable server is back. The backoff doubles."""
+    """Whether an unreachable server's recovery can be detected only at the next TCP retransmission.
+
+    The retransmission interval doubles with each attempt.
+    """
     if absence.kind != "gone" or absence.reached is not None:
         return False
     signs = (sign for sign in facts.unreached if sign.receiver == absence.server and sign.kind == "unacknowledged")
@@ -147,7 +153,7 @@ def _awaits_retransmission(absence: Absence, facts: ClusterFacts, horizon: Horiz
 
 
 def _is_replaced(absence: Absence, facts: ClusterFacts) -> bool:
-    """Whether a different server has appeared at the missing one's address, so that this is no return."""
+    """Whether a different server has taken over the missing server's address, which does not count as a recovery."""
     missing = facts.server(absence.server)
     was_at = {absence.server, *(() if missing is None else missing.addresses)}
     for server in facts.servers:
@@ -181,7 +187,7 @@ def _is_in_doubt(absence: Absence, facts: ClusterFacts) -> bool:
 
 
 def _is_reportable(absence: Absence, facts: ClusterFacts) -> bool:
-    """Whether no evidence contradicts the kind of an absence, and no other event already reports it."""
+    """Whether an `Absence` should be emitted: no evidence contradicts its kind, and no other event reports it."""
     if absence.kind == "gone":
         seen = facts.last_seen(absence.server)
         return absence.ended is not None or seen is None or seen.time_ns <= absence.begun.time_ns + _IN_FLIGHT_NS

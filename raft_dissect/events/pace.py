@@ -1,4 +1,4 @@
-"""Decides when to poll. No poll is needed while all servers keep sending and no reported condition is open."""
+"""Decides when to poll. No poll is needed while all servers keep sending and no reported condition is ongoing."""
 
 from __future__ import annotations
 
@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 _OPEN_NS = 60_000_000_000
-"""An open condition or a disturbance stops causing polls after this long."""
+"""An ongoing condition or a connection change stops triggering polls after this long."""
 _BEGINNINGS = frozenset(BEGINNINGS.values())
 PAUSE_NS = 1_000_000_000
 """A pause this long may be the start of a silence. A dqlite leader sends twice a second."""
@@ -21,7 +21,7 @@ _RETURN_NS = 5_000_000_000
 
 
 class Pace:
-    """Tracks the active senders, the open conditions, and the latest event that was not a message."""
+    """Tracks the active senders, the ongoing conditions, and the latest event that was not a message."""
 
     def __init__(self) -> None:
         self._last_message_ns: dict[object, int] = {}
@@ -30,12 +30,15 @@ class Pace:
         self.silent_ns = 0
         """When a sender was last found silent, in nanoseconds since the epoch."""
         self.was_calm = False
-        """The latest result of `is_calm`. Anything but a message from a known sender resets it."""
+        """The latest result of `is_calm`. Any event other than a message from a known sender resets this flag."""
         self.silent_from_ns = 0
-        """When a sender will have paused for `PAUSE_NS` if no more messages arrive; 0 if a poll is needed now."""
+        """The time at which a sender's pause will reach `PAUSE_NS` if no more messages arrive.
+
+        The value is 0 if a poll is needed now.
+        """
 
     def note(self, batch: MessageBatch, row: int) -> None:
-        """Record the messages of a batch from `row` on, and all its other events."""
+        """Record a batch's messages starting at `row`, and all of the batch's other events."""
         self.record_messages(batch, row, batch.rows)
         for _, event in batch.others:
             if not isinstance(event, MemberList):
@@ -52,7 +55,10 @@ class Pace:
         self._last_message_ns.update(dict.fromkeys(senders, last_ns))
 
     def calm_until(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Return when a sender first pauses for `PAUSE_NS`, given only these messages; 0 if a sender is new."""
+        """Return the time at which a sender's pause first reaches `PAUSE_NS`; 0 if a sender is new.
+
+        The result assumes that no messages arrive other than the given ones.
+        """
         streams, times = batch.streams[row:end], batch.times[row:end]
         last = {sender: [time_ns] for sender, time_ns in self._last_message_ns.items()}
         lasts = {
@@ -81,7 +87,7 @@ class Pace:
             self.was_calm = False
 
     def is_calm(self, now_ns: int) -> bool:
-        """Whether polls can pause: no silent sender, no open condition, and no recent connection change."""
+        """Whether polling can pause: no sender is silent, no condition is ongoing, and no connection just changed."""
         self.silent_from_ns = min(self._last_message_ns.values(), default=now_ns) + PAUSE_NS
         if now_ns >= self.silent_from_ns:
             self.silent_ns, self.silent_from_ns = now_ns, 0
@@ -97,7 +103,7 @@ class Pace:
 
 
 def _sender_key(stream: Stream | None) -> object:
-    """Return a key that all connections of one server share, or else the stream itself."""
+    """Return a key shared by all of a server's connections, or the stream itself if both ends share a host."""
     if stream is None or stream.source.host == stream.destination.host:
         return stream
     return stream.source.host, stream.destination.port

@@ -1,8 +1,8 @@
-"""Spaces out the polls of a cluster that produces events for minutes on end.
+"""Reduces the polling rate for a cluster that produces events continuously for minutes.
 
-A poll re-evaluates the state of every server, and that costs more than reading a second of Raft traffic. Under
-sustained churn nearly every tick would need one. The delay depends only on capture time and on the emitted events, so a
-file gives the same events as the interface that it was recorded from.
+A poll re-evaluates the state of every server, which costs more than reading a second of Raft traffic. Under sustained
+churn, nearly every tick would need a poll. The delay depends only on capture time and on the emitted events, so a
+capture file yields the same events as the live capture did.
 """
 
 from __future__ import annotations
@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raft_dissect.events.kinds import ClusterEvent
 
 _BURST = 500
-"""Events that cause no delay, even if they occur at once. The allowance refills by one event per second."""
+"""The number of events that can occur in a burst without delaying polls. The allowance refills at one per second."""
 _DELAY_PER_EVENT_NS = SECOND_NS // 10
 """Each event beyond the allowance adds this much time between polls."""
 _MAX_DELAY_NS = 10 * SECOND_NS
@@ -55,7 +55,8 @@ class Throttle:
     def until_ns(self) -> int:
         """Return the time before which no poll is made; 0 if polls are not delayed.
 
-        The delay ends as soon as the leader is silent, because only a poll during that silence reports it.
+        The delay ends as soon as the leader falls silent, because the silence is reported only if a poll occurs while
+        it lasts.
         """
         leader = self._leaders.latest() if self._until_ns else None
         return 0 if leader is None else min(self._until_ns, leader.last_ns + PAUSE_NS)

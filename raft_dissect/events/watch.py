@@ -31,21 +31,21 @@ if TYPE_CHECKING:
 BEAT_NS = 100_000_000
 """The length of a tick, in nanoseconds of capture time. There is at most one poll per tick."""
 _JOINING_NS = 2 * BEAT_NS
-"""A new cluster is not polled for this long, because the responses to its messages may merge it into another."""
+"""A new cluster is not polled for this long, because later responses may show that it is part of another cluster."""
 _PENDING_NS = 500_000_000
-"""Minimum time between polls while only steady-state messages arrive. Timeouts can still expire then."""
+"""Minimum time between polls while only steady-state messages arrive. Polls are still needed to detect timeouts."""
 _OPEN_NS = 2_000_000_000
-"""Each poll overlaps the previous one by this much, which is enough to decide an election or a leader's silence."""
+"""Each poll overlaps the previous one by this much, enough to cover an election or to confirm a leader's silence."""
 HISTORY_NS = 600_000_000_000
 """How much history the analysis retains, in nanoseconds."""
 _FORGET_NS = 300_000_000_000
 """The interval at which older history is dropped."""
 _RESYNC_NS = 2_000_000_000
-"""Nanoseconds after a drop in which messages may still be held back behind the hole that it left."""
+"""For this many nanoseconds after a packet drop, reassembly may still be holding back messages behind the gap."""
 _FOLD_NS = 1_000_000_000
 """Repeated diagnostics of one stream within this time are emitted as one."""
 _OF_INTERFACES = ("dropped", "interface_down", "interface_gone", "not_written")
-"""Diagnostics of live captures, which are never merged."""
+"""Diagnostics that are specific to live captures. Repeats of these are never merged."""
 _EVENT_DIAGNOSTICS = (
     "gap",
     "malformed",
@@ -56,7 +56,7 @@ _EVENT_DIAGNOSTICS = (
     "file_truncated",
     *_OF_INTERFACES,
 )
-"""Diagnostics that are emitted as events. The others follow from these, or are part of a fact."""
+"""Diagnostics that are emitted as events. All others are consequences of these, or are reported as part of a fact."""
 
 
 class Analyses(Protocol):
@@ -89,15 +89,15 @@ class _ClusterState:
 class Watch:
     """Polls the analyses of all clusters at ticks of capture time, and emits the events that have become certain.
 
-    The result depends only on the packets and the ticks, so a capture file gives the same events as the interface that
-    it was recorded from. History older than `HISTORY_NS` is dropped, to bound memory.
+    The result depends only on the packets and the ticks, so a capture file yields the same events as the live capture
+    did. History older than `HISTORY_NS` is dropped to bound memory use.
     """
 
     def __init__(self, analyses: Analyses, dissection: Dissection | None = None) -> None:
-        """The caller feeds `analyses`, and passes each batch to `note` afterwards.
+        """The caller must feed each batch to `analyses`, and then pass it to `note`.
 
-        With `dissection`, the report's findings are emitted as events too. If it was created with `watch_sealed`, so
-        are the estimates for encrypted clusters.
+        If `dissection` is given, the report's findings are also emitted as events. If the dissection was created with
+        `watch_sealed`, the estimates for encrypted clusters are emitted too.
         """
         self.estimated = None if dissection is None else EstimatedWatch(dissection)
         self._analyses = analyses
@@ -123,11 +123,11 @@ class Watch:
                 self._diagnostic(event)
 
     def heard(self, batch: MessageBatch, row: int, end: int) -> None:
-        """Record the messages from `row` up to `end`, and none of the batch's other events."""
+        """Record the messages from `row` up to `end`, ignoring the batch's other events."""
         self._pace.record_messages(batch, row, end)
 
     def calm_until(self, batch: MessageBatch, row: int, end: int) -> int:
-        """Return what `due_ns` would be after these messages, provided that all of them are steady."""
+        """Return the value that `due_ns` would have after these messages, if all are steady-state messages."""
         forget_ns = self._forgot_ns + _FORGET_NS
         end = bisect_left(batch.times, forget_ns, row, end)
         return forget_ns if row == end else min(self._pace.calm_until(batch, row, end), forget_ns, self._pending_ns())
@@ -143,7 +143,7 @@ class Watch:
         return min(self._pace.silent_from_ns, self._forgot_ns + _FORGET_NS, self._pending_ns())
 
     def _pending_ns(self) -> int:
-        """Return when the next poll for pending changes, timeouts or findings is due."""
+        """Return the time at which the next poll for pending changes, timeouts or findings is due."""
         due_ns = NEVER_NS
         for analysis in self._analyses.present():
             state = self._clusters.get(analysis)
@@ -157,7 +157,10 @@ class Watch:
         return due_ns
 
     def _next_poll_ns(self, state: _ClusterState) -> int:
-        """Return the time of the next poll for timeouts. Most expire soon after a change, so the interval backs off."""
+        """Return the time of the next poll for timeouts.
+
+        Most timeouts expire soon after a change, so the polling interval grows with the time since the last change.
+        """
         calm_ns = state.polled_ns - max(state.changed_ns, self._pace.silent_ns)
         return state.polled_ns + max(_PENDING_NS, calm_ns // 2)
 
@@ -191,7 +194,7 @@ class Watch:
         return found
 
     def _diagnose(self, analyses: Sequence[Analysis], now_ns: int, *, is_last: bool) -> Iterator[ClusterEvent]:
-        """Update the findings after each poll, and in a calm cluster whenever the history is trimmed."""
+        """Update the findings after each poll or, if the cluster needs no polls, whenever the history is trimmed."""
         if self.estimated is None:
             return
         if not analyses:
@@ -210,7 +213,7 @@ class Watch:
                 yield from findings.poll(facts, analysis.evidence(now_ns), number, is_last=is_last)
 
     def _diagnosis_ns(self, state: _ClusterState) -> int:
-        """Return when a cluster's findings are next due for an update, if nothing else happens."""
+        """Return the time at which a cluster's findings are next due for an update, if nothing else happens."""
         findings = state.findings
         if findings is None:
             return NEVER_NS

@@ -1,4 +1,4 @@
-"""The health of each cluster at the end of a report, and the next step for the operator."""
+"""The health of each cluster at the end of the capture, and the recommended next step for the operator."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ _LEADER_UNKNOWN: dict[LeaderUnknownCause, tuple[str, str]] = {
     "dropped": ("the capture dropped packets", "give it more CPU time, or a larger --ring-size"),
     "unreadable": ("the last leader's messages could not be read", "capture without gaps"),
 }
-"""For each reason why the leader is unknown: its description, and how to get a capture that shows the leader."""
+"""Maps each cause of an unknown leader to a description, and to advice on capturing the leader's traffic."""
 _ISOLATING = ("peers_down", "handshakes_aborted")
 """The kinds of findings that explain why a server sees no leader."""
 
@@ -64,9 +64,10 @@ class Condition(NamedTuple):
 
 
 def conditions(report: Report, ports: Collection[int] = (), least: int = FEW) -> tuple[Condition, ...]:
-    """Return the condition of each cluster in a report; a single `unknown` one if there is no cluster.
+    """Return the condition of each cluster in a report, or a single `unknown` condition if there is no cluster.
 
-    `ports` are known to carry Raft. At `least` this many servers must be seen to count as the whole cluster.
+    `ports` lists the ports that are known to carry Raft. `least` is the minimum number of servers that must be visible
+    for the capture to count as showing the whole cluster.
     """
     found = [
         condition(facts, [finding for finding in report.root_causes if finding.cluster == number], ports, least)
@@ -93,7 +94,7 @@ def condition(
 
 
 def _confirmed(facts: ClusterFacts, ports: Collection[int]) -> ClusterFacts:
-    """Confirm a cluster known only from failed connections, if all of them go to ports known to carry Raft."""
+    """Confirm a cluster that is known only from failed connections, if they all target known Raft ports."""
     addresses = (address for server in facts.servers for address in server.addresses[:1])
     if facts.confirmed or not all(split(address)[1] in map(str, ports) for address in addresses):
         return facts

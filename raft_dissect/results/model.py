@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic
 
 MAX_DIAGNOSTICS = 10_000
-"""Maximum diagnostics that a report lists individually. Further ones are only counted."""
+"""Maximum number of diagnostics that a report lists individually. Any further diagnostics are only counted."""
 SCHEMA = 1
 """Version of the JSON schema. Keys may be added, but are never renamed or removed."""
 
@@ -47,7 +47,7 @@ class CaptureFacts(NamedTuple):
     tls_ports: tuple[int, ...] = ()
     """Destination ports of TLS connections, most frequent first."""
     unread_beside_raft: int = 0
-    """Number of TLS connections that could not be decrypted, although others to the same ports could."""
+    """Number of TLS connections that could not be decrypted, although other connections to the same ports were."""
     wrappers: tuple[str, ...] = ()
     """Encapsulations whose packets were skipped, and which `--via-tshark` may be able to unwrap."""
 
@@ -62,7 +62,7 @@ class Report(NamedTuple):
     sealed: tuple[SealedFacts, ...] = ()
     """Estimates for the servers whose TLS traffic was not decrypted."""
     unreached: tuple[Unreached, ...] = ()
-    """Failed connection attempts, by host and address, that belong to no cluster."""
+    """Failed connection attempts that belong to no cluster, by host and address."""
     estimated: tuple[ClusterFacts, ...] = ()
     """If no Raft message could be read: the clusters inferred from TLS records and failed connections."""
 

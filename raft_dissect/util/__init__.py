@@ -1,1 +1,1 @@
-"""Helpers that hold no state of the pipeline, and import no other part of the package."""
+"""Helpers that hold no pipeline state and import nothing from the rest of the package."""

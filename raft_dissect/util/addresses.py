@@ -13,7 +13,7 @@ def split(address: str) -> tuple[str, str]:
 
 
 def is_place(address: str) -> bool:
-    """Whether an address can be connected to: LXD's first server advertises `1` until it restarts."""
+    """Whether it is possible to connect to an address. LXD's first server advertises `1` until it restarts."""
     return not address.isdigit()
 
 

@@ -12,7 +12,7 @@ MOST = 4096
 MOST_TERMS = 256
 """Maximum number of tracked terms, per server or per cluster.
 
-A message from an older term is checked without the state of that term.
+A message from an evicted term is checked without that term's state.
 """
 K = TypeVar("K")
 V = TypeVar("V")
@@ -42,7 +42,8 @@ def kept_latest(known: dict[K, V], key: K, make: Callable[[], V]) -> V:
 def put_last(known: list[V], value: V, most: int) -> None:
     """Append a value, and evict the oldest if there are more than `most`.
 
-    Every pair of servers has such lists, and most stay short. A deque would take ten times the memory.
+    This uses a list because a deque would take ten times the memory. Every pair of servers has such lists, and most of
+    them stay short.
     """
     known.append(value)
     if len(known) > most:
@@ -50,7 +51,7 @@ def put_last(known: list[V], value: V, most: int) -> None:
 
 
 def put_newest(known: dict[K, V], key: K, value: V) -> None:
-    """Store a value as the newest, even if its key already exists."""
+    """Store a value and mark it as the newest item, even if its key already exists."""
     known.pop(key, None)
     put(known, key, value)
 

@@ -6,7 +6,7 @@ import re
 
 # The patterns are compiled on first use, because nearly all text is short and ASCII.
 _LONGEST_WORD, _LONGEST = 200, 2000
-"""Maximum characters displayed per word and per text. Addresses in a configuration can be of any length."""
+"""Maximum number of characters displayed per word and per string. Addresses in a configuration can be of any length."""
 _FLOOD = rf"(?<!\S)(\S{{{_LONGEST_WORD - 3}}})\S{{4,}}"
 _WORD = r"[^ -/:-@\[-`{-~…▁-█]+"
 """A run of letters, digits and non-ASCII characters, except the unambiguous symbols that our own output uses."""
@@ -17,13 +17,16 @@ _READABLE = (
     "|[0-9々ぁ-ゖァ-ヺー㐀-䶿一-鿿가-힣]+"
     "|[\N{EN DASH}\N{MULTIPLICATION SIGN}·]"
 )
-"""Words that cannot be homographs: they use a single script, and not only letters that resemble Latin ones.
+"""Matches words that cannot be homographs: those in a single script, with at least one letter unlike any Latin one.
 
 Scripts with combining marks or right-to-left text are excluded. Text is not normalized, so different names stay visibly
-different. The last alternative matches symbols that our own output uses.
+different. The last alternative in the pattern matches symbols that our own output uses.
 """
 _FORMULA = r"((?:^|;)\s*)(?=[=+\-@])"
-"""Positions at which a spreadsheet would start a formula. Many treat a semicolon as a cell separator."""
+"""Matches the positions at which a spreadsheet would start a formula.
+
+Many spreadsheets treat a semicolon as a cell separator.
+"""
 _SPECIAL_IN_MERMAID = r"[^ ,.:()\[\]/_+\-0-9A-Za-z]"
 
 

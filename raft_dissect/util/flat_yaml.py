@@ -16,10 +16,10 @@ Value = str | list[str]
 
 
 def load(text: str) -> list[dict[str, Value]]:
-    """Return the mappings of a sequence, with their single-line scalars and their lists of those.
+    """Return the mappings in a sequence. Their values are single-line scalars, or lists of such scalars.
 
-    Nested mappings are skipped, and of a multi-line scalar only the first line is kept.
-    Raises ValueError, with the line number, for any other shape and for a repeated key.
+    Nested mappings are skipped, and only the first line of a multi-line scalar is kept. Raises ValueError, with the
+    line number, for any other structure and for a repeated key.
     """
     items: list[dict[str, Value]] = []
     dash_column = key_column = -1

@@ -9,7 +9,7 @@ import sys
 def package_file(path: str) -> bytes:
     """Read a data file of the package, such as `wireshark/lua/head.lua`. Unlike `open`, this works in a zipapp.
 
-    Raises OSError.
+    Raises OSError if the file cannot be read.
     """
     from pkgutil import get_data  # imported lazily: most runs read no data file
 
@@ -20,9 +20,10 @@ def package_file(path: str) -> bytes:
 
 
 def install_command(*requirements: str) -> str:
-    """The shell command that adds optional packages, such as `textual>=8`, to this installation.
+    """Return the shell command that adds optional packages, such as `textual>=8`, to this installation.
 
-    It names the packages and not an extra, because `raft_dissect` on a package index is not this project.
+    The command lists the packages instead of using an extra, because the name `raft_dissect` on a package index does
+    not refer to this project.
     """
     import shlex  # imported lazily: most runs do not need it
 

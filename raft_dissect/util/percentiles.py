@@ -1,4 +1,4 @@
-"""Logarithmic histograms, which give percentiles within 2 % in bounded memory."""
+"""Logarithmic histograms, which give percentiles accurate to within 2 % in bounded memory."""
 
 from __future__ import annotations
 
@@ -14,7 +14,7 @@ _FINE = 5
 _EXACT = 2 << _FINE
 """Values below this have one bucket each."""
 _MORE = (1 << 63) - 1
-"""Greater than any value."""
+"""A sentinel that is greater than any recorded value."""
 _FEW = 1024
 """Up to this many samples are counted in a dictionary.
 
@@ -44,7 +44,7 @@ class Cumulated(NamedTuple):
     counts: tuple[int, ...]
     """Number of values at or below each bound. A value within 2 % of a bound may be counted on the wrong side."""
     samples: int
-    """Number of all values, including those above the last bound."""
+    """The total number of values, including those above the last bound."""
     total: float
     """The sum of all values, accurate to 2 %."""
 
@@ -95,7 +95,7 @@ class Histogram:
 
     def __init__(self) -> None:
         self._few: dict[int, int] | None = None
-        """Sparse counts by bucket, used while there are few samples; None while all fall into one bucket."""
+        """Sparse counts by bucket, used while there are few samples; None while all samples fall into one bucket."""
         self._many: _Counts | None = None
         self._lowest = _MORE
         self._highest = 0

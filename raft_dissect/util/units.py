@@ -4,11 +4,11 @@ from __future__ import annotations
 
 SECOND_NS = 1_000_000_000
 NEVER_NS = 2**63 - 1
-"""Later than any capture time, and longer than any timeout. Fits a C `long long`."""
+"""Later than any capture time, and longer than any timeout. Fits in a C `long long`."""
 
 
 def size(count: int) -> str:
-    """A size in bytes, such as 64 KiB."""
+    """Format a size in bytes, for example as "64 KiB"."""
     if count < 1024:
         return f"{count} B"
     amount, unit = count / 1024, "KiB"
@@ -19,7 +19,7 @@ def size(count: int) -> str:
 
 
 def duration(seconds: float) -> str:
-    """A duration, such as 1.3 ms."""
+    """Format a duration, for example as "1.3 ms"."""
     if seconds < 0.001:
         return f"{seconds * 1e6:.0f} us"
     if seconds < 1:
@@ -32,7 +32,7 @@ def duration(seconds: float) -> str:
 
 
 def counted(count: int, noun: str) -> str:
-    """A number with its noun, such as 1 gap, 2,048 gaps or 3 entries."""
+    """Format a number with its noun, for example as "1 gap", "2,048 gaps" or "3 entries"."""
     if count != 1:
         noun = f"{noun[:-1]}ies" if noun.endswith("y") else f"{noun}s"
     return f"{count:,} {noun}"

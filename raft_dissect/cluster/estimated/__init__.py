@@ -1,4 +1,5 @@
-"""Clusters without readable Raft messages: TLS without keys, or servers that reach no peer at all.
+"""Analyzes clusters whose traffic is encrypted with unavailable TLS keys, or whose servers cannot reach any peer.
 
-They yield the same `ClusterFacts` as other clusters, through the same `state/` package, but without terms and ids.
+These clusters have no readable Raft messages. They yield the same `ClusterFacts` as other clusters, through the same
+`state/` package, but without terms or server ids.
 """

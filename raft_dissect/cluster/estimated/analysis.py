@@ -65,7 +65,7 @@ class EstimatedAnalysis:
             self.hosts |= {split(to)[0] for client, to, _ in routes if client in hosts and int(split(to)[1]) in ports}
 
     def evidence(self, end_ns: int) -> Evidence:
-        """Return the observations of this cluster up to a time, in nanoseconds since the epoch."""
+        """Return the observations of this cluster up to the given time, in nanoseconds since the epoch."""
         addresses: dict[ServerName, set[str]] = {host: {self._address(host)} for host in self.hosts}
         links = (RaftLink(link.sender, link.receiver.host, link.connections) for link in self._links)
         sources: dict[ServerName, set[str]] = {link.sender: {link.source} for link in self._links}
@@ -98,7 +98,11 @@ class EstimatedAnalysis:
         return str(next(listening, Endpoint(host, min(self.ports))))
 
     def _name_at(self, host: str, port: int | None) -> str | None:
-        """Return the member at a host: one that others try at the cluster's port, or that a member list names."""
+        """Return the name of the member on a host; None if the host is not a member.
+
+        A host counts as a member if other hosts try to connect to it on the cluster's port, or if a member list
+        includes it.
+        """
         if port is not None:
             return host if port in self.ports else None
         if alias := next((link.sender for link in self._links if link.source == host != link.sender), None):
@@ -120,7 +124,7 @@ class EstimatedAnalysis:
             )
 
     def _prolonged(self, leaderships: tuple[Leadership, ...], end: Place) -> tuple[Leadership, ...]:
-        """Extend the last leadership over a bulk transfer, during which its only follower gets no heartbeats."""
+        """Extend the last leadership to cover a bulk transfer, during which a sole follower gets no heartbeats."""
         if not self._transfers or any(leadership.ended_by == "capture_end" for leadership in leaderships):
             return leaderships
         transfer = self._transfers[0]
@@ -148,7 +152,10 @@ class EstimatedAnalysis:
         return ServerFact(host, addresses, (), "unknown", "", first, last, host=links[0].source if links else host)
 
     def _responses(self, host: str, evidence: Evidence) -> Signs:
-        """Return when a follower responded. Those from a NAT address count if each follower has a connection."""
+        """Return the times at which a follower responded.
+
+        Responses from a shared NAT address count only if there is an active connection for every follower behind it.
+        """
         links = [link for link in self._links if link.sender == host]
         shared = [link for link in self._links if host in link.candidates]
         recently_ns = evidence.end.time_ns - thresholds.FOLLOWING_NS
@@ -172,7 +179,10 @@ class EstimatedAnalysis:
                 yield backlog._replace(writes=writes) if writes and is_counted else backlog
 
     def _is_certain(self, gap: Leaderless, leaderships: Sequence[Leadership], evidence: Evidence) -> bool:
-        """Whether a gap between two leaderships is real. One follower alone may just have missed the heartbeats."""
+        """Whether the cluster was really leaderless during a gap between two leaderships.
+
+        If only one follower is visible, it may simply have missed the heartbeats.
+        """
         if gap.begins or gap.ended_by == "capture_end":
             return False
         if gap.ended_by == "elected":
@@ -200,7 +210,7 @@ class EstimatedAnalysis:
 
 
 def _gaps(leaderships: Sequence[Leadership], start: Place, end: Place) -> Iterator[Leaderless]:
-    """Yield the periods in which no leader's requests were seen."""
+    """Yield the periods in which no requests from any leader were seen."""
     heard, before = start, None
     for leadership in leaderships:
         if leadership.first.time_ns - heard.time_ns > PAUSE_NS:

@@ -1,7 +1,8 @@
-"""Followers that do not keep up, judged by the sizes of encrypted traffic.
+"""Detects lagging followers from the volume of encrypted traffic.
 
-A leader sends every follower that is up to date the same entries, once. So a follower is behind if it is sent much more
-than another one, if its connection has a permanent backlog, or if it is sent one snapshot after another.
+A leader sends the same entries to every up-to-date follower, exactly once. A follower is therefore behind if it
+receives much more data than another follower, if its connection is permanently backlogged, or if it receives one
+snapshot after another.
 """
 
 from __future__ import annotations
@@ -25,7 +26,7 @@ if TYPE_CHECKING:
 _STEP = 2
 """Length in seconds of the intervals in which two followers' traffic is compared."""
 _MIN_STEPS = 3
-"""Consecutive intervals in which a difference must hold. An ordinary catch-up is over sooner."""
+"""Number of consecutive intervals for which a difference must persist. An ordinary catch-up finishes sooner."""
 _LASTING_NS = 6 * SECOND_NS
 """Minimum duration of a bulk transfer. A leader probe takes less time, even over a congested link."""
 _STALL_NS = 4 * SECOND_NS
@@ -33,11 +34,14 @@ _STALL_NS = 4 * SECOND_NS
 _MIN_TRANSFER_BYTES = 32 * 1024
 _SURPLUS = 2
 _MIN_SURPLUS_BYTES = 8 * 1024
-"""Minimum surplus per interval: two one-page entries. A single entry may reach two followers in different intervals."""
+"""Minimum excess traffic per interval, equal to two one-page entries.
+
+One entry is not enough, because it may reach two followers in different intervals.
+"""
 _MIN_RESENDS = 10
 _MIN_INCREASES = 4
 _FRAMING = 256
-"""Bytes by which two transfers of the same entries may differ."""
+"""Maximum size difference, in bytes, between two transfers of the same entries."""
 _MAX_SNAPSHOTS = 20
 _SNAPSHOT_TIMEOUT_NS = 30 * SECOND_NS
 """C-Raft resends a snapshot that is not acknowledged after this time."""
@@ -48,9 +52,10 @@ _MIN_SNAPSHOT_BYTES = 64 * 1024
 def backlogs(
     links: Sequence[EncryptedLink], responding: Sequence[EncryptedLink], saturated: Sequence[Backlog], end_ns: int
 ) -> Iterator[Backlog]:
-    """Yield the followers of the current leader that are behind.
+    """Yield a backlog for each lagging follower of the current leader.
 
-    `links` and `saturated` are all of the leader's, and `responding` the links whose followers respond up to the end.
+    `links` and `saturated` hold all of the leader's links and saturated transfers. `responding` holds the links whose
+    followers are still responding at the end of the capture.
     """
     found = {backlog.follower: backlog for backlog in saturated}
     usual = [link for link in responding if link.receiver.host not in found]
@@ -77,9 +82,11 @@ def transfers(traffic: EncryptedTraffic, observations: Observations, end_ns: int
 def _is_to_follower(
     connection: ObservedConnection, traffic: EncryptedTraffic, observations: Observations, end_ns: int
 ) -> bool:
-    """A follower does not respond until a long message is complete, but members also copy images to each other.
+    """Whether a saturated connection runs from a leader to a follower.
 
-    So without other proof the sender must listen on the same port, and must not be the client of another leader.
+    A follower does not respond until a long message is complete, but the traffic looks the same when members copy
+    images to each other. Without other proof, the sender must therefore listen on the same port as the receiver, and
+    must not be a client of another leader.
     """
     sender, (receiver, port) = connection.client.host, connection.server
     if traffic.is_raft(connection) and (receiver, sender) in traffic.links:
@@ -91,7 +98,7 @@ def _is_to_follower(
 
 
 def _is_client(host: str, port: int, observations: Observations) -> bool:
-    """Whether a host has a lasting connection to the port of another one that responds on it."""
+    """Whether a host has a long-lived connection to this port on another host, and gets responses on it."""
     return any(
         connection.served.last_ns - (connection.accepted or Place(0, 0)).time_ns >= _LASTING_NS
         for client, _, route in observations.all_routes()
@@ -102,7 +109,7 @@ def _is_client(host: str, port: int, observations: Observations) -> bool:
 
 
 def _surplus(link: EncryptedLink, others: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
-    """Return a backlog if the follower is sent much more than another one, in interval after interval."""
+    """Return a backlog if the follower receives much more data than another one for several intervals in a row."""
     for other in others:
         pairs = zip(link.throughput.back_from(end_ns, _STEP), other.throughput.back_from(end_ns, _STEP), strict=True)
         steps = [own for own, _ in takewhile(_exceeds, pairs)]
@@ -119,7 +126,7 @@ def _exceeds(usages: tuple[Usage, Usage]) -> bool:
 
 
 def _resent(link: EncryptedLink, end_ns: int) -> Backlog | None:
-    """Whether each heartbeat resends everything that was sent before, plus the new entries."""
+    """Return a backlog if every heartbeat resends all previously sent entries along with the new ones."""
     growing: list[Burst] = []
     for burst in link.latest_bursts():
         later_ns = growing[-1].first.time_ns if growing else end_ns
@@ -131,7 +138,7 @@ def _resent(link: EncryptedLink, end_ns: int) -> Backlog | None:
 
 
 def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int) -> Backlog | None:
-    """Return a backlog if only this follower is sent repeated large transfers, and the next one is not overdue."""
+    """Return a backlog if only this follower receives repeated large transfers, and the next one is not overdue."""
     large = [burst for burst in reversed(link.bursts()) if burst.bytes >= _MIN_SNAPSHOT_BYTES][:_MAX_SNAPSHOTS]
     if len(links) == 1 or len(large) < _MIN_SNAPSHOTS:
         return None
@@ -145,7 +152,7 @@ def _snapshots(link: EncryptedLink, links: Sequence[EncryptedLink], end_ns: int)
 
 
 def _is_alike(burst: Burst, other: Burst) -> bool:
-    """Whether another follower was sent a comparable amount around the same time, as with log entries."""
+    """Whether another follower received a similar amount at about the same time, as is normal for log entries."""
     apart_ns = max(other.first.time_ns - burst.last.time_ns, burst.first.time_ns - other.last.time_ns)
     return apart_ns <= _LASTING_NS and 4 * other.bytes >= burst.bytes
 
@@ -158,7 +165,7 @@ def _of_bursts(link: EncryptedLink, evidence: BacklogEvidence, latest_first: Seq
 
 
 def _compared(found: Backlog, others: Iterable[EncryptedLink], end_ns: int) -> Backlog:
-    """Add, for comparison, the smallest amount that another follower was sent in the same period."""
+    """Add a baseline to the backlog: the least data that any other follower received in the same period."""
     seconds = end_ns // SECOND_NS - found.place.time_ns // SECOND_NS
     usual = min((next(other.throughput.back_from(end_ns, seconds)).bytes for other in others), default=None)
     return found._replace(usual_bytes=usual)

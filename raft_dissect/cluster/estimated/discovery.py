@@ -1,4 +1,4 @@
-"""Finds the clusters in a capture without readable Raft messages."""
+"""Finds the clusters in a capture that contains no readable Raft messages."""
 
 from __future__ import annotations
 
@@ -22,20 +22,20 @@ if TYPE_CHECKING:
 _WELL_KNOWN = 1024
 """Ports below this belong to other services."""
 _MAX_PORTS = 3
-"""A host that tries more ports is scanning."""
+"""A host that tries more ports than this is treated as a port scanner."""
 _REJECTION_WEIGHT = 3
-"""An ICMP rejection counts as several attempts: it makes the sender back off."""
+"""An ICMP rejection counts as this many connection attempts, because it makes the sender back off."""
 _MANY_ATTEMPTS = 8
-"""Fewer attempts to reach a single host could be any client's."""
+"""Minimum number of connection attempts to a single host. Fewer attempts could come from any client."""
 
 
 class EstimatedClusters:
-    """Collects failed attempts, which belong to no cluster yet, and groups hosts into clusters on request."""
+    """Collects failed connection attempts that belong to no cluster yet, and groups hosts into clusters on demand."""
 
     def __init__(self) -> None:
         self.reach = Reachability()
         self.changes = 0
-        """Counts the failed attempts."""
+        """The number of failed connection attempts."""
         self._known: list[EstimatedAnalysis] = []
 
     def feed(self, batch: MessageBatch) -> None:
@@ -88,7 +88,10 @@ class EstimatedClusters:
     def _suspected(
         self, observations: Observations, traffic: EncryptedTraffic | None
     ) -> list[tuple[set[str], set[int]]]:
-        """Return groups of hosts that keep failing to reach one port on each other, like members with dead peers."""
+        """Return groups of hosts that repeatedly fail to connect to each other on one port.
+
+        Cluster members behave this way when their peers are down.
+        """
         attempts: dict[int, dict[tuple[str, str], int]] = {}
         for client, address, times in self._failures(observations, traffic):
             host, number = split(address)
@@ -104,7 +107,7 @@ class EstimatedClusters:
         return found
 
     def _failures(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[tuple[str, str, int]]:
-        """Return the client, the address and the count of the connection attempts that no process answered."""
+        """Return the client, address and count for connection attempts that no process answered."""
         found = [
             (str(sign.sender), sign.address, sign.times * (_REJECTION_WEIGHT if sign.kind == "rejected" else 1))
             for sign in self.unreached()
@@ -126,7 +129,7 @@ class EstimatedClusters:
         return [failure for failure in found if failure[2]]
 
     def forget(self, before_ns: int) -> None:
-        """Drop the attempts that ended before a time, in nanoseconds since the epoch."""
+        """Drop the attempts that ended before the given time, in nanoseconds since the epoch."""
         self.reach.forget(before_ns)
 
 
@@ -139,7 +142,7 @@ def _transfers(observations: Observations, traffic: EncryptedTraffic | None, end
 
 
 def _mutual_aborts(observations: Observations) -> Iterator[tuple[str, str, int]]:
-    """Yield the aborted TLS handshakes of hosts that connect to the same port on each other, as only peers do."""
+    """Yield the aborted TLS handshakes between hosts that connect to each other on the same port, as only peers do."""
     for client, address, route in observations.all_routes() if observations.sees_hellos else ():
         host, port = split(address)
         if route.aborts and host in observations.routes.get(str(Endpoint(client, int(port))), ()):

@@ -1,6 +1,7 @@
-"""The results of the analysis: immutable facts about a cluster, each with the packets that show it.
+"""The results of the analysis: immutable facts about a cluster, each with the packets that support it.
 
-These modules do not postpone annotations, because `NamedTuple` would then compile every annotation at start-up.
+These modules avoid postponed evaluation of annotations, because `NamedTuple` would then compile every annotation at
+start-up.
 """
 
 from raft_dissect.cluster.facts.cluster import ClusterFacts

@@ -64,24 +64,27 @@ class ClusterFacts(NamedTuple):
     election_timeout_seconds: float = C_RAFT
     """The estimated election timeout. Servers start an election after one to two timeouts without a leader."""
     election_timeout_bounds: tuple[float, float | None] = (0.0, None)
-    """Lower and upper bound of that estimate, in seconds; the upper one is None without heartbeats and elections."""
+    """Lower and upper bounds of the election timeout, in seconds.
+
+    The upper bound is None if the capture contains neither heartbeats nor elections.
+    """
     link_faults: tuple[LinkFault, ...] = ()
     rosters: tuple[Roster, ...] = ()
     backlogs: tuple[Backlog, ...] = ()
     vantage: ServerName | None = None
     """The server at which the capture was taken; None if it was taken elsewhere, or if that is unknown."""
     sees_tcp: bool = True
-    """False for `--process` without an interface, which shows neither ACKs nor retransmissions."""
+    """False if the capture was made with `--process` and no interface, and so has no ACKs or retransmissions."""
     estimated: bool = False
     """Whether no Raft message could be read, so that servers are named by host and terms are 0."""
     confirmed: bool = True
-    """False if nothing but failed attempts suggests that these hosts are a Raft cluster."""
+    """False if failed connection attempts are the only evidence that these hosts form a Raft cluster."""
     last_commit: Place | None = None
-    """When the latest entry that is known to be committed was first sent; its frame is 0."""
+    """The time at which the latest entry known to be committed was first sent. The frame number is 0."""
     last_write: Place | None = None
-    """The latest committed entry or successful write of a client; None if clients' writes have kept failing since."""
+    """The latest committed entry or successful client write; None if client writes have been failing since then."""
     client_latencies: tuple[tuple[ServerName, float], ...] = ()
-    """For each server, its clients' median latency in seconds over their latest 1000 commits."""
+    """For each server, the median latency in seconds of its clients' latest 1000 commits."""
 
     @property
     def configuration(self) -> ConfigurationFact | None:
@@ -93,19 +96,23 @@ class ClusterFacts(NamedTuple):
         return next((server for server in self.servers if server.name == name), None)
 
     def last_seen(self, name: ServerName) -> Place | None:
-        """Return the place of a server's last message; None if it sent none, or is unknown."""
+        """Return the packet of a server's last message; None if the server is unknown or sent no message."""
         server = self.server(name)
         return None if server is None else server.last_seen
 
     def leader_at(self, place: Place) -> Leadership | None:
-        """Return the latest leadership whose messages span a packet, even if it was deposed by then; None if none."""
+        """Return the latest leadership whose first and last messages enclose a packet; None if there is none.
+
+        The leader may already have been deposed by the time of that packet.
+        """
         return leader_at(self.leaders, place)
 
     def acting_leader(self, time_ns: int) -> Leadership | None:
-        """Return the cluster's leader at a time (nanoseconds since the Unix epoch); None while it had none.
+        """Return the cluster's leader at the given time (nanoseconds since the Unix epoch); None if it had none.
 
-        Unlike in `leader_at`, the last leader leads until the capture ends, and nobody leads during a leaderless
-        period. Of two leaders the later term counts: the other does not know yet that it was replaced.
+        Unlike `leader_at`, this method assumes that the last leader remains leader until the capture ends, and that
+        there is no leader during a leaderless period. If two leaders overlap, the one with the later term is returned,
+        because the other has not yet learned that it was replaced.
         """
         if any(gap.first.time_ns < time_ns < gap.last.time_ns for gap in self.leaderless):
             return None

@@ -25,24 +25,24 @@ class Absence(NamedTuple):
     server: ServerName
     kind: AbsenceKind
     place: Place
-    """The first packet that shows the absence."""
+    """The first packet that shows the server to be missing."""
     begun: Place
-    """The start of the absence; its frame is 0 if no packet marks it."""
+    """The start of the period. The frame number is 0 if no packet marks the start."""
     ended: Place | None
     """When the server returned; None if it did not."""
     reached: Place | None = None
-    """When packets first reached a `gone` server again. TCP's backoff can delay this well beyond its return."""
+    """When packets first reached a `gone` server again. TCP backoff can delay this until long after its recovery."""
     evidence: AbsenceEvidence = "silence"
-    """How the absence was detected.
+    """How the server was found to be missing.
 
     - `refused`, `closed`, `exited`: its host refused connections, it closed all its connections, or the traced process
       exited.
     - `isolated`: the capturing host reached no other host either.
-    - `campaign`: it requests votes while another server leads.
+    - `campaign`: it requests votes while another server is the leader.
     - `handshake`: its TLS handshakes with the leader are aborted.
     """
     unwatched: Place | None = None
-    """The last evidence, if the server may have returned after it without the capture showing that."""
+    """The last evidence that the server was missing; set only if it may have returned unobserved after that."""
 
     @property
     def seconds(self) -> float | None:
@@ -72,14 +72,14 @@ class LinkFault(NamedTuple):
     """The first packet that was lost."""
     last: Place
     ended: Place | None
-    """When the link delivered again; None if that was not seen."""
+    """When the link resumed delivering packets; None if no recovery was captured."""
     times: int
-    """Failed attempts, or lost segments."""
+    """The number of failed connection attempts or lost segments."""
     size: int | None = None
-    """Bytes of payload in the smallest segment that was never acknowledged; None if one without payload was lost."""
+    """Payload size in bytes of the smallest segment that was never acknowledged; None if an empty segment was lost."""
     by: str | None = None
     """The host that sent the ICMP errors."""
     loss_rate: float | None = None
-    """The share of segments that were lost, from 0 to 1."""
+    """The fraction of segments that were lost, from 0 to 1."""
     raft_flows: bool = False
     """Whether established Raft connections kept working, so that only new connections failed."""

@@ -56,21 +56,21 @@ class TermChange(NamedTuple):
 
 
 class Leadership(NamedTuple):
-    """The period in which one server led one term."""
+    """The period during which one server was the leader of one term."""
 
     term: int
     leader: ServerName
     first: Place
-    """Its first message as leader."""
+    """The leader's first message in this term."""
     last: Place
-    """Its last message as leader."""
+    """The leader's last message in this term."""
     ended_by: LeaderEnd
     ended: Place | None = None
-    """The packet that shows the end; None if the capture ended or the leader only fell silent."""
+    """The packet that shows the end of the leadership; None if the capture ended or the leader merely fell silent."""
 
     @property
     def seconds(self) -> float:
-        """The time from its first to its last message as leader."""
+        """The time between the leader's first and last messages."""
         return (self.last.time_ns - self.first.time_ns) / 1e9
 
 
@@ -96,7 +96,7 @@ class LeaderUnknown(NamedTuple):
     - `one_sender`: the capture holds the messages of only one server.
     - `unseen_leader`: followers responded to a leader whose messages were not captured.
     - `begun_midway`: the capture started late, and a leader may already have been elected.
-    - `one_place`: the capture was taken at one server, and the others could have a leader that it cannot reach.
+    - `one_place`: the capture was taken at one server, and the others may have a leader that this server cannot reach.
     - `voter_has_leader`: a voter refused its vote because it has a leader.
     - `unreadable`: the last leader's traffic could not be decoded for most of the period.
     - `dropped`: the capture dropped packets.
@@ -119,7 +119,7 @@ class Leaderless(NamedTuple):
     elections: int = 0
     """Election rounds in this period, excluding pre-votes."""
     begins: bool = False
-    """Whether the period starts with the capture."""
+    """Whether the period starts at the beginning of the capture."""
 
     @property
     def seconds(self) -> float:
@@ -145,7 +145,7 @@ class Election(NamedTuple):
     granted: tuple[ServerName, ...]
     refused: tuple[Refusal, ...]
     unread: tuple[ServerName, ...]
-    """The servers whose response was truncated before the field with the vote."""
+    """The servers whose response was truncated before the field that holds the vote."""
     outcome: ElectionOutcome
     seconds: float
     """The time from the first request to the last response, or to the winner's first message as leader."""
@@ -154,9 +154,9 @@ class Election(NamedTuple):
     leader: ServerName | None = None
     """The candidate's previous leader; None if it had none, or if that is unknown."""
     silent_seconds: float | None = None
-    """The time from that leader's last message to the candidate until the first vote request."""
+    """The time between the previous leader's last message to the candidate and the first vote request."""
     retransmissions: int = 0
-    """TCP retransmissions from that leader to the candidate during that silence."""
+    """TCP retransmissions from the previous leader to the candidate during `silent_seconds`."""
     last: Place | None = None
     """The last response, or the winner's first message as leader."""
 
@@ -187,13 +187,13 @@ class Transfer(NamedTuple):
     """The time until the target's first message as leader."""
     place: Place
     reason: TransferReason | None = None
-    """Why the transfer did not succeed; None if it did, or if the outcome is unknown.
+    """Why the transfer did not succeed; None if it succeeded or the outcome is unknown.
 
-    An `ignored` transfer: the target had not acknowledged the leader's last entry, was not a voter in its own
+    A transfer is `ignored` if the target had not acknowledged the leader's last entry, was not a voter in its own
     configuration, already had a later term, or lost a connection with the leader.
 
-    A `failed` transfer: more voters refused than granted their vote, the old leader stayed in office, or another server
-    became leader.
+    A transfer has `failed` if more voters refused than granted their vote, the old leader kept its leadership, or
+    another server became leader.
     """
     refused: tuple[Refusal, ...] = ()
     """The refused votes, if they made the transfer fail."""
@@ -202,7 +202,10 @@ class Transfer(NamedTuple):
 
 
 def leader_at(leaders: Sequence[Leadership], place: Place) -> Leadership | None:
-    """Return the latest leadership whose messages span `place`. `leaders` must be sorted by first message."""
+    """Return the latest leadership whose first and last messages enclose `place`.
+
+    `leaders` must be sorted by first message.
+    """
     begun = bisect_right(leaders, place, key=attrgetter("first"))
     for number in range(begun - 1, -1, -1):
         if place <= leaders[number].last:

@@ -13,12 +13,12 @@ class ConfigurationFact(NamedTuple):
     """A cluster configuration from a log entry or a snapshot."""
 
     conf_index: int
-    """Index of the log entry that holds it."""
+    """The index of the log entry that holds the configuration."""
     term: int | None
     """The term of that entry; None if the configuration was seen only in a snapshot."""
     servers: tuple[wire.ConfigurationServer, ...]
     change: ConfigurationChange | None
-    """The difference from the previous configuration that was not rolled back; None if that is unknown."""
+    """The change relative to the previous configuration, ignoring rolled-back ones; None if the change is unknown."""
     place: Place
     committed: bool | None = None
     """True if it was committed, False if another entry was committed at its index, None if unknown."""
@@ -36,14 +36,14 @@ class AddressChange(NamedTuple):
     """Index of the log entry that holds the configuration."""
     place: Place
     shown: Place
-    """The packet from which both addresses are known. The old one may be captured after the new one."""
+    """The first packet by which both addresses are known. The old address may be captured after the new one."""
 
 
 class Roster(NamedTuple):
-    """The members of a cluster, from a server's `Cluster` response or from the user's list."""
+    """The members of a cluster, from a server's `Cluster` response or from a member list that the user supplied."""
 
     place: Place | None
-    """None for the user's list."""
+    """None if the user supplied the list."""
     voters: tuple[ServerName, ...]
     others: tuple[ServerName, ...]
     """Stand-bys and spares."""

@@ -21,12 +21,15 @@ class PathEvent(NamedTuple):
 
     kind: PathEventKind
     times: int
-    """Occurrences from `place` to `last`. Consecutive retransmissions and connection attempts are merged."""
+    """The number of occurrences from `place` to `last`.
+
+    Consecutive retransmissions and connection attempts are merged into one event.
+    """
     place: Place
     last: Place
     stream: int | None
     shut_seconds: float = 0.0
-    """A lower bound of the longest zero-window period, measured up to the last response to a window probe."""
+    """A lower bound on the longest zero-window period, measured up to the last response to a window probe."""
 
 
 class PathFact(NamedTuple):
@@ -43,20 +46,20 @@ class PathFact(NamedTuple):
     closed: int
     """Connections that ended with FIN."""
     segments: int
-    """Segments with payload from the sender, excluding duplicates made by the capture."""
+    """Data segments from the sender, excluding duplicates that are capture artifacts."""
     retransmissions: int
-    """Segments whose entire payload the receiver may already have had."""
+    """Segments whose entire payload may already have reached the receiver."""
     zero_windows: int
     """Number of times that the receiver advertised a zero window."""
     round_trip_seconds: Spread | None
     """The time from a segment with payload to its ACK, at the capture point."""
     events: tuple[PathEvent, ...]
-    """In chronological order. If there are very many, only the first 1000 and the last few thousand are retained."""
+    """The events, oldest first. On a very busy path, only the first 1000 and the last few thousand are kept."""
     place: Place
     whole_since: Place | None = None
-    """If older connection events were dropped, the place from which `events` is complete; otherwise None."""
+    """If older connection events were dropped, the packet from which `events` is complete; otherwise None."""
     whole_until: Place | None = None
-    """If events were dropped from the middle, the place up to which `events` is complete as well."""
+    """If events were dropped from the middle, the packet up to which the start of `events` is complete."""
 
     @property
     def first_events(self) -> tuple[PathEvent, ...]:
@@ -70,7 +73,7 @@ class PathFact(NamedTuple):
         return {event.stream: (event.place.time_ns - begun[event.stream].time_ns) / 1e9 for event in ended}
 
     def brief(self) -> set[int | None]:
-        """Return the streams that ended immediately, as they do at a proxy without a running backend."""
+        """Return the streams that closed immediately, as happens at a proxy whose backend is not running."""
         return {stream for stream, seconds in self.lives().items() if seconds <= _BRIEF_SECONDS}
 
 
@@ -99,7 +102,7 @@ class Unreached(NamedTuple):
     alive: bool
     """Whether the receiver's host sent any packet during the period."""
     heard: Place | None
-    """When the receiver's host last sent a packet before the period, with frame 0; None if unknown."""
+    """When the receiver's host last sent a packet before the period; None if unknown. The frame number is 0."""
     size: int | None
     """Bytes of payload in the unacknowledged segment; 0 if even bare ACKs are lost."""
     by: str | None
@@ -107,7 +110,7 @@ class Unreached(NamedTuple):
     mtu: int | None
     """The path MTU in bytes, from an ICMP error."""
     back: Place | None = None
-    """When the receiver's host sent packets again after `unacknowledged`, or a new member took over its address."""
+    """When the receiver's host resumed sending after an `unacknowledged` period, or a new member took its address."""
     elsewhere: bool = False
     """Whether the receiver had already advertised a different listening address."""
 

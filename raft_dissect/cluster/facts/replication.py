@@ -39,13 +39,13 @@ class Snapshot(NamedTuple):
 
 
 class Lag(NamedTuple):
-    """A follower's maximum lag in one interval, relative to the last entry that its leader sent to any server."""
+    """A follower's maximum lag in one interval, measured against the last entry that the leader sent to any server."""
 
     place: Place
     """The packet at which the lag was largest."""
     entries: int
     bytes: int | None
-    """The size of those entries; None if it is unknown."""
+    """The total size of the missing entries; None if it is unknown."""
 
 
 class CatchUp(NamedTuple):
@@ -55,11 +55,11 @@ class CatchUp(NamedTuple):
     follower: ServerName
     term: int
     rejections: int
-    """Rejections while the leader probed for the last matching entry."""
+    """The number of rejections while the leader probed for the last matching entry."""
     matched: int | None
     """The index of the last matching entry; None if the follower accepted no request."""
     behind: int | None
-    """Entries from that index to the end of the leader's log at that time."""
+    """The number of entries between the last matching entry and the end of the leader's log at that time."""
     snapshot: bool
     """Whether the leader sent a snapshot during the catch-up."""
     seconds: float | None
@@ -68,7 +68,7 @@ class CatchUp(NamedTuple):
     """The first rejection."""
     finished: Place | None
     unread: bool = False
-    """Whether its end may be hidden in undecodable traffic, or in responses to requests that were not captured."""
+    """Whether the catch-up may have finished unnoticed, because of undecodable traffic or uncaptured requests."""
     lost: int = 0
     """Entries that the follower had acknowledged earlier and no longer has, although the leader still has them."""
 
@@ -82,9 +82,9 @@ class Truncation(NamedTuple):
     first_index: int
     """The index of the first overwritten entry."""
     entries: int
-    """Number of entries from there to the known end of the follower's log."""
+    """The number of entries from `first_index` to the known end of the follower's log."""
     place: Place
-    """The request that overwrote them."""
+    """The request that overwrote the entries."""
 
 
 class Silence(NamedTuple):
@@ -94,9 +94,12 @@ class Silence(NamedTuple):
     leader: ServerName
     term: int
     seconds: float
-    """The time from the first unanswered request to the follower's next message, or else to the last request."""
+    """The time from the first unanswered request to the follower's next message.
+
+    If the follower sent no further message, the time is measured up to the last request.
+    """
     place: Place
-    """The request that proves the silence, at least two seconds after the first unanswered one."""
+    """The request that confirms the silence. It follows the first unanswered request by at least two seconds."""
     ended: Place | None
     """The follower's next message; None if there was none."""
 
@@ -114,11 +117,11 @@ class ReplicationFact(NamedTuple):
     unanswered: int
     """Requests without a response, although the protocol required one."""
     entries: int
-    """Entries sent, including repeats."""
+    """The number of entries sent, including resent ones."""
     bytes: int
-    """The total size of their data."""
+    """The total data size of the entries sent."""
     again: int
-    """Entries that had already been sent to this follower."""
+    """The number of resent entries, which had already been sent to this follower."""
     types: Mapping[str, int]
     """Entries by type."""
     sizes: Spread | None
@@ -132,7 +135,7 @@ class ReplicationFact(NamedTuple):
     follower_seconds: Spread | None
     """`ack_seconds` minus `network_seconds`: the follower's processing time, mostly disk writes."""
     store_seconds: Spread | None
-    """`ack_seconds` of only the requests with new entries, which the follower persists before it responds."""
+    """Like `ack_seconds`, but only for requests with new entries, which the follower persists before it responds."""
     commit_seconds: Spread | None
     """The time from first sending an entry to its commit; None if the two bounds below are too far apart."""
     commit_at_least_seconds: Spread | None
@@ -145,17 +148,17 @@ class ReplicationFact(NamedTuple):
     """The first request."""
     last: Place
     behind: Lag | None = None
-    """The final lag, if the oldest unacknowledged entry was sent at least a second before the end."""
+    """The lag at the end of the capture; set only if an entry had been unacknowledged for at least a second by then."""
     behind_since_ns: int | None = None
-    """When that entry was first sent, or the time of the first captured request if that is later."""
+    """When the oldest unacknowledged entry was first sent, but no earlier than the first captured request."""
 
 
 class Backlog(NamedTuple):
     """A follower that is still behind its leader at the end, and so does not count towards fault tolerance.
 
-    With the evidence `entries`, its acknowledgements show the lag. The other kinds are estimates for TLS:
+    If `evidence` is `entries`, the follower's acknowledgements show the lag. The other values are estimates for TLS:
 
-    - `surplus`: it is sent much more than another follower.
+    - `surplus`: it receives much more data than another follower.
     - `resent`: each transfer to it is at least as large as the previous one.
     - `saturated`: its connection has been continuously backlogged.
     - `snapshots`: it is the only follower that is sent one large transfer after another.
@@ -171,7 +174,7 @@ class Backlog(NamedTuple):
     entries_per_second: float | None = None
     """The trend of the lag, negative while the follower catches up; None if there are too few samples."""
     bytes: int | None = None
-    """The size of those entries, or for TLS the bytes sent to the follower since `place`; None if unknown."""
+    """The size of the missing entries, or, with TLS, the bytes sent to the follower since `place`; None if unknown."""
     usual_bytes: int | None = None
     """Bytes sent to an up-to-date follower in the same period."""
     times: int | None = None
@@ -197,20 +200,20 @@ class Written(NamedTuple):
     kind: Literal["table", "index", "other"]
     """`other` covers free pages, and overflow pages of unknown rows."""
     page: int
-    """The highest known page of its b-tree. This is its `rootpage` unless a page above it was not captured."""
+    """The topmost known page of the b-tree. This is the `rootpage`, unless an ancestor page was not captured."""
     entries: int
-    """Sampled entries that changed it."""
+    """The number of sampled entries that changed the table or index."""
     of_entries: int
-    """The size of the sample, which consists of the first captured entries that change a database."""
+    """The sample size. The sample consists of the first captured entries that change a database."""
     pages: int
     bytes: int
     """The total size of the pages."""
     changed_bytes: int | None
-    """Bytes that actually changed, estimated from pages with a known earlier version; None if there are none."""
+    """The bytes that actually changed, estimated from pages with a known earlier version; None without such pages."""
     row: str | None
     """The first text value of the most frequently written row, if values were requested."""
     row_entries: int
     place: Place
-    """The first message that writes to it."""
+    """The first message that writes to the table or index."""
     likely_table: str | None = None
-    """The probable name of the table, if the capture does not contain it."""
+    """The probable name of the table, if the actual name does not appear in the capture."""

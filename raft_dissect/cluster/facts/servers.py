@@ -15,18 +15,21 @@ class ServerFact(NamedTuple):
 
     name: ServerName
     addresses: tuple[str, ...]
-    """The addresses that it advertises, or else the host at which it was seen."""
+    """The addresses that the server advertises or, if none are known, the host on which it was seen."""
     roles: tuple[str | int, ...]
     """Its roles in the captured configurations, oldest first."""
     family: Literal["canonical", "cowsql", "dqlite", "unknown"]
-    """The implementation, by wire format. cowsql/raft v0.17.2 and v0.17.3 are indistinguishable from canonical/raft."""
+    """The Raft implementation, inferred from the wire format.
+
+    cowsql/raft v0.17.2 and v0.17.3 are indistinguishable from canonical/raft.
+    """
     releases: str
     """The releases that match its wire format; empty if it sent nothing."""
     first_seen: Place | None
-    """Its first message; None if it is known only from a configuration or as a receiver."""
+    """The server's first message; None if the server appears only in a configuration or as a receiver."""
     last_seen: Place | None
     known_by: KnownBy | None = None
-    """The source of its id; None if the id is unknown."""
+    """How the server's id was learned; None if the id is unknown."""
     restarts: tuple[Place, ...] = ()
     """The first packet after each proven restart."""
     host: str | None = None

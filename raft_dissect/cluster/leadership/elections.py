@@ -33,7 +33,7 @@ _PENDING_NS = 1_000_000_000
 """A round without responses may still be in progress if it began this close to the end of the capture."""
 
 _QUEUED_NS = 50_000_000
-"""Requests that are closer together than this were queued: no election timeout is so short."""
+"""Requests that arrive closer together than this must have been queued, because no election timeout is this short."""
 
 _MAX_WAITING = 256
 """Maximum unanswered requests per pair of servers. The oldest are dropped."""
@@ -45,7 +45,7 @@ _MOST_GROUPS = 256
 """Maximum number of interned tuples of servers."""
 
 _TERMS_KEPT = 16
-"""Votes in this many terms before the highest requested one are retained, regardless of age."""
+"""Votes are retained regardless of age for this many terms before the highest requested term."""
 _LATE_NS = 200_000_000
 """A response that takes longer than this was queued, and may reflect an earlier state of the voter."""
 
@@ -77,7 +77,10 @@ class Elections:
         self._lost: dict[tuple[Server, Server], Place] = {}  # (leader, follower): end of the leader's connection
         self.rejections: list[tuple[Server, Server, Rejection]] = []
         self.waits: list[float] = []
-        """Seconds from a leader's last message, or from a failed round, to a server's next round; sorted ascending."""
+        """The times in seconds that servers waited before starting a round, in ascending order.
+
+        Each wait is measured from the leader's last message or from the previous failed round.
+        """
         self._waits: deque[float] = deque()  # the same values, oldest first
 
     def hooks(self, type_: int) -> Iterator[Hook]:
@@ -106,7 +109,7 @@ class Elections:
             self.record_response(follower, leader, message.place)
 
     def _led(self, message: Message) -> None:
-        """Invalidate a term's rounds if this is the first known message of its leader. This runs before `Leaders`."""
+        """Invalidate a term's cached rounds on the first message from that term's leader. Runs before `Leaders`."""
         term = message.fields.get("term", 0)
         first = self._leaders.first_of(term)
         if first is None or message.place < first[1]:
@@ -132,9 +135,9 @@ class Elections:
                 request.doubts += 1
 
     def opened(self, sender: Server, receiver: Server) -> None:
-        """Record a new connection. Its sender may have restarted, in which case it has no leader.
+        """Record a new connection. The sender may have restarted, in which case it has no leader.
 
-        Its requests on the previous connection may never have arrived.
+        Requests that it sent on the previous connection may never have arrived.
         """
         for request in self._open.get((sender, receiver), ()):
             request.doubts += 1
@@ -172,14 +175,17 @@ class Elections:
         self._logs.advertised(candidate, fields)
 
     def _joined(self, group: tuple[Server, ...], server: Server) -> tuple[Server, ...]:
-        """Return `group` plus `server` as an interned tuple: an election storm has thousands of equal ones."""
+        """Return `group` plus `server` as an interned tuple. An election storm produces thousands of equal tuples."""
         joined = (*group, server)
         if len(self._groups) >= _MOST_GROUPS:
             self._groups.clear()
         return self._groups.setdefault(joined, joined)
 
     def _round(self, message: Message, candidate: Server, voter: Server, term: int, pre_vote: bool) -> Round:
-        """Return a request's round. A second request to the same voter starts a new one, unless it was queued."""
+        """Return the round that a request belongs to.
+
+        A second request to the same voter starts a new round, unless the request was queued.
+        """
         rounds = self._latest.setdefault((candidate, pre_vote), {})
         round_ = rounds.get(term)
         again = round_ is not None and voter in round_.requests
@@ -220,7 +226,7 @@ class Elections:
         insort(self.waits, seconds)
 
     def _before(self, candidate: Server, term: int) -> Round | None:
-        """Return the candidate's previous round, if this one continues an election that it has not won."""
+        """Return the candidate's previous round, if the current round continues an election that it has not won."""
         for of_term, pre_vote in ((term, True), (term, False), (term - 1, False)):
             before = self._last_round(candidate, of_term, pre_vote)
             if before is not None and not self._leaders.leads(candidate, of_term):
@@ -231,7 +237,10 @@ class Elections:
         return self._latest.get((candidate, pre_vote), _NO_ROUNDS).get(term)
 
     def _vote(self, voter: Server, term: int) -> Server | None:
-        """Return whom a server voted for in a term. A candidate votes for itself, unless it had already voted."""
+        """Return the candidate that a server voted for in a term.
+
+        A candidate votes for itself, unless it has already voted.
+        """
         granted = self._votes.get(voter, _NO_VOTES).get(term)
         return voter if granted is None and self._last_round(voter, term, False) is not None else granted
 
@@ -305,9 +314,9 @@ class Elections:
         return self._own_reason(request, voter, candidate, at_once)
 
     def _own_reason(self, request: Request, voter: Server, candidate: Server, at_once: bool) -> RefusalReason:
-        """Infer a refusal's reason from the voter's state.
+        """Infer the reason for a refusal from the voter's state.
 
-        Most of that state is reliable only if it responded at once.
+        Most of that state is reliable only if the voter responded immediately.
         """
         real = not request.round.pre_vote
         if at_once and real and self._is_installing(request, voter):
@@ -324,10 +333,10 @@ class Elections:
         return "log_behind" if last is not None and last > request.last else "unknown"
 
     def _is_installing(self, request: Request, voter: Server) -> bool:
-        """Whether the voter was sent a snapshot that it has not acknowledged, which explains a refusal in a transfer.
+        """Whether the voter has an unacknowledged snapshot, which explains a refusal during a leadership transfer.
 
-        A transfer overrides the voter's loyalty to its leader. The target has the leader's whole log, and the voter
-        needed a snapshot, so the target's log cannot be the reason either.
+        The usual reasons do not apply. A transfer overrides leader stickiness. The target's log cannot be out of date
+        either, because the target has the leader's whole log, whereas the voter needed a snapshot.
         """
         snapshot = self._snapshots.get(voter)
         if snapshot is None or not request.disrupts:
@@ -339,14 +348,14 @@ class Elections:
     def _is_no_voter(self, request: Request, voter: Server) -> bool:
         """Whether the voter's own configuration excludes it from voting.
 
-        Having a leader takes precedence as a reason.
+        Returns False if the voter would have refused anyway because it has a leader: that reason takes precedence.
         """
         if not request.disrupts and self._knows_leader(voter):
             return False
         return self._membership.is_no_voter(voter, self._logs.highest(voter))
 
     def _knows_leader(self, voter: Server) -> bool:
-        """Whether the voter is a leader or a follower. A server that campaigns no longer leads an earlier term."""
+        """Whether the voter is a leader or a follower. A candidate no longer counts as an earlier term's leader."""
         term = self._terms.current(voter)
         leads = self._leaders.leads(voter, term) and self._campaigned.get(voter, 0) <= term
         return leads or voter in self._following
@@ -432,7 +441,7 @@ class Elections:
 
 
 def _is_retry(round_: Round, before: Round) -> bool:
-    """Whether a candidate's election timer started a round: not a won pre-vote, a transfer or a flushed queue."""
+    """Whether the election timer started a round, rather than a won pre-vote, a transfer or a flushed queue."""
     is_late = round_.first.time_ns - before.first.time_ns > _QUEUED_NS
     return is_late and round_.pre_vote == before.pre_vote and round_.cause != "transfer"
 
@@ -458,7 +467,7 @@ def _names(servers: Sequence[Server]) -> tuple[ServerName, ...]:
 
 @lru_cache
 def _shared(*names: ServerName) -> tuple[ServerName, ...]:
-    """Return an interned tuple of the distinct names: in an election storm, the same servers vote in every round."""
+    """Return the distinct names as an interned tuple. In an election storm, the same servers vote in every round."""
     return tuple(dict.fromkeys(names))
 
 

@@ -1,4 +1,4 @@
-"""The mutable state of one server's leadership of one term. It is compiled, since every leader message updates it."""
+"""The mutable state of one leadership. This module is compiled, because every leader message updates that state."""
 
 from __future__ import annotations
 
@@ -44,21 +44,21 @@ class LeaderTerm:
         self._last = place
         """Cached value of `last`."""
         self.longest_ns = 0
-        """The longest silence between two of its messages."""
+        """The longest gap between two of the leader's messages."""
         self.closed: Place | None = None
         """When one of the leader's connections ended, if that was after its last message."""
         self.over: Place | None = None
-        """When it was seen to have stepped down: it used a later term, or requested votes."""
+        """When the leader was seen to have stepped down, by using a later term or requesting votes."""
         self.missed = False
-        """Whether a follower started an election because the leader has been silent since its last message."""
+        """Whether the leader's current silence has caused a follower to start an election."""
         self.pauses = _NO_PAUSES
-        """The silences that caused an election, as pairs of the last message before and the first after."""
+        """The silences that caused an election, each as (last message before, first message after)."""
         self.succeeded = False
         """Whether another server leads a later term."""
         self.before: Place | None = None
-        """Its last message before the latest long silence."""
+        """The leader's last message before its latest long silence."""
         self.back_ns = 0
-        """When that silence ended."""
+        """When the latest long silence ended."""
 
     @property
     def last(self) -> Place:
@@ -69,7 +69,7 @@ class LeaderTerm:
 
     @property
     def shown(self) -> Place:
-        """The last message that proves that it was still the leader.
+        """The last message that proves that the server was still the leader.
 
         Messages that TCP had queued arrive in one burst, possibly long after their sender was deposed.
         """

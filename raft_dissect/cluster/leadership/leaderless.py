@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 J = TypeVar("J")
 _PAUSES = 16
-"""Number of a leader's latest pauses that a poll includes."""
+"""The number of recent pauses per leader that a poll includes."""
 _STARTING_NS = 1_000_000_000
 """Servers that start together may refuse each other's connections for this long."""
 
@@ -66,11 +66,12 @@ class LeaderlessTimes(Generic[J]):
         """Return the periods without a visible leader, each with the result of `judge`.
 
         A period lies between two leaders, or between two messages of a leader whose silence caused an election. The
-        first one starts with the first message, or earlier if `unreached` shows that no quorum was running. `end` is
+        first period starts at the first message, or earlier if `unreached` shows that no quorum was running. `end` is
         the end of the capture, or None if there is a leader at that time.
 
-        In a poll, `leader_terms` holds only the recent ones, and nothing before `changed_ns` has changed since the
-        previous poll. Earlier periods are then reused, unless `depends`, the other input of `judge`, has changed.
+        During a poll, `leader_terms` holds only the recent leaderships, and everything before `changed_ns` is unchanged
+        since the previous poll. Earlier periods are then reused, unless `depends`, the other input to `judge`, has
+        changed.
         """
         seen, leader_term = self._leaders.began(leader_terms), None
         if seen is None:
@@ -132,7 +133,7 @@ class LeaderlessTimes(Generic[J]):
 
 
 def _alone_since(unreached: Iterable[Unreached], seen: Place) -> Place:
-    """Return when refused connections first showed that there was no quorum; `seen` if they do not show that."""
+    """Return the time at which refused connections first showed that there was no quorum; otherwise `seen`."""
     before = [failure for failure in unreached if failure.place < seen]
     servers = {name for failure in before for name in (failure.sender, failure.receiver)}
     refused = {failure.receiver: failure.place for failure in reversed(before) if failure.kind == "refused"}
@@ -145,7 +146,7 @@ def _alone_since(unreached: Iterable[Unreached], seen: Place) -> Place:
 def _gaps(
     presences: Iterable[_Presence], seen: Place, leader_term: LeaderTerm | None, end: Place | None
 ) -> Iterator[_Gap]:
-    """Yield the gaps between the presences of leaders, starting at `seen`."""
+    """Yield the gaps between the periods in which leaders were sending, starting at `seen`."""
     for presence in presences:
         if presence.first > seen:
             is_new = presence.first == presence.leader_term.first
@@ -171,7 +172,7 @@ _first_of = attrgetter("first")
 
 
 def _silence_cause(leader_term: LeaderTerm, elections: Sequence[Election], last: Place) -> LeaderlessCause:
-    """Return why a leader was silent until `last`, according to the earliest evidence."""
+    """Return the reason why a leader was silent until `last`, according to the earliest evidence."""
     if any(election.cause == "transfer" for election in elections):
         return "transfer"
     seen: list[tuple[Place, LeaderlessCause]] = []

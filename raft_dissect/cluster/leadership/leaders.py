@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _QUIET_NS = 1_000_000_000
-"""A leader that is silent for this long at the end of the capture still counts as leading."""
+"""A leader that has been silent for up to this long at the end of the capture still counts as the leader."""
 _IN_FLIGHT_NS = 200_000_000
 """A leader's messages may still arrive for this long after its connections ended."""
 
@@ -97,7 +97,10 @@ class Leaders:
             leader_term.closed = max(place, leader_term.last)
 
     def missed(self, leader: Server, silence_ns: int, place: Place) -> None:
-        """Record that a follower timed out. The leader counts as missed if it sent nothing for most of `silence_ns`."""
+        """Record a follower's election timeout.
+
+        The timeout is attributed to the leader if the leader sent nothing for most of `silence_ns`.
+        """
         leader_term = self._current.get(leader)
         if leader_term is not None and 2 * (place.time_ns - leader_term.last_ns) >= silence_ns:
             leader_term.missed = True
@@ -116,7 +119,7 @@ class Leaders:
             self._began = min((leader_term.first for leader_term in self._leader_terms), default=self._began)
 
     def began(self, leader_terms: Sequence[LeaderTerm]) -> Place | None:
-        """Return the first message of the capture, or the start of `leader_terms` if earlier leaderships exist."""
+        """Return the first message of the capture, or the start of `leader_terms` if it omits earlier leaderships."""
         is_whole = not self._leader_terms or self._leader_terms[0] in leader_terms
         return self._began if is_whole else leader_terms[0].first
 
@@ -146,9 +149,9 @@ class Leaders:
         return self._leader_term(server, term) is not None
 
     def unseen(self, answers: Iterable[tuple[int, Server, Place, Place]]) -> tuple[UnseenLeader, ...]:
-        """Return the leaders known only from responses.
+        """Return the leaders that are known only from their followers' responses.
 
-        Each of `answers` is (term, leader, first place, last place).
+        Each item of `answers` is (term, leader, first packet, last packet).
         """
         found: dict[tuple[int, Server], tuple[Place, Place]] = {}
         for term, leader, first, last in answers:
@@ -188,7 +191,7 @@ class Leaders:
         end: Place,
         since_ns: int | None = None,
     ) -> tuple[Leadership, ...]:
-        """Return the fact of each leadership. `end` is the end of the capture."""
+        """Return a fact for each leadership. `end` is the end of the capture."""
         successors = _successors(
             [(leader_term.term, leader_term.first) for leader_term in leader_terms]
             + [(fact.term, fact.first) for fact in unseen]
@@ -225,7 +228,7 @@ class Leaders:
 
 
 def _successors(leaders: Iterable[tuple[int, Place]]) -> dict[int, Place | None]:
-    """Map each term to the first appearance of a leader of any later term. `leaders` holds (term, first place)."""
+    """Map each term to the first appearance of a leader of any later term. `leaders` holds (term, first packet)."""
     found: dict[int, Place | None] = {}
     first: Place | None = None
     for term, place in sorted(leaders, reverse=True):
@@ -248,7 +251,7 @@ def _last_of(leader_term: LeaderTerm) -> int:
 
 
 def _ended_by(leader_term: LeaderTerm, successor: Place | None, end: Place) -> tuple[LeaderEnd, Place | None]:
-    """Return the earliest evidence that a leadership ended, and its place."""
+    """Return the earliest evidence that a leadership ended, and the packet that provides it."""
     seen: list[tuple[Place | None, LeaderEnd]] = [
         (leader_term.closed, "connection_lost"),
         (leader_term.over, "step_down"),

@@ -26,13 +26,16 @@ class Request:
         self.last = (fields.get("last_log_term", 0), fields.get("last_log_index", 0))
         self.disrupts = bool(fields.get("disrupt_leader"))
         self.doubts = 0
-        """Number of connections between the two servers that ended since. Each makes a response less likely."""
+        """The number of connections between the two servers that have closed since the request was sent.
+
+        Each closed connection makes a response less likely.
+        """
 
 
 class Round:
     """One candidate's round of pre-votes or votes.
 
-    An election storm creates very many, so the fields start as shared empty tuples.
+    An election storm creates a very large number of rounds, so the fields are initialized with shared empty tuples.
     """
 
     __slots__ = (
@@ -59,7 +62,7 @@ class Round:
         self.leader: Server | None = None
         """The candidate's previous leader."""
         self.silence_ns = -1
-        """The time since that leader's last message to the candidate; -1 if unknown."""
+        """The time since the previous leader's last message to the candidate; -1 if unknown."""
         self.first = place
         self.asked_ns = place.time_ns
         """When the last request was seen."""

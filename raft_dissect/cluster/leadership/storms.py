@@ -1,7 +1,7 @@
-"""Election storms: series of rounds that elected no leader, and the two thresholds that apply to them.
+"""Detects election storms, which are series of rounds that elect no leader, and defines their two thresholds.
 
-The audit (LIVE-03) checks Raft's liveness, and reports a series from `AUDIT_ROUNDS` on. The report raises a problem
-only from `STORM_ROUNDS` on, because a few split votes are normal after a leader fails.
+The audit rule LIVE-03 checks Raft's liveness, and reports a series of at least `AUDIT_ROUNDS` rounds. The report flags
+only a series of at least `STORM_ROUNDS` rounds, because a few split votes are normal after a leader fails.
 """
 
 from __future__ import annotations
@@ -16,17 +16,18 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, Election
 
 AUDIT_ROUNDS = 3
-"""Terms, or pre-votes of one candidate, within `STORM_TIMEOUTS` election timeouts."""
+"""The audit's threshold: this many terms, or pre-votes by one candidate, within `STORM_TIMEOUTS` election timeouts."""
 STORM_ROUNDS = 8
-"""Rounds of real votes in one series."""
+"""The report's threshold: this many rounds in one series, excluding pre-votes."""
 STORM_TIMEOUTS = 10
-"""Election timeouts without a failed round that end a series."""
+"""A series ends after this many election timeouts without a failed round."""
 
 
 def failed_rounds(facts: ClusterFacts) -> Iterator[list[Election]]:
-    """Yield each series of failed votes and pre-votes. It ends with a won election or a long pause; it can be empty.
+    """Yield each series of failed vote and pre-vote rounds.
 
-    A round does not count if its term has a leader within one election timeout: it lost to the winner.
+    A series ends with a won election or a long pause, and can be empty. A round is not counted if its term gets a
+    leader within one election timeout, because the candidate then simply lost to the winner.
     """
     timeout_ns = (facts.election_timeout_bounds[1] or facts.election_timeout_seconds) * SECOND_NS
     decided_ns = {leadership.term: leadership.first.time_ns - timeout_ns for leadership in reversed(facts.leaders)}

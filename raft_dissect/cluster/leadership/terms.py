@@ -33,8 +33,9 @@ _NO_PROOFS: dict[int, TermChange] = {}
 def proven_term(message: Message) -> int | None:
     """Return the sender's current term, if the message proves it.
 
-    A pre-vote request carries the sender's term + 1, and since v0.14.0 its result echoes that, so neither proves a
-    term. Results without a pre-vote flag come from releases before v0.11.3, which always send their own term.
+    A pre-vote request carries the sender's term + 1, and since v0.14.0 the result echoes that value, so neither message
+    proves a term. Results without a pre-vote flag come from releases before v0.11.3, which always send the sender's own
+    term.
     """
     fields = message.fields
     return None if fields.get("pre_vote") else fields.get("term")
@@ -63,7 +64,7 @@ class Terms:
         return None if proof is None else proof.place
 
     def reached(self, server: Server, term: int) -> bool:
-        """Whether a server has proven a term, or has been sent a message with it."""
+        """Whether a server has proven a term, or has been sent a message that carries that term."""
         return term <= self.current(server) or term in self._received.get(server, ())
 
     def restarted(self, server: Server) -> None:
@@ -107,7 +108,10 @@ class Terms:
                     del received[passed]
 
     def _forget_refused(self, message: Message, voter: Server, candidate: Server) -> None:
-        """Record that a voter did not adopt a requested term. Results arrive in order, so this is the lowest one."""
+        """Record that a voter did not adopt the term of a vote request.
+
+        Results arrive in order, so the result refers to the lowest term that the candidate requested.
+        """
         received = self._received.get(voter)
         if not received or (term := proven_term(message)) is None or max(received) <= term:
             return

@@ -1,7 +1,7 @@
-"""The election timeout of a cluster, estimated from its heartbeats and from how long its servers waited for a leader.
+"""Estimates a cluster's election timeout from its heartbeats and from how long its servers waited for a leader.
 
-No message carries the timeout. This module is the only place that estimates it: the report uses the most likely value,
-and the audit's rules use the upper bound, so that a wrong estimate cannot produce a finding.
+No message carries the timeout, and only this module estimates it. The report uses the most likely value. The audit
+rules use the upper bound, so that a wrong estimate cannot produce a false positive.
 """
 
 from __future__ import annotations
@@ -18,25 +18,28 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server
 
 C_RAFT, DQLITE = 1.0, 3.0
-"""The default election timeouts in seconds; dqlite's is also cowsql's."""
+"""The default election timeouts in seconds. cowsql has the same default as dqlite."""
 _DEFAULTS = {0.1: C_RAFT, 0.5: DQLITE}
 """The default election timeout for each default heartbeat interval."""
 
 MOST_HEARTBEATS = 10
-"""Maximum heartbeat intervals per election timeout.
+"""Maximum number of heartbeat intervals per election timeout.
 
-This is the ratio of C-Raft's defaults, and of every timeout that dqlite derives from a network latency. dqlite's
-defaults have 6.
+C-Raft's defaults have this ratio, as does every timeout that dqlite derives from a network latency. With dqlite's
+defaults, the ratio is 6.
 """
 _FEWEST_HEARTBEATS = 2
 """Minimum heartbeat intervals per election timeout: a healthy leader can pause for this long."""
 _JITTER = 1.15
-"""The factor by which a measured time may differ from its timer."""
+"""The factor by which a measured interval may differ from the timer's setting."""
 _MIN_HEARTBEATS = 5
 _IDLE_SHARE = 0.7
-"""If heartbeats are this share of all requests, most of them follow each other after exactly one interval."""
+"""If heartbeats make up at least this fraction of all requests, most of them are exactly one interval apart."""
 _MIN_WAITS = 3
-"""Fewer waits do not outweigh the heartbeats: a hung server, or one that lost packets, distorts a single wait."""
+"""Minimum number of observed waits needed to override the estimate from heartbeats.
+
+A single wait can be distorted by a hung server or by packet loss.
+"""
 _MAX_PAIRS = 4
 """Maximum leader-follower pairs to examine. There can be thousands, and `live` polls ten times a second."""
 _STEPS = tuple(0.005 * 1.04**step for step in range(210))
@@ -61,7 +64,7 @@ class Pace(NamedTuple):
     at_most: float | None
     """None if the leader is too busy to send heartbeats."""
     is_regular: bool = False
-    """Whether many intervals equal `at_most`, as those of a timer do."""
+    """Whether many intervals equal `at_most`, which indicates that a timer produced them."""
 
 
 def from_heartbeat(seconds: float) -> ElectionTimeout:
@@ -72,8 +75,8 @@ def from_heartbeat(seconds: float) -> ElectionTimeout:
 def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlite: bool = False) -> ElectionTimeout:
     """Estimate the election timeout from all evidence.
 
-    `waits` are the seconds for which servers waited before they requested votes, in ascending order. `is_dqlite`
-    selects the default that applies where the evidence fits both.
+    `waits` holds the times in seconds that servers waited before requesting votes, in ascending order. `is_dqlite`
+    selects the default to use when the evidence fits both dqlite and C-Raft.
     """
     pace = pace or Pace(0.0, None)
     at_least = _FEWEST_HEARTBEATS * pace.at_least
@@ -93,13 +96,16 @@ def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlit
 
 
 def runs_dqlite(servers: Iterable[Server], families: Collection[str]) -> bool:
-    """Whether the servers run dqlite or cowsql instead of bare C-Raft, judged by handshakes or else by wire format."""
+    """Whether the servers run dqlite or cowsql rather than plain C-Raft.
+
+    The decision is based on the handshakes or, failing that, on the wire format.
+    """
     handshakes = {server.handshake for server in servers} - {None}
     return "dqlite" in handshakes if handshakes else "cowsql" in families
 
 
 def _candidates(pace: Pace, is_dqlite: bool) -> list[float]:
-    """Return the timeouts that fit a leader's pace, the most likely first."""
+    """Return the timeouts that are consistent with a leader's heartbeat interval, the most likely first."""
     longest = float("inf") if pace.at_most is None else pace.at_most
     defaults = sorted(_DEFAULTS.items(), reverse=is_dqlite)
     fitting = [timeout for heartbeat, timeout in defaults if pace.at_least / _JITTER <= heartbeat <= longest * _JITTER]
@@ -113,7 +119,7 @@ def _candidates(pace: Pace, is_dqlite: bool) -> list[float]:
 
 
 def pace_of(progresses: Iterable[Progress]) -> Pace | None:
-    """Bound the heartbeat interval by the requests of all leaders; None if there are too few."""
+    """Derive bounds on the heartbeat interval from all leaders' requests; None if there are too few requests."""
     pairs = nlargest(_MAX_PAIRS, progresses, key=attrgetter("heartbeats", "requests"))
     paces = [pace for pair in pairs if (pace := _pace(pair)) is not None]
     return max(paces, key=lambda pace: (pace.is_regular, pace.at_most is not None), default=None)
@@ -122,18 +128,19 @@ def pace_of(progresses: Iterable[Progress]) -> Pace | None:
 def _heartbeats(progress: Progress, in_bursts: int) -> int:
     """Count the empty requests that the heartbeat timer caused.
 
-    A returning follower gets a burst of queued ones. Those count only as far as all followers received as many.
+    A follower that comes back receives a burst of queued heartbeats. These are counted only up to the number of
+    heartbeats that every follower received.
     """
     to_each = [follower.heartbeats for follower in progress.log.followers]
     return max(progress.heartbeats - in_bursts, min(to_each) if len(to_each) > 1 else 0)
 
 
 def _pace(progress: Progress) -> Pace | None:
-    """Bound the heartbeat interval by the requests to one follower.
+    """Derive bounds on the heartbeat interval from the requests to one follower.
 
-    A leader checks once in each interval whether it has sent nothing for a whole one. So no two requests are more than
-    two intervals apart, and each heartbeat follows a pause of at least one. Percentiles stand in for the extremes,
-    since leaders stall.
+    Once per interval, a leader checks whether it has been idle for a full interval. Consecutive requests are therefore
+    at most two intervals apart, and each heartbeat follows a pause of at least one interval. Percentiles are used
+    instead of the minimum and maximum, because leaders can stall.
     """
     counts = progress.intervals.cumulated(_STEPS_NS).counts
     total = counts[-1]
@@ -141,7 +148,7 @@ def _pace(progress: Progress) -> Pace | None:
         return None
 
     def step_of_longest(number: float) -> int:
-        """Return the step of the shortest among this many longest intervals."""
+        """Return the index into `_STEPS` of the nth-longest interval, where n is `number`."""
         return bisect_left(counts, total - int(number))
 
     at_least = _STEPS[step_of_longest(0.1 * (total - counts[0]))] / 2 / _JITTER

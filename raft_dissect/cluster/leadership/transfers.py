@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Place
 
 _SOON_NS = 1_000_000_000
-"""A transfer succeeds within this time or not at all. C-Raft allows one election timeout, at least a second."""
+"""A transfer succeeds within this time or not at all. C-Raft allows it one election timeout, which is at least 1 s."""
 _QUEUED_NS = 200_000_000
 """Messages that the old leader sent before it learned of the election arrive within this time."""
 
@@ -81,8 +81,8 @@ class _TermIndex:
 class Transfers:
     """Tracks leadership transfers. TimeoutNow has no response: its only effect is that the target starts an election.
 
-    The target silently ignores the message unless it is a voter, follows the sender, has no later term, and has exactly
-    the log that the message names.
+    The target silently ignores the message unless it is a voter, follows the sender, has no later term, and its log
+    ends exactly at the entry that the message specifies.
     """
 
     def __init__(self, trackers: Analysis) -> None:
@@ -192,7 +192,7 @@ class Transfers:
 
 
 def _failed(handover: _Handover, index: _TermIndex) -> _Verdict:
-    """Return why a target that requested votes did not become leader."""
+    """Return the reason why a target that requested votes did not become leader."""
     leader, target = handover.leader.name, handover.target.name
     rounds = index.rounds(target, handover.terms)
     answered = [election for election in rounds if election.granted or election.refused]

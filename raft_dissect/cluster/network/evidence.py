@@ -1,6 +1,6 @@
-"""Queries the capture by server: when its host, its process and its Raft layer showed signs of life.
+"""Per-server queries on the capture: when a server's host, process and Raft layer showed signs of life.
 
-A missing observation is never evidence by itself. It counts only if something was sent that requires a response.
+Silence alone is never evidence of a failure. It counts only if the server was sent something that requires a response.
 """
 
 from __future__ import annotations
@@ -30,9 +30,9 @@ class Gap(NamedTuple):
     """A period without a sign of life."""
 
     since: Place | None
-    """The last sign before it; None if the capture has none."""
+    """The last sign of life before the gap; None if the capture has none."""
     until: Place | None
-    """The first sign after it; None if it lasts to the end."""
+    """The first sign of life after the gap; None if the gap lasts until the end of the capture."""
 
 
 class Signs:
@@ -48,7 +48,7 @@ class Signs:
         return Signs((*self._timelines, *other._timelines), self._end_ns)
 
     def last_until(self, time_ns: int) -> Place | None:
-        """Return the last sign at or before a time."""
+        """Return the last sign of life at or before the given time."""
         time_ns = min(time_ns, self._end_ns)
         found = None
         for timeline in self._timelines:  # three times as fast as `max`, and each poll gets here many times
@@ -58,7 +58,7 @@ class Signs:
         return found
 
     def first_from(self, time_ns: int) -> Place | None:
-        """Return the first sign at or after a time."""
+        """Return the first sign of life at or after the given time."""
         found = None
         for timeline in self._timelines:
             place = timeline.first_from(time_ns)
@@ -67,12 +67,12 @@ class Signs:
         return found if found is not None and found.time_ns <= self._end_ns else None
 
     def within(self, first_ns: int, last_ns: int) -> Place | None:
-        """Return the first sign from `first_ns` to `last_ns`."""
+        """Return the first sign of life between `first_ns` and `last_ns`."""
         found = self.first_from(first_ns)
         return found if found is not None and found.time_ns <= last_ns else None
 
     def starts(self, first_ns: int, last_ns: int) -> list[Place]:
-        """Return the first packet of each interval that starts from `first_ns` to `last_ns`."""
+        """Return the first packet of each interval that starts between `first_ns` and `last_ns`."""
         intervals = (interval for timeline in self._timelines for interval in timeline.intervals(first_ns))
         return sorted(first for first, _ in intervals if first_ns <= first.time_ns <= last_ns)
 
@@ -101,7 +101,7 @@ class Signs:
         return max([time_ns] + [timeline.end_of(time_ns) for timeline in self._timelines])
 
     def sustained_from(self, time_ns: int, least_ns: int) -> Place | None:
-        """Return the first sign at or after `time_ns` from which activity continues for at least `least_ns`."""
+        """Return the first sign of life at or after `time_ns` that starts at least `least_ns` of activity."""
         found = [
             max(first, Place(time_ns, 0))
             for timeline in self._timelines
@@ -123,7 +123,7 @@ class Topology(NamedTuple):
     """The links, addresses and hosts of a cluster's servers."""
 
     links: Mapping[ServerName, Sequence[RaftLink]]
-    """Indexed by both ends."""
+    """The Raft links, indexed by both sender and receiver."""
     addresses: Mapping[ServerName, Collection[str]]
     """The listening addresses of each server."""
     hosts: Mapping[ServerName, Collection[str]]
@@ -144,7 +144,7 @@ def topology(
 
 
 class Evidence:
-    """A view of one cluster's observations at one time. It caches results, so the next packet invalidates it."""
+    """A view of one cluster's observations at one time. Its cached results become stale with the next packet."""
 
     def __init__(
         self,
@@ -164,7 +164,7 @@ class Evidence:
         self.since_ns = observations.since_ns
         self.has_drops = bool(observations.drops.edges)
         self.drops = Signs([observations.drops], end.time_ns)
-        """When the capture itself dropped packets."""
+        """The times at which the capture itself dropped packets."""
         self._at_port: dict[tuple[ServerName, Sign, ServerName | None], Signs] = {}
         self._raft_from: dict[tuple[ServerName, ServerName | None], Signs] = {}
 
@@ -187,42 +187,45 @@ class Evidence:
         return self._where.links.get(name, ())
 
     def packets(self, name: ServerName) -> Signs:
-        """Return when a server's host sent any TCP packet."""
+        """Return the times at which a server's host sent any TCP packet."""
         return self._of_hosts(self.hosts(name))
 
     def packets_of_others(self, names: Iterable[ServerName]) -> Signs:
-        """Return when any host other than those of the given servers sent a packet."""
+        """Return the times at which any host sent a packet, excluding the hosts of the given servers."""
         return self._of_hosts(self._observations.hosts.keys() - {host for name in names for host in self.hosts(name)})
 
     def raft_from(self, name: ServerName, receiver: ServerName | None = None) -> Signs:
-        """Return when a server sent Raft traffic, to any server or to one."""
+        """Return the times at which a server sent Raft traffic, optionally only to one receiver."""
         if (name, receiver) not in self._raft_from:
             links = (link for link in self.links(name) if link.sender == name and receiver in (None, link.receiver))
             self._raft_from[name, receiver] = self._signs((link.connections for link in links), "sent")
         return self._raft_from[name, receiver]
 
     def raft_to(self, name: ServerName) -> Signs:
-        """Return when a server was sent Raft traffic."""
+        """Return the times at which Raft traffic was sent to a server."""
         return self._signs((link.connections for link in self.links(name) if link.receiver == name), "sent")
 
     def at_port(self, name: ServerName, sign: Sign, client: ServerName | None = None) -> Signs:
-        """Return when connections to a server's port, Raft or not, showed `sign`; with `client`, only that server's."""
+        """Return the times at which connections to a server's port showed activity of the kind `sign`.
+
+        Both Raft and non-Raft connections count. If `client` is given, only connections from that server count.
+        """
         if (name, sign, client) not in self._at_port:
             self._at_port[name, sign, client] = self._signs(self.routes(name, client), sign)
         return self._at_port[name, sign, client]
 
     def requests_from(self, name: ServerName) -> Signs:
-        """Return when a server's host sent payload to any port of the cluster, as Raft or as a client."""
+        """Return the times at which a server's host sent data to any cluster port, as a Raft peer or as a client."""
         return self._signs((route for client, _, route in self.contacts if client == name), "sent")
 
     def from_other_addresses(self, name: ServerName) -> Signs:
-        """Return when a followed process sent payload from an address that is not known as its server's."""
+        """Return the times at which a server's traced process sent data from an address not known to be its own."""
         own = {host for server, event in self.lifecycle if server == name for host in event.hosts}
         others = own.difference(self.hosts(name))
         return self._signs((route for host, _, route in self.visits if host in others) if others else (), "sent")
 
     def process(self, name: ServerName) -> Signs:
-        """Return when a server's process provably existed: it held a connection, whether or not it did any work."""
+        """Return the times at which a server's process held a connection, and so existed, even if it was idle."""
         opened = self._signs((link.connections for link in self.links(name) if link.sender == name), "held")
         return opened | self.at_port(name, "lived")
 
@@ -240,11 +243,11 @@ class Evidence:
 
     @property
     def writes(self) -> Signs:
-        """When a client's write succeeded, at any server."""
+        """The times at which a client write succeeded on any server."""
         return Signs((clients.written.timeline() for _, clients in self.clients), self.end.time_ns)
 
     def idle_clients(self, name: ServerName, until: Place) -> list[Endpoint]:
-        """Return the clients of a server that were connected before the capture, and sent nothing up to a place."""
+        """Return a server's clients that connected before the capture began and sent nothing up to `until`."""
         addresses = self.addresses(name)
         return sorted(
             connection.client
@@ -255,13 +258,13 @@ class Evidence:
         )
 
     def encrypted_requests(self) -> Iterator[tuple[ServerName, ObservedConnection, Place]]:
-        """Yield the TLS connections to each server that seem to carry statements, with their latest request."""
+        """Yield the TLS connections to each server that seem to carry SQL statements, with their latest request."""
         for connection, asked in self._observations.clients.encrypted.items():
             if connection.server.port in self._where.ports and (name := self._listener(str(connection.server))):
                 yield name, connection, asked
 
     def sent_large_ns(self, name: ServerName) -> int:
-        """Return when a server last sent a TLS record that may hold a log entry; 0 if it never did."""
+        """Return the last time at which a server sent a TLS record that may hold a log entry; 0 if it never did."""
         return max(self._observations.clients.large_ns.get(host, 0) for host in self.hosts(name))
 
     def _listener(self, address: str) -> ServerName | None:
@@ -271,7 +274,7 @@ class Evidence:
         return self._listeners.get(address) or (self._by_host.get(host, host) if is_ours else None)
 
     def unattributed(self, name: ServerName) -> list[RaftLink]:
-        """Return the busy Raft links to a server from senders that are never contacted, such as servers behind NAT."""
+        """Return the busy Raft links to a server from senders that no peer connects to, as happens behind NAT."""
         return [
             link
             for link in self.links(name)
@@ -295,7 +298,7 @@ class Evidence:
         return [claim for claim in claims if claim.place.time_ns <= self.end.time_ns]
 
     def clients_at(self, mac: str) -> list[str]:
-        """Return the hosts that have a MAC address and have connected to a server's port."""
+        """Return the hosts that use the given MAC address and have connected to a server's port."""
         hosts = [host for host, claims in self._observations.hardware.claims.items() if claims[-1].mac == mac]
         return [host for host in hosts if any(host in self._observations.routes.get(at, ()) for at in self._listeners)]
 
@@ -306,7 +309,7 @@ class Evidence:
 
     @cached_property
     def member_lists(self) -> list[MemberList]:
-        """The user's list, then those that servers sent so far."""
+        """The member list that the user supplied, followed by the lists that servers have sent so far."""
         supplied, end = self._observations.supplied_members, self.end.time_ns
         sent = [listed for listed in self._observations.member_lists if listed.place and listed.place.time_ns <= end]
         return sent if supplied is None else [supplied, *sent]
@@ -334,7 +337,7 @@ class Evidence:
 
     @cached_property
     def lifecycle(self) -> list[tuple[ServerName, ProcessEvent]]:
-        """The starts and exits of followed processes that are servers of this cluster."""
+        """The starts and exits of traced processes that are servers of this cluster."""
         events = (event for event in self._observations.lifecycle if event.place.time_ns <= self.end.time_ns)
         named = ((next((self._by_host[host] for host in e.hosts if host in self._by_host), None), e) for e in events)
         return [(name, event) for name, event in named if name is not None]
@@ -357,7 +360,10 @@ class Evidence:
         return None if self._shows_refusal_without(name) else name
 
     def _shows_refusal_without(self, name: ServerName) -> bool:
-        """Whether one member refused another, neither being `name`. Only those two hosts capture such a reset."""
+        """Whether a refused connection was captured between two members other than `name`.
+
+        Such a reset is visible only on the two hosts involved.
+        """
         own = self.hosts(name)
         ours = {
             host: clients
@@ -374,7 +380,7 @@ class Evidence:
 
     @cached_property
     def _by_host(self) -> dict[str, ServerName]:
-        """The server on each host that runs exactly one."""
+        """Maps each host that runs exactly one server to that server."""
         found: dict[str, list[ServerName]] = {}
         for name, hosts in self._where.hosts.items():
             for host in hosts:

@@ -24,16 +24,16 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place, Stream, TransportEvent
 
 MAX_EVENTS = 10_000
-"""Maximum events per path. Beyond it, the first ones and the latest half are retained."""
+"""Maximum number of events per path. Beyond this limit, only the initial events and the latest half are retained."""
 _OF_SEGMENTS = ("retransmissions", "zero_window")
 _MAX_TIMES = 1 << 16
 """Number of recent retransmission times that are retained per path."""
 _LEAST = 16
-"""Minimum events per path in a poll, so that a restart loop remains visible."""
+"""Minimum number of events per path that a poll includes, so that a restart loop remains visible."""
 _MAX_FAILURES = 1000
-"""Maximum tracked pairs of source host and address with failed connections. A port scan creates many."""
+"""Maximum number of (source host, address) pairs whose failed connections are tracked. A port scan creates many."""
 _ACTIVE_NS = 10_000_000_000
-"""A running server sends a message this often: without a leader, dqlite requests votes at least every 6 s."""
+"""A running server sends a message at least this often. Even without a leader, dqlite requests votes within 6 s."""
 _TOGETHER_NS = 1_000_000_000
 """Retransmissions or zero windows that are at most this far apart are merged into one event."""
 
@@ -49,10 +49,10 @@ class _Events:
         """The range in which connection events were dropped to save memory."""
         self.counts: dict[PathEventKind, int] = {}
         self.interrupted = False
-        """Whether a connection succeeded since the last event, so that the next failure must not be merged with it."""
+        """Whether a connection has succeeded since the last event. If so, the next failure starts a new event."""
 
     def add(self, event: PathEvent, *, join: bool = False) -> None:
-        """Append an event. With `join`, merge it into the previous one if that has the same kind."""
+        """Append an event. With `join`, merge it into the previous event if both are of the same kind."""
         self.counts[event.kind] = self.counts.get(event.kind, 0) + 1
         last = self.kept[-1] if self.kept else None
         if join and not self.interrupted and last is not None and last.kind == event.kind:
@@ -65,7 +65,7 @@ class _Events:
             self._thin_out()
 
     def _thin_out(self) -> None:
-        """Drop segment events from the middle of the history, and whole connections if that frees too little."""
+        """Drop segment events from the middle of the history. If that is not enough, drop whole connections too."""
         middle = slice(FIRST_EVENTS, -MAX_EVENTS // 2)
         events = [event for event in self.kept[middle] if event.kind not in _OF_SEGMENTS]
         if len(events) > MAX_EVENTS // 4:
@@ -119,9 +119,9 @@ class _Path:
 class Paths:
     """The network paths between servers.
 
-    The ends of a connection that carried Raft are known. A failed attempt is attributed to the server that listens at
-    its destination, and to the only server on its source host. If several servers share that host, the source is
-    unknown.
+    If a connection carried Raft, both of its ends are known. A failed connection attempt is attributed to the server
+    that listens at the destination, and to the only server on the source host. If several servers share that host, the
+    source is unknown.
     """
 
     def __init__(self, servers: Servers) -> None:
@@ -145,7 +145,7 @@ class Paths:
         """The cache key and the result of the latest `facts` call without round-trip times."""
 
     def stream(self, stream: Stream, place: Place) -> None:
-        """Record a Raft stream; `place` is its first evidence."""
+        """Record a Raft stream. `place` is the first packet that shows the stream."""
         if stream.number in self._streams:
             return
         self._changes += 1
@@ -217,7 +217,7 @@ class Paths:
     def retransmissions(self, sender: Server, receiver: Server, begin_ns: int, end_ns: int) -> int:
         """Count the retransmissions from one server to another between two times, in nanoseconds since the epoch.
 
-        If a path has very many, only the latest are counted.
+        On a path with a very large number of retransmissions, only the latest ones are counted.
         """
         if not self._retransmitting:
             return 0
@@ -235,13 +235,13 @@ class Paths:
         return _round_trips(self._between(sender, receiver), streams).spread(1e9)
 
     def tried_ns(self, server: Server) -> int | None:
-        """Return when a server last failed to connect to another one, in nanoseconds since the epoch."""
+        """Return the time of a server's last failed attempt to connect to another, in nanoseconds since the epoch."""
         return max(
             (time_ns for candidate, time_ns in self._tried.items() if candidate.resolved is server), default=None
         )
 
     def forget(self, before_ns: int) -> None:
-        """Drop the events before `before_ns`. The counters keep including them."""
+        """Drop the events before `before_ns`. The counters still include the dropped events."""
         self._changes += 1
         self._tried = {server: time_ns for server, time_ns in self._tried.items() if time_ns >= before_ns}
         for events in (*(path.events for path in self._paths.values()), *self._failures.values()):
@@ -264,8 +264,8 @@ class Paths:
     def facts(self, end: Place, since_ns: int | None = None, *, timed: bool = True) -> tuple[PathFact, ...]:
         """Return the paths, with the servers' current names. `end` is the last packet.
 
-        With `since_ns`, each has only its recent events. If `timed` is false, the costly round-trip times are omitted,
-        and the segment counts may be outdated.
+        With `since_ns`, each path includes only its recent events. If `timed` is false, the round-trip times, which are
+        expensive to compute, are omitted, and the segment counts may be outdated.
         """
         if timed:
             return self._facts(end, since_ns, timed)
@@ -309,14 +309,14 @@ class Paths:
             self._tried[sender] = event.last.time_ns
 
     def _make_room(self) -> None:
-        """Drop the failures at addresses without a known server, or else the oldest ones."""
+        """Drop the failures at addresses without a known server or, failing that, the oldest failures."""
         kept = {key: events for key, events in self._failures.items() if self.history.listener(key[1]) is not None}
         if len(kept) >= _MAX_FAILURES:
             kept = dict(list(kept.items())[_MAX_FAILURES // 2 :])
         self._failures = kept
 
     def _attributed(self) -> dict[tuple[Server, Server], list[_Events]]:
-        """Return the failed attempts by sender and receiver, as far as both can be identified."""
+        """Return the failed connection attempts by sender and receiver, where both can be identified."""
         found: dict[tuple[Server, Server], list[_Events]] = {}
         for (host, destination), events in self._failures.items():
             last = events.kept[-1].last if events.kept else None
@@ -326,9 +326,10 @@ class Paths:
         return found
 
     def has_left(self, host: str, port: int | None, now_ns: int) -> bool:
-        """Whether the server that used to listen at this address or host is now running at another one.
+        """Whether the server that used to listen at this address or host is now running elsewhere.
 
-        It must have an open connection and a recent message, because the connections of a dead host stay open.
+        The server must have both an open connection and a recent message, because a dead host's connections appear to
+        stay open.
         """
         server = self.history.gone_from(host, port)
         if server is None or server.last_seen is None or now_ns - server.last_seen.time_ns >= _ACTIVE_NS:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import HostNotice, ProcessEvent, TransportEvent
 
 _OF_ATTEMPTS = ("refused", "unanswered", "unresolved", "unreachable")
-"""Failures that suggest that no server is at the address."""
+"""The failure kinds that suggest that no server is running at the address."""
 _OF_ERRORS: dict[str, UnreachedKind] = {
     "refused": "refused",
     "timeout": "unanswered",
@@ -41,9 +41,9 @@ class Reachability:
         # By source host, destination host and port.
         self._found: dict[tuple[str, str, int | None], list[Unreached]] = {}
         self._last_seen: dict[tuple[str, str, int | None], tuple[Place, int | None]] = {}
-        """For each pair, the start of its latest failure, and the time of the destination's last packet by then."""
+        """For each pair: the start of the latest failure, and when the destination had last sent a packet."""
         self._counted: dict[Place, int] = {}
-        """Attempts counted so far, by the place of the first one."""
+        """The number of attempts counted so far, keyed by the packet of the first attempt."""
         self._named: dict[tuple[str, str, int | None], tuple[object, list[Unreached]]] = {}
         """For each pair, the cache key and the failures with server names from the latest `facts` call."""
 
@@ -98,10 +98,11 @@ class Reachability:
     def _previous_attempt(
         self, key: tuple[str, str, int | None], place: Place, heard_ns: int | None
     ) -> tuple[Place, int | None]:
-        """Record a failed attempt, and return the start of the previous one with the destination's last packet by then.
+        """Record a failed connection attempt, and return the record of the previous attempt.
 
-        A packet from a host that has just returned does not prove that it was up during the outage. It counts only if
-        another attempt fails afterwards.
+        A record holds the start of the attempt and the time at which the destination had last sent a packet. A packet
+        from a host that has just come back does not prove that the host was up during the outage. Such a packet counts
+        only if another attempt fails afterwards.
         """
         before = self._last_seen.pop(key, (place, None))
         self._last_seen[key] = place, heard_ns
@@ -143,7 +144,7 @@ class Reachability:
     def facts(self, server_at: Callable[[str, int | None], ServerName | None]) -> tuple[Unreached, ...]:
         """Return the failures between servers in chronological order.
 
-        `server_at` names the server at a host and port.
+        `server_at` returns the name of the server at a given host and port.
         """
         before, self._named = self._named, {}
         for key, kept in self._found.items():

@@ -21,7 +21,7 @@ class Flow:
         self.first = first
 
     def count(self, name: str, header_length: int, payload_length: int | None) -> None:
-        """Count one message of type `name`, and its bytes as far as they are known."""
+        """Count one message of type `name`, and add its size if known."""
         messages = self.messages
         messages[name] = messages.get(name, 0) + 1
         self.bytes += _PREAMBLE_LENGTH + header_length + (payload_length or 0)
@@ -50,7 +50,7 @@ class Flows:
         return bool(self._flows)
 
     def traffic(self, *, counted: bool = True) -> tuple[Traffic, ...]:
-        """Return the traffic with the servers' current names. If `counted` is false, it lists only the pairs."""
+        """Return the traffic, with the servers' current names. If `counted` is false, list only the server pairs."""
         if not counted:
             known = len(self._flows), self._servers.identified
             if known != self._uncounted[0]:

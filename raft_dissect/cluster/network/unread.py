@@ -19,11 +19,11 @@ class Unread(NamedTuple):
     receiver: ServerName
     first_ns: int
     last_ns: int
-    """Both times are in nanoseconds since the epoch."""
+    """The end of the period. Like `first_ns`, it is in nanoseconds since the epoch."""
 
 
 class UnreadStreams:
-    """Collects the gaps after which no message boundary was found, and the ends of their streams."""
+    """Collects the gaps after which no message boundary was found, and records when the affected streams end."""
 
     def __init__(self) -> None:
         self._open: dict[Stream, tuple[Server, Server, int]] = {}
@@ -44,7 +44,7 @@ class UnreadStreams:
         self._over = [span for span in self._over if span[-1] >= before_ns]
 
     def facts(self, end_ns: int) -> Iterator[Unread]:
-        """Yield all undecodable periods. Those of open streams end at `end_ns`."""
+        """Yield all undecodable periods. For a stream that is still open, the period ends at `end_ns`."""
         for sender, receiver, first_ns, last_ns in self._over:
             yield Unread(sender.name, receiver.name, first_ns, last_ns)
         for sender, receiver, first_ns in self._open.values():

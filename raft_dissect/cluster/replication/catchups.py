@@ -34,7 +34,7 @@ class CatchUpState:
         self._behind = None
 
     def accepted(self, index: int | None, match: int, end: int, place: Place) -> None:
-        """Record an accepted request: its `prev_log_index`, the follower's match index, and the leader's log end."""
+        """Record an accepted request: its `prev_log_index`, the follower's match index and the leader's last index."""
         if self._matched is None and index is not None:
             self._matched = index
             self._behind = end - index

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 COMPILED = not __file__.endswith(".py")
 _FIRST_ROOM = 64
 _MOST_ROOM = 65536
-"""Maximum entries per leader whose times and sizes are retained. The oldest are overwritten."""
+"""Maximum number of entries per leader whose send times and sizes are retained. The oldest are overwritten."""
 _MAX_CONFIGURATIONS = 64
 _NOBODY: frozenset[int] = frozenset()
 
@@ -32,7 +32,7 @@ def _column(room: int) -> list[int]:
 
 
 class Voters:
-    """The voters of the current configuration, as long as the capture proves that no later one exists."""
+    """The voters in the current configuration, valid only while the capture proves that there is no later one."""
 
     __slots__ = ("_known", "covered", "last")
 
@@ -140,16 +140,19 @@ class LeaderLog:
         self.end = -1
         """The last index that the leader is known to have; -1 before its first message."""
         self.majority = -1
-        """The last index that a quorum acknowledged. It is committed once the leader has persisted it too."""
+        """The last index that a quorum acknowledged. The entry is committed once the leader has persisted it too."""
         self.commit_index = -1
         """The highest `leader_commit` that the leader has sent."""
         self._base = -1
-        """Times and sizes are known for the entries after this index, which are numbered from 1."""
+        """Send times and sizes are known for the entries after this index. Those entries are numbered from 1."""
         self._count = 0
         self._done = 0  # number of the last entry known to be committed
         self._sent_ns = 0  # when the last message was sent
         self._own = -1
-        """The first entry of this term. A majority commits only entries from here on (Raft paper, section 5.4.2)."""
+        """The first entry of this term.
+
+        Earlier entries cannot be committed by counting replicas (Raft paper, section 5.4.2).
+        """
         self._sum = 0
         self._ids = _NOBODY
         self._follower_count = 0
@@ -160,7 +163,7 @@ class LeaderLog:
     def sent(
         self, index: int, term: int, commit: int, words: Sequence[Words], time_ns: int, frame: int, file: int
     ) -> None:
-        """Record AppendEntries whose entries follow the one with this `index` and `term`."""
+        """Record an AppendEntries request whose previous log entry has the given `index` and `term`."""
         changed = commit > self.commit_index
         if changed:
             self._committed(commit, time_ns)
@@ -219,7 +222,7 @@ class LeaderLog:
         return self._sum - self._sizes[index - self._base & self._mask]
 
     def first_sent_ns(self, index: int) -> int:
-        """Return when an entry was first sent to any follower; 0 if that is no longer known."""
+        """Return the time at which an entry was first sent to any follower; 0 if that is no longer known."""
         number = index - self._base
         if number < 1 or self._count - number > self._mask:
             return 0

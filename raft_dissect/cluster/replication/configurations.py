@@ -19,12 +19,15 @@ if TYPE_CHECKING:
     Members = tuple[wire.ConfigurationServer, ...]
 
 _KEPT = 16
-"""Configurations at this many latest indexes are retained regardless of age, since one of them is current."""
+"""The configurations at this many of the latest indexes are retained regardless of age, because one is current."""
 _index_of = attrgetter("conf_index")
 
 
 class ConfigurationHistory:
-    """Builds configuration facts incrementally. Each depends only on earlier ones, so only a suffix is ever rebuilt."""
+    """Builds configuration facts incrementally.
+
+    Each fact depends only on earlier configurations, so only a suffix of the history is ever rebuilt.
+    """
 
     def __init__(self, decisions: Decisions) -> None:
         self._decisions = decisions
@@ -41,7 +44,7 @@ class ConfigurationHistory:
         self._moves: list[AddressChange] = []
 
     def add(self, index: int, term: int | None, servers: Members, place: Place) -> bool:
-        """Record a configuration, and return whether it is new. `term` is None if it comes from a snapshot."""
+        """Record a configuration, and return whether it is new. `term` is None for a configuration from a snapshot."""
         if index not in self._seen:
             insort(self._indexes, index)
         known = self._seen.setdefault(index, {}).setdefault(servers, {})
@@ -54,7 +57,7 @@ class ConfigurationHistory:
         return before is None
 
     def in_snapshot(self, index: int, servers: Members, place: Place) -> None:
-        """Record that a snapshot includes a configuration's entry, which proves it committed."""
+        """Record that a snapshot includes a configuration entry, which proves that the entry is committed."""
         if (index, servers) not in self._snapshots:
             self._snapshots[index, servers] = place
             self._changed.add(index)
@@ -79,7 +82,10 @@ class ConfigurationHistory:
         return (*(fact for fact in older if _known_at(fact).time_ns >= since_ns), *facts[-MIN_ITEMS:])
 
     def address_changes(self) -> tuple[AddressChange, ...]:
-        """Return the address changes, including those by removing and re-adding a server. Rollbacks are excluded."""
+        """Return the address changes, including those made by removing and re-adding a server.
+
+        Changes that were rolled back are excluded.
+        """
         self._refresh()
         return tuple(self._moves)
 
@@ -122,8 +128,9 @@ class ConfigurationHistory:
     def _with_decisions(self, same: list[ConfigurationFact]) -> list[ConfigurationFact]:
         """Fill in the commit status of entries that have the same index and the same servers.
 
-        A snapshot holds only committed entries (Raft paper, section 7). It does not give the entry's term, so it
-        decides the status only if a single candidate remains.
+        A snapshot holds only committed entries (Raft paper, section 7), but does not record the term of the
+        configuration entry. A snapshot therefore decides the status only if a single entry could still be the committed
+        one.
         """
         decided = [self._decisions.of(fact.conf_index, fact.term) for fact in same]
         snapshot = self._snapshots.get((same[0].conf_index, same[0].servers))

@@ -30,9 +30,9 @@ def configurations_of(message: Message) -> Iterator[tuple[int, int, tuple[wire.C
 class Decisions:
     """Tracks each index that held a configuration, until packets prove which entry was committed there.
 
-    A leader never overwrites its own log. Once its `leader_commit` covers the index, the committed entry is therefore
-    the one that it holds there. That entry is known if the leader sent it in this term, or sent a later entry that
-    implies it (log matching, Raft paper section 5.3). A different entry in the log of a later leader proves nothing by
+    A leader never overwrites its own log. Once its `leader_commit` covers an index, the leader's entry at that index is
+    therefore the committed one. That entry is known if the leader sent it in this term, or sent a later entry that
+    implies it (log matching, Raft paper section 5.3). A different entry in a later leader's log proves nothing by
     itself (figure 8 of the paper).
     """
 
@@ -76,7 +76,10 @@ class Decisions:
         self.awaited = min(self._waiting, default=_BEYOND_ALL_INDEXES)
 
     def of(self, index: int, term: int | None) -> tuple[bool, Place] | None:
-        """Return whether the entry with this index and term was committed, and where; None if undecided."""
+        """Return whether the entry with this index and term was committed, and the packet that proves it.
+
+        Returns None if the entry is undecided.
+        """
         if term is None or index not in self._decided:
             return None
         committed, place = self._decided[index]

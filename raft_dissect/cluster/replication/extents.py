@@ -32,7 +32,10 @@ class Extent:
         """The latest overwrite by entries of another term, as (first index, number of entries lost)."""
 
     def put(self, index: int, words: Sequence[Words]) -> int:
-        """Add the entries after `index`, and return how many were already present. A gap discards the older ones."""
+        """Add the entries after `index`, and return how many were already present.
+
+        If this would leave a gap in the range, the older entries are discarded.
+        """
         if index > self.end or not self._starts:
             self._begin(index + 1, words)
             return 0

@@ -38,7 +38,10 @@ def loses_messages(diagnostic: Diagnostic) -> bool:
 def replicated(
     progresses: Sequence[Progress], end: Place, round_trips: Mapping[tuple[ServerName, ServerName], float] | None = None
 ) -> tuple[ReplicationFact, ...]:
-    """Return the statistics of each leader and follower in capture order. `round_trips` holds minimums in seconds."""
+    """Return the statistics for each leader-follower pair in capture order.
+
+    `round_trips` holds the minimum round-trip times in seconds.
+    """
     pairs: dict[tuple[Server, Server], list[Progress]] = {}
     for progress in progresses:
         if progress.requests:
@@ -56,7 +59,10 @@ def replicated(
 def lags_without_requests(
     progresses: Iterable[Progress], end: Place
 ) -> Iterator[tuple[ServerName, ServerName, tuple[Lag, ...]]]:
-    """Yield (leader, follower, lag) where only the responses were decodable, as after a message that never ends."""
+    """Yield (leader, follower, lag) for pairs of which only the responses were decodable.
+
+    This happens, for example, after a request that is never completed.
+    """
     for progress in progresses:
         if not progress.requests and progress.unrequested:
             first_ns = min(first.time_ns for first, _ in progress.unrequested.values())
@@ -150,7 +156,7 @@ def _behind(part: Progress, end_ns: int) -> Lag | None:
 
 
 def _between(least: Spread, most: Spread) -> Spread | None:
-    """Return the midpoint of two bounds; None if its error could exceed both 20 % and half a millisecond."""
+    """Return the midpoint of two bounds; None if the error could exceed both 20 % and half a millisecond."""
     bounds = list(zip(least[1:], most[1:], strict=True))
     if any(high - low > max(low / 2, 0.001) for low, high in bounds):
         return None

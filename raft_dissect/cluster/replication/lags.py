@@ -18,7 +18,7 @@ _FIRST_NS = 1_000_000
 
 
 class _Most:
-    """The maximum lag in one interval, and its packet."""
+    """The maximum lag in one interval, and the packet at which it occurred."""
 
     __slots__ = ("bytes", "entries", "file", "frame", "time_ns")
 
@@ -43,7 +43,7 @@ class Lags:
         """The maximum of the current interval so far."""
 
     def begin(self, first_ns: int, now_ns: int) -> None:
-        """Start with the interval length that a capture from `first_ns` to `now_ns` needs anyway."""
+        """Choose the initial interval length to suit a capture that already spans `first_ns` to `now_ns`."""
         if not self._found:
             self._width_ns = _width(self._width_ns, first_ns, now_ns)
 
@@ -89,7 +89,7 @@ class Lags:
 
 
 def _by_interval(found: Iterable[_Most], width: int) -> dict[int, _Most]:
-    """Return the maximum of each interval of length `width`, by interval number. The earliest wins a tie."""
+    """Return the maximum lag in each interval of length `width`, by interval number. Ties go to the earliest."""
     kept: dict[int, _Most] = {}
     for most in found:
         number = most.time_ns // width

@@ -24,7 +24,7 @@ class ServerLog:
         self.last: tuple[int, int] | None = None
         """(term, index) of the server's last known entry."""
         self.highest = 0
-        """The highest index that it ever acknowledged. Its log may have been truncated since."""
+        """The highest index that the server ever acknowledged. Its log may have been truncated since."""
 
 
 class Logs:
@@ -50,7 +50,10 @@ class Logs:
         return self.of(server).highest
 
     def has(self, server: Server, term: int, index: int) -> bool:
-        """Whether a server is known to have had an entry: it acknowledged it, or had a later one of the same term."""
+        """Whether a server is known to have had an entry.
+
+        That is the case if the server acknowledged the entry, or had a later entry from the same term.
+        """
         log = self.of(server)
         return log.highest >= index or (log.last is not None and log.last[0] == term and log.last[1] >= index)
 
@@ -65,7 +68,7 @@ class Logs:
             self.extend(self.of(leader), fields["prev_log_index"], fields["prev_log_term"], message.entries)
 
     def extend(self, log: ServerLog, index: int, term: int, words: Iterable[Words]) -> None:
-        """Record that a server has the entry with this `index` and `term`, followed by `words`."""
+        """Record that a server has the entry with this `index` and `term`, followed by the entries in `words`."""
         known = self._terms
         known.remember(index, term)
         for word in words:

@@ -64,7 +64,7 @@ class Membership:
         sent.append((index, servers))
 
     def is_no_voter(self, server: Server, stored: int) -> bool:
-        """Whether a server is a non-voter in the latest configuration that it has persisted, up to `stored`."""
+        """Whether a server is a non-voter in its latest persisted configuration at or before index `stored`."""
         own = max(((index, servers) for index, servers in self._sent.get(server, ()) if index <= stored), default=None)
         if own is None:
             return False

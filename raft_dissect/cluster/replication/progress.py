@@ -22,17 +22,17 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.servers.registry import Server
 
 _MAX_UNREQUESTED = 1024
-"""Maximum retained terms with responses to requests that were not captured."""
+"""Maximum number of terms for which responses to uncaptured requests are retained."""
 _MAX_EARLY = 64
-"""Maximum retained results whose requests may still be delivered by a stream that is waiting for a lost segment."""
+"""Maximum number of retained results whose requests may still arrive once a lost segment is retransmitted."""
 _MIN_WAIT_NS = 1_000_000_000
 """A request this close to the end of the capture may still get its response."""
 _SILENT_NS = 2_000_000_000
-"""A follower is silent after this long without a response. It exceeds the one second that reassembly may wait."""
+"""A follower counts as silent after this long without a response. This exceeds the maximum reassembly delay of 1 s."""
 _SILENT_REQUESTS = 4
-"""Minimum unanswered requests for a silence. A dqlite leader sends one every 500 ms."""
+"""Minimum number of unanswered requests for a follower to count as silent. A dqlite leader sends one every 500 ms."""
 _STALL_NS = 1_000_000_000
-"""A response that needs no disk write and takes this long shows that the follower or the network stalled."""
+"""If a response that needs no disk write takes this long, the follower or the network has stalled."""
 _MOMENT_NS = 10_000_000
 """Writes acknowledged within this time count as one sample, because a single disk stall delays all of them."""
 _COMMAND = table.COMMAND
@@ -150,7 +150,10 @@ class Progress:
         """When the last request of this term was sent, in nanoseconds since the epoch; -1 if unknown."""
         self._responded_ns = -1
         self._requested_ns = -1
-        """When the first request since the last response was sent; at most `_responded_ns` if there is none."""
+        """When the first request after the last response was sent.
+
+        If there is no such request, the value is at most `_responded_ns`.
+        """
         self._request_number = 0
         """The sequence number of that request."""
         self._stalled_ns = -1
@@ -172,7 +175,7 @@ class Progress:
         frame: int,
         file: int,
     ) -> None:
-        """Record AppendEntries whose entries follow the one with `index` and `index_term`."""
+        """Record an AppendEntries request whose previous log entry has the given `index` and `index_term`."""
         if term != self.term:
             self._begin(term)
         self.count(words, time_ns, frame, file)
@@ -200,7 +203,10 @@ class Progress:
             self._check_silence(Place(time_ns, frame, file))
 
     def _check_silence(self, place: Place) -> None:
-        """Start a silence after enough unanswered requests, unless a snapshot or a one-sided capture explains them."""
+        """Mark the follower as silent after enough unanswered requests.
+
+        This does not apply if a snapshot or a one-directional capture explains the missing responses.
+        """
         if not self.sees_responses or self.pending:
             self._requested_ns = -1
         elif self.waiting.number - self._request_number >= _SILENT_REQUESTS:
@@ -224,13 +230,13 @@ class Progress:
                 self.other_types[kind] = self.other_types.get(kind, 0) + 1
 
     def late(self, term: int, index: int, index_term: int, words: tuple[Words, ...], place: Place) -> None:
-        """Count a request of a past term. It shows nothing about the leader's log, and will be rejected."""
+        """Count a request from an earlier term. It reveals nothing about the leader's log and will be rejected."""
         self.count(words, *place)
         time_ns, frame, file = place
         self.waiting.add(term, index, index_term, words, False, False, time_ns, frame, file)
 
     def count_cut(self, entries: int, size: int, place: Place) -> None:
-        """Count a request that the capture truncated, so that its result cannot be matched by index."""
+        """Count a request that was truncated in the capture. Its result cannot be matched by index."""
         self.count((), *place)
         self.heartbeats -= entries > 0
         self.entries += entries
@@ -275,7 +281,7 @@ class Progress:
             self._reached(request, index, time_ns, frame, file)
 
     def _has(self, request: Request) -> None:
-        """Record that the follower has a request's entries, and the entry before them."""
+        """Record that the follower has the entries in a request, as well as the preceding entry."""
         holding = self.holding
         holding.replaced = None
         holding.holds(request.index, request.index_term)
@@ -316,7 +322,7 @@ class Progress:
             del self._early[:-_MAX_EARLY]
 
     def _answered_early(self, time_ns: int) -> None:
-        """Match a request that reassembly delayed with a result that was delivered before it."""
+        """Match a request that was delayed by TCP reassembly to a result that was delivered earlier."""
         self._early = [result for result in self._early if result[2] >= time_ns]
         for result in self._early:
             request = self.waiting.answered(result[0], result[1])
@@ -349,7 +355,7 @@ class Progress:
     def ends_at(self, index: int) -> None:
         """Record that the follower's log ends at `index`.
 
-        Later entries were lost, unless they conflict with the leader's.
+        Any later entries that the follower had count as lost, unless they conflict with the leader's log.
         """
         had = min(self.holding.end, self.log.holding.end)
         term = self.holding.term_at(had)
@@ -357,7 +363,7 @@ class Progress:
             self.catch_ups[-1].lost = max(self.catch_ups[-1].lost, had - index)
 
     def cut_result(self) -> None:
-        """Count a result that the capture truncated before its index."""
+        """Count a result that was truncated in the capture before its index field."""
         self.sees_responses = True
         self._requested_ns = -1
         if self.unread:
@@ -405,7 +411,7 @@ class Progress:
         self._requested_ns = -1
 
     def forget_before(self, before_ns: int) -> None:
-        """Drop the finished catch-ups, the overwrites and the past terms from before `before_ns`."""
+        """Drop the finished catch-ups, overwrites and past terms that predate `before_ns`."""
         for term in list(self.unrequested)[:-1]:
             if self.unrequested[term][1].time_ns < before_ns:
                 del self.unrequested[term]

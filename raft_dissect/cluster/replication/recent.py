@@ -4,7 +4,7 @@ from __future__ import annotations
 
 
 class RecentTerms:
-    """The terms of the most recently recorded log indexes: at least `size` of them, and at most twice as many."""
+    """The terms of the most recently recorded log indexes. Retains between `size` and twice `size` indexes."""
 
     __slots__ = ("_first", "_last", "_new", "_old", "_run", "_size")
 

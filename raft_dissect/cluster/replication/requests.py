@@ -1,8 +1,8 @@
 """Matches AppendEntries results to requests. Results carry no request id, and arrive on another connection.
 
 The match follows from the result's index and the order in which servers respond. A request without new entries is
-answered at once. A request with new entries is answered after the disk write, with the index of its last entry. Results
-of the first kind can therefore overtake those of the second, and then carry a lower index.
+answered immediately. A request with new entries is answered after the disk write, with the index of its last entry. An
+immediate result can therefore overtake a result that is waiting for the disk, in which case it carries a lower index.
 """
 
 from __future__ import annotations
@@ -27,17 +27,17 @@ class Request:
     number: int
     term: int
     index: int
-    """Its `prev_log_index`."""
+    """The request's `prev_log_index`."""
     index_term: int
     words: Sequence[Words]
     end: int
-    """The index of its last entry, or `index` if it has none."""
+    """The index of the request's last entry, or `index` if it has no entries."""
     writes: bool
-    """Whether it has entries that were not sent before."""
+    """Whether the request has entries that were not sent before."""
     due: bool
     """Whether the protocol requires a response."""
     time_ns: int
-    """The time of its last packet, which `frame` and `file` also refer to."""
+    """The time of the request's last packet. `frame` and `file` refer to the same packet."""
     frame: int
     file: int
 
@@ -163,7 +163,7 @@ class PendingRequests:
         return quick
 
     def _first(self, waiting: Queue, term: int) -> Request | None:
-        """Return the first pending request of `term`, and drop those of earlier terms, which can no longer succeed."""
+        """Return the first pending request of `term`. Drop requests from earlier terms, which cannot succeed now."""
         request = waiting.at(0)
         while request is not None and request.term < term:
             waiting.pop()
@@ -202,7 +202,10 @@ class PendingRequests:
         return request
 
     def refused(self, term: int, index: int) -> Request | None:
-        """Remove and return the request that a rejection answers: its `prev_log_index` is `index`, or else one less."""
+        """Remove and return the request that a rejection answers.
+
+        That request's `prev_log_index` is `index` or, failing that, `index - 1`.
+        """
         waiting: list[Request] = sorted((*self._quick, *self._writes), key=_number)
         for before in (index, index - 1):
             for request in waiting:

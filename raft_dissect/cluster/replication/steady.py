@@ -7,7 +7,7 @@ A message is steady if it continues the previous one on its stream (`values/stea
 - `Leaders`: the AppendEntries belongs to an ongoing leadership.
 - `Server.seen`: the sender has sent this message shape before, and was seen in an earlier packet.
 
-A `SteadyStream` then only updates counters, log ends and last-seen times. It follows all variable fields except
+A `SteadyStream` then only updates counters, log ends and last-seen times. It tracks all variable fields except
 `capacity`, which no tracker uses. Any other event invalidates its assumptions: all steady streams are then flushed to
 the trackers and discarded, and later messages start new ones.
 """
@@ -46,7 +46,7 @@ class SteadyState:
                 return row
 
     def flush(self) -> None:
-        """Pass the state that the steady streams have accumulated to the trackers, before these are queried."""
+        """Pass the steady streams' accumulated state to the trackers. Must be called before querying the trackers."""
         active = [steady for steady in self._streams.values() if steady.order]
         for steady in sorted(active, key=attrgetter("order")):
             steady.flush()

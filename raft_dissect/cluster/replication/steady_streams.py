@@ -37,7 +37,7 @@ class StreamStart(NamedTuple):
     template: Template
     term: int
     since: Place
-    """A packet before this place would change a tracker, and so is not steady."""
+    """A packet before this position would change a tracker's state, so it does not count as steady."""
     flow: Flow
 
 
@@ -86,7 +86,7 @@ class SteadyStream:
         self.rows = 0
         """Messages that have not been added to `flow` yet."""
         self.size = 0
-        """Their bytes, preambles included."""
+        """The total size of those messages in bytes, including preambles."""
         self.seen_ns, self.seen_frame, self.seen_file = since
 
     def take(self, batch: MessageBatch, row: int, order: int) -> bool:
@@ -103,7 +103,7 @@ class SteadyStream:
         return batch.times[row] > self.since_ns or batch.place(row) >= self.since
 
     def flush(self) -> Place:
-        """Pass the accumulated state to the trackers, and return the place of the latest message."""
+        """Pass the accumulated state to the trackers, and return the packet position of the latest message."""
         self.flow.add(self.name, self.rows, self.size)
         self.rows = self.size = 0
         sender, seen = self.sender, Place(self.seen_ns, self.seen_frame, self.seen_file)
@@ -138,9 +138,9 @@ class Appends(SteadyStream):
         self.fresh = leader.wrote(shape_of(start.preamble, False))
         """Whether the leader has already sent AppendEntries with zeros in the unused bytes."""
         self.stale = leader.wrote(shape_of(start.preamble, True))
-        """Whether it has already sent AppendEntries with other values there.
+        """Whether the leader has already sent AppendEntries with non-zero values in the unused bytes.
 
-        A first one would narrow down its release.
+        The first such message would narrow down the leader's release.
         """
 
     def take(self, batch: MessageBatch, row: int, order: int) -> bool:
@@ -222,7 +222,10 @@ class Results(SteadyStream):
 
 
 def take_rows(streams: dict[Stream | None, SteadyStream], batch: MessageBatch, row: int, end: int, order: int) -> int:
-    """Consume steady rows up to `end`, and return the first other row. `order` counts the rows consumed earlier."""
+    """Consume steady rows up to `end`, and return the first non-steady row.
+
+    `order` is the number of rows consumed before this call.
+    """
     while row < end:
         steady = streams.get(batch.streams[row])
         order += 1

@@ -31,7 +31,7 @@ _MIN_REQUESTS = 1024
 _MAX_PENDING = 64
 """Maximum unanswered snapshots per pair of servers. The oldest are dropped."""
 _PENDING_NS = 1_000_000_000
-"""An unanswered snapshot this close to the end of the capture may still be being installed."""
+"""If a snapshot is unanswered this close to the end of the capture, its installation may still be in progress."""
 
 
 class _Transfer:
@@ -46,7 +46,7 @@ class _Transfer:
         self.before: Request | None = None
         """An earlier pending request for the same entries.
 
-        If the follower accepted it, the snapshot was unnecessary.
+        If the follower accepted that request, the snapshot was unnecessary.
         """
         self.outcome: SnapshotOutcome | None = None if finished is not None else "cut"
 
@@ -79,7 +79,7 @@ class Replication:
         self._logs = logs
         self._pairs: dict[tuple[Server, Server], Exchange] = {}  # (leader, follower)
         self._opened: set[tuple[Server, Server]] = set()
-        """Pairs whose connection was captured from its start, but that have no `Exchange` yet. Most never need one."""
+        """Pairs whose connection was captured from the start, but that have no `Exchange` yet. Most never need one."""
         self._of_follower: dict[Server, list[Progress]] = {}
         self._first_ns = 0
         """When the first request was sent."""
@@ -304,7 +304,10 @@ class Replication:
         return pair is not None and pair.progress.sees_responses
 
     def unrequested(self, since_ns: int | None = None) -> Iterator[tuple[int, Server, Place, Place]]:
-        """Yield (term, leader, first, last) for responses to uncaptured requests; with `since_ns`, only recent ones."""
+        """Yield (term, leader, first, last) for responses to requests that were not captured.
+
+        With `since_ns`, only recent responses are included.
+        """
         for progress in [pair.progress for pair in self._pairs.values() if pair.progress.unrequested]:
             for term, (first, last) in tail_since(
                 progress.unrequested.items(), lambda item: item[1][1].time_ns, since_ns
@@ -337,8 +340,9 @@ def _answer(transfer: _Transfer, pending: list[_Transfer], place: Place, outcome
 def _decide(transfer: _Transfer, before: Request, pair: Exchange, acknowledged: int) -> None:
     """Decide the outcome of a snapshot that was acknowledged while earlier entries were still pending.
 
-    A follower rejects mismatching entries at once, so it did not reject these. It acknowledges them after the disk
-    write, unless it ignored them while installing another snapshot. In that case it acknowledges a later index.
+    A follower rejects mismatching entries immediately, so the pending entries were not rejected. The follower
+    acknowledges them after the disk write, unless it ignored them while installing another snapshot. In that case it
+    acknowledges a later index.
     """
     if not pair.progress.waiting.holds(before) or acknowledged > before.end:
         transfer.outcome = "installed"

@@ -19,11 +19,11 @@ class AddressHistory:
     def __init__(self, servers: Servers) -> None:
         self._servers = servers
         self.changes = 0
-        """Counts the changes to the result of `places`."""
+        """Incremented whenever the result of `places` changes."""
         self._hosts: dict[str, dict[Server, None]] = {}  # the servers that connect from each host
         self._listeners: dict[str, Server] = {}  # by destination address
         self._places: dict[Server, list[tuple[str, str]]] = {}
-        """The hosts and ports that each server has advertised, the current one last."""
+        """The hosts and ports that each server has advertised, with the current address last."""
 
     def stream(self, stream: Stream, sender: Server, receiver: Server) -> None:
         """Record the servers at both ends of a stream."""
@@ -62,7 +62,7 @@ class AddressHistory:
         return servers.pop() if len(servers) == 1 else None
 
     def listener(self, address: Endpoint, then: Place | None = None) -> Server | None:
-        """Return the server that listens at an address. With `then`, a member that was added later does not count."""
+        """Return the server that listens at an address. If `then` is given, ignore members that were added later."""
         text = str(address)
         known = self._listeners.get(text)
         if known is not None:
@@ -76,7 +76,8 @@ class AddressHistory:
     def name_at(self, host: str, port: int | None = None) -> ServerName | None:
         """Return the name of the server at an address, or of the only server on a host; None if it is unknown.
 
-        An unknown destination with the same port as other members is assumed to be a member, and named after its host.
+        An unknown destination that uses the same port as the known members is assumed to be a member, and is named
+        after its host.
         """
         server = self.on(host) if port is None else self.listener(Endpoint(host, port))
         if server is None and port is not None and any(address.endswith(f":{port}") for address in self._listeners):

@@ -15,9 +15,10 @@ if TYPE_CHECKING:
 
 
 def own_alone(servers: Sequence[ConfigurationServer]) -> list[ConfigurationServer]:
-    """Return the servers of a configuration with a loopback or wildcard address, which other hosts cannot reach.
+    """Return the servers in a configuration whose address is a loopback or wildcard address.
 
-    The result is empty if all servers have one: they then share a host, or reach each other through local proxies.
+    Other hosts cannot reach such an address. The result is empty if all servers have such addresses, because the
+    servers then share a host or reach each other through local proxies.
     """
     found = [server for server in servers if _is_own(split(server.address)[0])]
     return found if len(found) < len(servers) else []
@@ -28,7 +29,7 @@ def _is_own(host: str) -> bool:
 
 
 def port_of(stream: Stream) -> int | None:
-    """Return the listening port of a stream's sender; None if it is unknown, or if it advertises another host."""
+    """Return the listening port of a stream's sender; None if unknown, or if the sender advertises a different host."""
     if stream.handshake is None or not stream.handshake.address or not is_place(stream.handshake.address):
         return None
     host, port = split(stream.handshake.address)

@@ -1,4 +1,4 @@
-"""Pairs up streams without a handshake, by matching their requests and responses."""
+"""Pairs up streams whose handshake was not captured, by matching their requests and responses."""
 
 from __future__ import annotations
 
@@ -33,10 +33,11 @@ def same_candidate(messages: Iterable[Message]) -> Iterator[tuple[Stream, Stream
 
 
 def partners(messages: Iterable[Message]) -> Iterator[tuple[Stream, Stream]]:
-    """Yield each stream with its reverse stream, if most of its messages match requests or responses on that one.
+    """Yield each stream with its reverse stream, if most of its messages have a counterpart on the reverse stream.
 
-    A response matches the latest earlier request with the same term and index, and a request the first such response.
-    Two leaders with the same term and log can cause a few wrong matches, but not a majority.
+    A response matches the latest earlier request with the same term and index. A request matches the first later
+    response with the same term and index. Two leaders with the same term and log can cause a few false matches, but not
+    a majority.
     """
     asked: dict[_Key, Stream] = {}
     waiting: dict[_Key, list[Stream]] = {}

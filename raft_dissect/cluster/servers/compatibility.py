@@ -48,7 +48,7 @@ _RULES = (
         "refused",
     ),
 )
-"""Measured with the decoder of each release, which accepted every other message."""
+"""The known incompatibilities, found by testing each release's decoder. All other messages were accepted."""
 
 
 def incompatibilities(servers: Sequence[Server], traffic: Iterable[Traffic]) -> tuple[Incompatibility, ...]:

@@ -16,7 +16,7 @@ _IN_FLIGHT_NS = 1_000_000_000
 
 
 class _HostChange:
-    """A connection from a different host than the server's previous one. It may have moved, or have been cloned."""
+    """A server connected from a different host than before, so it has either moved or been cloned."""
 
     __slots__ = ("host", "is_proven", "old", "place", "segments", "server")
 

@@ -26,16 +26,16 @@ class Identity(NamedTuple):
 
 _UNKNOWN = Identity()
 _ANYBODY = ("127.0.0.1", "::1")
-"""The default source of all loopback connections, including a proxy's, which therefore identifies no server."""
+"""The default source address of all loopback connections. Proxies use it too, so it does not identify a server."""
 
 
 class Identities:
     """Maps streams to server ids, using handshakes, configurations and vote requests.
 
-    The sender is identified by the id in its handshake. The receiver sends nothing on the stream, so it is found by the
-    destination address: one that a server advertises, or that a configuration lists. Addresses may be host names or
-    lead through proxies, so the fallback is the only server that connects from the destination host. That fallback does
-    not apply between servers on the same host.
+    The sender is identified by the id in its handshake. The receiver sends nothing on the stream, so it is identified
+    by matching the destination address against the addresses that servers advertise or that configurations list. That
+    lookup can fail, because addresses may be host names or lead through proxies. The receiver is then assumed to be the
+    only server that connects from the destination host. This fallback does not apply between servers on the same host.
     """
 
     def __init__(self) -> None:
@@ -116,7 +116,7 @@ class Identities:
         return self._at_host(stream.source, stream.destination)
 
     def _at_host(self, end: Endpoint, other: Endpoint) -> Identity:
-        """Return the only server that connects from a host or has an address on it; otherwise an unknown identity."""
+        """Return the only server that connects from a host or listens on it; otherwise an unknown identity."""
         host = end.host
         if host == other.host:
             return _UNKNOWN

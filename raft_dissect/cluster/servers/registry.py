@@ -58,7 +58,7 @@ class Server:
         self.merged: Server | None = None
         """The server that this one was merged into."""
         self.added: Place | None = None
-        """When it was added to the cluster, if that was captured."""
+        """When the server was added to the cluster, if the addition was captured."""
         self.addresses: list[str] = []
         self.roles: list[str | int] = []
         self.handshake: str | None = None
@@ -68,27 +68,27 @@ class Server:
         self.last_seen: Place | None = None
         self._shapes: set[Shape] = set()
         self.labels: frozenset[str] = frozenset()
-        """The wire formats that fit its messages; empty if it sent nothing that distinguishes them."""
+        """The wire formats that match the server's messages; empty if no message narrows them down."""
 
     @property
     def name(self) -> ServerName:
-        """Its name in facts: the id, or else the host."""
+        """The name used in facts: the server's id if known, otherwise its host."""
         if self.merged is not None:
             return self.merged.name
         return self.host if self.id is None else self.id
 
     @property
     def resolved(self) -> Server:
-        """The server that this one was finally merged into, or itself."""
+        """The server at the end of the chain of merges; this server if it was never merged."""
         return self.merged.resolved if self.merged is not None else self
 
     @property
     def is_new(self) -> bool:
-        """Whether it was added during the capture, and neither it nor its host had sent a message before."""
+        """Whether the server was added during the capture, and neither it nor its host had sent a message before."""
         return self.added is not None and (self.first_seen is None or self.first_seen >= self.added)
 
     def was_there(self, place: Place) -> bool:
-        """Whether it had been added by `place`; True if the addition was not captured."""
+        """Whether the server had been added by the time of `place`; True if the addition was not captured."""
         return self.added is None or place >= self.added
 
     def absorb(self, other: Server) -> None:
@@ -102,7 +102,7 @@ class Server:
             self._learn_layouts(other._shapes, other.labels)
 
     def known(self, known_by: KnownBy | None) -> None:
-        """Record the source of its id. The most direct source wins."""
+        """Record how the server's id was learned. The most direct source takes precedence."""
         if known_by is not None and (self.known_by is None or _DIRECT[known_by] > _DIRECT[self.known_by]):
             self.known_by = known_by
 
@@ -114,7 +114,7 @@ class Server:
             self._learn_layouts({shape}, wire.writers(preamble, header))
 
     def wrote(self, shape: Shape) -> bool:
-        """Whether it has already sent this message shape, so that another one cannot narrow down its release."""
+        """Whether the server has already sent this message shape. A repeat cannot narrow down its release further."""
         return shape in self._shapes
 
     def _seen_at(self, place: Place) -> None:
@@ -135,7 +135,7 @@ class Server:
         self.labels = both
 
     def fact(self, restarts: tuple[Place, ...] = ()) -> ServerFact:
-        """Return the server's fact, with the given restarts."""
+        """Return a `ServerFact` for this server, with the given restarts."""
         return ServerFact(
             self.name,
             tuple(self.addresses) or (self.host,),
@@ -160,7 +160,7 @@ class Server:
 
 @cache
 def _are_cowsql(labels: frozenset[str]) -> bool | None:
-    """Whether the wire formats are all cowsql's; None if there are none, or if they are mixed."""
+    """Whether all the wire formats belong to cowsql; None if there are no formats, or only some belong to cowsql."""
     found = {label.startswith("w-") for label in labels}
     return found.pop() if len(found) == 1 else None
 
@@ -186,7 +186,7 @@ class Servers:
         self._unknown: dict[str, Server] = {}
         self._ends: dict[tuple[int, bool], Server] = {}
         self.identified = 0
-        """Incremented whenever a server that was known by its host gets an id, so that callers can invalidate names."""
+        """Incremented when a server known only by its host gets an id, so that callers can invalidate cached names."""
 
     def facts(self, since_ns: int | None = None) -> tuple[ServerFact, ...]:
         """Return the facts of all servers; with `since_ns`, they include only the recent restarts."""
@@ -194,7 +194,7 @@ class Servers:
         return tuple(server.fact(restarts.get(server, ())) for server in self.all())
 
     def forget(self, before_ns: int, open_streams: Collection[int]) -> None:
-        """Drop the restarts before `before_ns`, and the cached ends of closed streams."""
+        """Drop the restarts before `before_ns`, and the cached senders and receivers of closed streams."""
         self._ends = {key: server for key, server in self._ends.items() if key[0] in open_streams}
         self.identities.forget(open_streams)
         self.restarts.forget(before_ns)
@@ -284,7 +284,7 @@ class Servers:
 
 
 def _name_of(end: Endpoint, other: Endpoint, ephemeral: bool) -> str:
-    """Name a server whose id is unknown. On a shared host, the name needs the port too."""
+    """Return a name for a server whose id is unknown. If servers share a host, the name includes the port."""
     if end.host == other.host or end.host.startswith("127."):
         return f"{end} (sender)" if ephemeral else str(end)
     return end.host

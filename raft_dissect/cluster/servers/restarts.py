@@ -1,4 +1,4 @@
-"""Detects server restarts from the ends and the starts of their connections."""
+"""Detects server restarts from the way in which a server's connections close and reopen."""
 
 from __future__ import annotations
 
@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place, Stream, StreamEnd
 
 _MAX_ENDED = 64
-"""Maximum closed connections that are retained per server until it opens the next one."""
+"""Maximum number of closed connections retained per server until the server opens a new connection."""
 
 
 class _ConnectionEnd(NamedTuple):
@@ -27,13 +27,13 @@ class _ConnectionEnd(NamedTuple):
 class _Connections:
     def __init__(self) -> None:
         self.open: set[int] = set()
-        """The numbers of its open outgoing streams."""
+        """The numbers of the server's open outgoing streams."""
         self.taken: dict[int, Place] = {}
         """The start of each open incoming stream, by stream number."""
         self.closed: list[_ConnectionEnd] = []
-        """The connections that it has closed itself since it last opened one."""
+        """The connections that the server itself has closed since it last opened one."""
         self.place: Place | None = None
-        """A suspected restart. It is proven if all streams in `unsettled` turn out to have ended before it."""
+        """A suspected restart, which is confirmed if all streams in `unsettled` turn out to have ended earlier."""
         self.unsettled: set[int] = set()
         self.proven: list[Place] = []
 
@@ -51,14 +51,14 @@ class _Connections:
 
 
 class Restarts:
-    """Detects restarts by the one thing that only a process exit does: ending all of its connections.
+    """Detects restarts, based on the fact that only a process exit ends all of a server's connections.
 
     A running server closes a connection in only two cases: after a failed write, which follows a reset by the peer, and
     when the peer's address changes.
 
     A server has therefore restarted if it closed connections with FIN, all its other connections in both directions
-    ended too, and it then opens a new one with a handshake. An end that was not captured proves nothing. Neither does a
-    proxy, which closes whenever the other side does.
+    ended too, and it then opens a new connection with a handshake. A close that was not captured proves nothing. A
+    close by a proxy proves nothing either, because a proxy closes one side whenever the other side closes.
     """
 
     def __init__(self) -> None:
@@ -106,7 +106,7 @@ class Restarts:
         return proves
 
     def _settle(self, connections: _Connections, stream: Stream, place: Place) -> None:
-        """Record the end of a stream. If it outlived a suspected restart, that was no restart."""
+        """Record the end of a stream. A stream that outlives a suspected restart disproves the restart."""
         if stream.number not in connections.unsettled:
             return
         connections.unsettled.discard(stream.number)
