@@ -371,8 +371,8 @@ def figures() -> str:
         f"- A day of encrypted heartbeats takes {encrypted[2]} CPU seconds and {encrypted[3]} MB, "
         f"{encrypted[5]} of clear text.\n"
         f"- `live` keeps up with {row('compiled | small')[0].removesuffix('/s')} small messages per second.\n"
-        f"- In fault drills on real clusters, the cause was named in {named} of the {evident} captures that held\n"
-        f"  the evidence. The output was partly wrong for {false} of all {views} captures.\n"
+        f"- In fault drills on real clusters, the cause was named in {named} of the {evident} captures that contained\n"
+        f"  evidence of it. The output was partly wrong for {false} of the {views} captures overall.\n"
     )
 
 

@@ -29,11 +29,11 @@ _DESCRIPTION = """\
 Write a copy of a capture that is safe to share. Addresses and names get pseudonyms, and all content is removed.
 Times, lengths, ports, terms, indexes and server ids are kept, so the diagnosis stays the same."""
 _READ = ("raft", "dqlite_client", "empty")
-"""Kinds of streams whose messages are preserved. Other streams keep only their lengths."""
+"""The kinds of streams whose messages are preserved. For other streams, only the lengths are kept."""
 _ETHERNET = 1
 _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _PCAP_END_NS = (1 << 32) * 1_000_000_000
-"""The first time that a pcap file cannot hold, in the year 2106."""
+"""The earliest timestamp that the pcap format cannot represent, in the year 2106."""
 
 
 def add(commands: Commands) -> None:
@@ -77,7 +77,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
-    """Return the pieces of the anonymized pcapng file of an undamaged capture."""
+    """Anonymize an undamaged capture, and return the resulting pcapng file in chunks."""
     from raft_dissect.anonymous import Anonymizer  # as above
     from raft_dissect.capture.packet_files import pcapng_file
 
@@ -108,7 +108,7 @@ def _check_time(time_ns: int, out: str) -> None:
 
 
 class _Source:
-    """One pass over the input files, with their link types and problems."""
+    """One pass over the input files, which also collects their link types and read errors."""
 
     def __init__(self, files: Sequence[str]) -> None:
         self._files = files
@@ -122,7 +122,10 @@ class _Source:
         return len(self._of_process)
 
     def items(self) -> Iterator[Anonymized]:
-        """Yield the packets, numbered from 1 and unwrapped where tshark is needed, the process events and the drops."""
+        """Yield the packets, process events and drop records.
+
+        Packets are numbered from 1, and are decapsulated by tshark where necessary.
+        """
         with open_capture(self._files) as capture:
             for item in _unwrapped(capture.blocks()):
                 if isinstance(item, CaptureProblem) and item.kind == "dropped":
@@ -138,7 +141,7 @@ class _Source:
                     yield self._numbered(item, of_process=False)
 
     def marked(self, item: Anonymized) -> Anonymized:
-        """Mark a packet that came from a process, so that it is written as one."""
+        """Mark a packet that was captured inside a process, so that the output preserves its origin."""
         if isinstance(item, Packet) and self._of_process[item.frame - 1]:
             return item._replace(link_type=item.link_type | OF_PROCESS)
         return item
@@ -151,9 +154,9 @@ class _Source:
 
 
 def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
-    """Yield the items, unwrapped by tshark if the first packets need it.
+    """Yield the items, decapsulated by tshark if the first packets require it.
 
-    Raises UnavailableError if tshark is then missing, because anonymizing would discard every packet.
+    Raises UnavailableError if tshark is required but missing, because anonymizing would discard every packet.
     """
     from raft_dissect.capture.tshark.unwrapping import Unwrapping  # lazy import: startup time
 

@@ -26,7 +26,7 @@ capture: parts of a rotation, or several capture points of one cluster."""
 
 
 class CommandParser(argparse.ArgumentParser):
-    """Reports unknown arguments with the command's own usage. argparse would show the program's."""
+    """A parser that reports unknown arguments with the command's usage line instead of the top-level one."""
 
     def parse_known_args(self, args: Any = None, namespace: Any = None) -> tuple[Any, list[str]]:
         found, unknown = super().parse_known_args(args, namespace)
@@ -194,7 +194,7 @@ def add_period(filters: Options) -> None:
 
 
 def selection_of(options: argparse.Namespace) -> Selection:
-    """Return the message filter of the options, with the names of `--name` resolved."""
+    """Build the message filter from the options, resolving any server names defined by `--name`."""
     begin, end = period_of(options)
     by_name = {name: server for server, name in options.name}
     servers, peers = ([by_name.get(name, name) for name in names] for names in (options.server, options.peer))
@@ -214,7 +214,7 @@ def _last_time(options: argparse.Namespace) -> int | None:
 
 
 def moment_of(text: str, options: argparse.Namespace) -> Moment:
-    """Parse the time in an option. An invalid one exits with code 2."""
+    """Parse the time given in an option. Exits with code 2 if the time is invalid."""
     try:
         return Moment(text, options.tz, partial(_last_time, options))
     except ValueError as error:

@@ -35,7 +35,7 @@ def normalized_argv(arguments: Sequence[str], commands: Collection[str]) -> list
 
 
 def _implies_report(first: str) -> bool:
-    """Whether a first argument that is not a command implies `report`: a file, or a command's option."""
+    """Whether the first argument is a file or a command option, which implies the default command `report`."""
     if first.startswith("-") and first != "-":
         return not any(option.startswith(first) for option in ("-h", "--help", "--version"))
     return first == "-" or "." in first or os.path.exists(first)

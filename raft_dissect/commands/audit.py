@@ -33,7 +33,9 @@ def add(commands: Commands) -> None:
         commands, "audit", "violations of the rules of Raft and of its wire protocol", run, needs_files=False
     )
     add_json(command)
-    command.add_argument("--full", action="store_true", help="also list how often each rule was evaluated, or why not")
+    command.add_argument(
+        "--full", action="store_true", help="also list how often each rule was evaluated, or why it was skipped"
+    )
     command.add_argument(
         "--fail-on",
         choices=["error", "warning", "note", "never"],
@@ -52,7 +54,7 @@ def add(commands: Commands) -> None:
     )
     writing.add_argument("--sarif", metavar="FILE", help="a SARIF 2.1.0 log, for code hosts and editors")
     writing.add_argument("--junit", metavar="FILE", help="JUnit XML with a test case for each rule, for CI servers")
-    writing.add_argument("--trace", metavar="FILE", help="the servers' states as NDJSON, for formal checking")
+    writing.add_argument("--trace", metavar="FILE", help="the servers' states as NDJSON, for TLA+ trace validation")
     add_force(writing)
     add_each(command)
 
@@ -192,10 +194,10 @@ def _state_trace(options: argparse.Namespace, run: Run) -> Iterator[StateTrace |
 
 
 class _AuditPrinter:
-    """Prints an audit as text or JSON, either at the end or finding by finding."""
+    """Prints audit results as text or JSON, either at the end or as each finding is detected."""
 
     def __init__(self, options: argparse.Namespace, run: Run, printed: bool) -> None:
-        """`printed` is False if another output takes over standard output."""
+        """`printed` is False if another output format is written to standard output instead."""
         from raft_dissect.report.audit.records import AuditRecords
         from raft_dissect.report.audit.text import FindingText
 

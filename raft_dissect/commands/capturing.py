@@ -1,4 +1,4 @@
-"""The options and the set-up that all commands with a live capture share."""
+"""Options and set-up shared by all commands that capture live traffic."""
 
 from __future__ import annotations
 
@@ -38,13 +38,14 @@ def add_sources(command: Options) -> None:
     command.add_argument(
         "--pid",
         type=_pid,
-        help="the local server to watch, if there are several or it is not detected; excludes -i and --process",
+        help="the local server to watch, if there are several or it is not detected; cannot be combined with -i "
+        "or --process",
     )
     command.add_argument("--for", dest="seconds", type=seconds, metavar="SECONDS", help="stop after this many seconds")
     command.add_argument(
         "--user",
         metavar="NAME",
-        help="switch from root to this user once capturing has started (default: the caller of sudo, or nobody)",
+        help="switch from root to this user once capturing has started (default: the user who ran sudo, or nobody)",
     )
 
 
@@ -66,7 +67,7 @@ def _pid(text: str) -> int:
 
 
 def detect(options: argparse.Namespace) -> Sources | None:
-    """Find the local server unless the options name a source, and put its ports into `options`.
+    """Find the local server unless the options name a source, and store the server's ports in `options`.
 
     Exits with code 2 and a list of choices if there is no server or more than one. Raises CaptureError.
     """
@@ -91,9 +92,9 @@ def detect(options: argparse.Namespace) -> Sources | None:
 def open_source(
     options: argparse.Namespace, detected: Sources | None, ring_size: int | None = None, *, clients: bool = False
 ) -> Capturing:
-    """Open the sources that `detect` returned, or else those of the options. Raises CaptureError.
+    """Open the sources that `detect` returned, or else the ones named in the options. Raises CaptureError.
 
-    With `clients`, the processes' traffic with dqlite's clients is captured too.
+    With `clients`, the traffic between the server processes and dqlite's clients is captured too.
     """
     from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 
@@ -123,9 +124,10 @@ def open_source(
 
 
 def _open_detected(sources: Sources, ring_size: int, clients: bool) -> tuple[Capturing, str]:
-    """Open the process and the packets, or only the packets if that is impossible; also return which, in words.
+    """Capture the server's process and packets, or only its packets if the process cannot be read.
 
-    The server's own packets need no promiscuous mode, which on a bridge would add those of other clusters.
+    Also returns a description of what is captured. Promiscuous mode is not used: the server's own packets do not need
+    it, and on a bridge it would add the traffic of other clusters.
     """
     from raft_dissect.capture.interfaces.live import open_interfaces
     from raft_dissect.capture.interfaces.namespaces import network_of
@@ -144,7 +146,7 @@ def _open_detected(sources: Sources, ring_size: int, clients: bool) -> tuple[Cap
 
 
 def warn_of_silence(capture: Capturing) -> None:
-    """If the followed processes have yielded no traffic, print the likely reasons."""
+    """If no traffic has been captured from the watched processes, print the likely reasons."""
     if reason := capture.explain_silence():
         complain(f"no Raft traffic from {capture.files[-1]}: {reason}")
 

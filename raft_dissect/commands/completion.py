@@ -20,7 +20,7 @@ with a FOLDER of $fpath. fish: raft-dissect completion fish > ~/.config/fish/com
 
 
 def add(commands: Commands, parser: argparse.ArgumentParser) -> None:
-    """Add the command; `parser` is what it completes."""
+    """Add the command; `parser` is the top-level parser for which completions are generated."""
     summary = "a shell completion script"
     command = commands.add_parser("completion", help=summary, description=f"Print {summary}.", epilog=_EPILOG)
     command.add_argument("shell", choices=[*_SCRIPTS])

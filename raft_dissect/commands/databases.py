@@ -23,7 +23,9 @@ if TYPE_CHECKING:
 def add(commands: Commands) -> None:
     command = add_command(commands, "databases", "the databases that dqlite's servers replicate", run)
     add_json(command)
-    command.add_argument("--at", metavar="TIME", help="show their state at this time (format as for report --from)")
+    command.add_argument(
+        "--at", metavar="TIME", help="show the databases as of this time (same format as report --from)"
+    )
     command.add_argument(
         "--extract",
         metavar="DIR",
@@ -77,7 +79,7 @@ def _extract(contents: Sequence[Content | None], folder: str) -> dict[tuple[int,
 
 
 def _write(database: Database, path: str) -> bool:
-    """Write a database and return True, or report why it is not written."""
+    """Write a database and return True, or report why it cannot be written."""
     from raft_dissect.report.databases import state  # lazy import: startup time
 
     if not database.is_whole:

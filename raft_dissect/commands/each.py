@@ -30,7 +30,7 @@ Record = dict[str, Any]
 
 _PROBLEMS = {"damaged": DAMAGED, "unavailable": MISSING, "internal": INTERNAL_ERROR}
 _CODES = (FAILED, HEALTH["no_leader"], INTERNAL_ERROR, MISSING, DAMAGED, HEALTH["unknown"], HEALTH["degraded"], FINE)
-"""Exit codes, the worst first."""
+"""Exit codes, ordered from worst to best."""
 _RESULTS = ("violation", "suspect", "warning", "unreadable", "no_raft", "note", "ok")
 _STATES = ("no_leader", "unreadable", "unknown", "degraded", "healthy")
 _BAR = 30
@@ -38,7 +38,7 @@ _BAR = 30
 
 
 def audit_each(options: argparse.Namespace, off: Collection[str]) -> int:
-    """Audit each capture without the rules that are `off`; return the exit code of the worst."""
+    """Audit each capture, skipping the rules in `off`, and return the worst exit code."""
 
     def exit_code(checked: Checked) -> int:
         if checked.problem is not None and not checked.fails:
@@ -53,7 +53,7 @@ def audit_each(options: argparse.Namespace, off: Collection[str]) -> int:
 
 
 def health_each(options: argparse.Namespace) -> int:
-    """Check the health of each capture; return the exit code of the worst."""
+    """Check the health of each capture, and return the worst exit code."""
     from raft_dissect.commands.members import load_members
 
     def exit_code(checked: Checked) -> int:
@@ -84,7 +84,7 @@ def _records(
     schema: Schema,
     exit_code: Callable[[Checked], int],
 ) -> list[Record]:
-    """Return one record per capture. The schema's first column is `unreadable` if there is no result."""
+    """Return one record per capture. If a capture yields no result, its first schema column is `unreadable`."""
     empty = {**dict.fromkeys(schema), next(iter(schema)): "unreadable"}
     return [
         {
@@ -124,7 +124,7 @@ def _show_progress(done: int, total: int) -> None:
 
 
 def _print(options: argparse.Namespace, records: Sequence[Record], schema: Schema, shown: Sequence[str]) -> None:
-    """`shown` lists the columns of the text table."""
+    """Print the records; `shown` lists the columns to include in the text table."""
     lines: Iterator[str]
     if options.json:
         lines = (json.dumps(with_id_strings(record, "leader")) for record in records)

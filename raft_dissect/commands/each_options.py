@@ -1,4 +1,4 @@
-"""The options of `audit` and `health` for many captures. `each.py` implements them, and is imported lazily."""
+"""The batch options of `audit` and `health`. They are implemented in `each.py`, which is imported lazily."""
 
 from __future__ import annotations
 

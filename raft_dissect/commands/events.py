@@ -1,4 +1,4 @@
-"""The command `events`: one line for each cluster event, the same that `live` prints."""
+"""The command `events`: prints one line for each cluster event, in the same format as `live`."""
 
 from __future__ import annotations
 
@@ -72,7 +72,7 @@ def run(options: argparse.Namespace) -> int:
 def _polls(
     run: Run, clusters: Clusters[Analysis], folding: Folding | None
 ) -> Iterator[tuple[Sequence[ClusterEvent], int, bool]]:
-    """Read the capture. Yield the events of each tick, its time, and whether it is the last."""
+    """Read the capture. For each tick, yield its events, its time, and whether it is the last tick."""
     from raft_dissect.events import Watch  # lazy import: startup time
     from raft_dissect.events.following import Following
     from raft_dissect.events.watch import BEAT_NS
@@ -137,7 +137,7 @@ class _EventFilter:
 
 
 def _line_maker(options: argparse.Namespace, run: Run) -> tuple[LineMaker, Folding | None]:
-    """Return the formatter for the events of a tick, and its folding of repetitions (None for JSON)."""
+    """Return a function that formats a tick's events, and the object that collapses repeats (None for JSON)."""
     if options.json:
         import json  # lazy import: startup time
 

@@ -21,7 +21,10 @@ FINE, FAILED, USAGE, DAMAGED, MISSING = 0, 1, 2, 3, 4
 HEALTH: dict[HealthState, int] = {"healthy": FINE, "degraded": 10, "no_leader": 11, "unknown": 12}
 """Exit codes of `health`, by cluster state."""
 INTERNAL_ERROR = 70
-"""An unexpected exception, in any command: EX_SOFTWARE of sysexits.h. Python's own 1 is a result of `audit`."""
+"""The exit code for an unexpected exception: EX_SOFTWARE in sysexits.h.
+
+Python's default of 1 cannot be used, because it means that `audit` failed.
+"""
 
 
 def complain(line: str, code: int = DAMAGED) -> int:
@@ -76,7 +79,7 @@ def internal_error(error: Exception) -> int:
 
 
 def _origin(error: Exception) -> str:
-    """Return the innermost module and line of this package in an exception's traceback."""
+    """Return the module and line of the innermost traceback frame that belongs to this package."""
     origin, entry = "raft_dissect", error.__traceback__
     while entry is not None:
         module = entry.tb_frame.f_globals.get("__name__", "")

@@ -61,7 +61,7 @@ def _normalized(text: str) -> str:
 
 
 def _resolve(typed: str) -> str:
-    """Return the known name that matches, ignoring case and separators. Otherwise exit with suggestions."""
+    """Return the known name that matches, ignoring case and separators. If none does, exit with suggestions."""
     from difflib import get_close_matches
 
     meanings = {name: meaning for category in _meanings().values() for name, meaning in category.items()}
@@ -86,7 +86,7 @@ def _index(style: Style, width: int) -> Iterator[Iterable[str]]:
 
 
 def _explanations(names: Sequence[str], style: Style, width: int) -> Iterator[Iterable[str]]:
-    """Yield the definitions of the names, and then each of their topics once."""
+    """Yield the definition of each name, followed by the related troubleshooting topics without duplicates."""
     from raft_dissect.audit import RULES
     from raft_dissect.diagnosis.kinds import KINDS as FINDINGS
     from raft_dissect.diagnosis.topics import TOPICS

@@ -15,7 +15,7 @@ TASKS = {
     "inspect SQL and data": ("sql", "databases"),
     "share and set up": ("anonymize", "wireshark", "completion"),
 }
-"""Every command, under the heading of its task."""
+"""All commands, grouped by task."""
 
 EXAMPLES: dict[str, dict[str, str]] = {
     "": {
@@ -25,13 +25,13 @@ EXAMPLES: dict[str, dict[str, str]] = {
     },
     "health": {
         "check the cluster on one of its servers": "sudo raft-dissect health",
-        "after a restart, wait up to two minutes until it is healthy": "sudo raft-dissect health --wait 120",
+        "after a restart, wait up to two minutes until the cluster is healthy": "sudo raft-dissect health --wait 120",
         "check a capture": "raft-dissect health --json raft.pcap",
     },
     "report": {
         "diagnose a capture": "raft-dissect report raft.pcap",
         "merge two servers' captures, and show all tables": "raft-dissect report --full node1.pcap node2.pcap",
-        "write a page with a timeline": "raft-dissect report --html report.html raft.pcap",
+        "write an HTML page with a timeline": "raft-dissect report --html report.html raft.pcap",
     },
     "explain": {
         "show the troubleshooting steps for a finding": "raft-dissect explain no_leader",
@@ -40,11 +40,11 @@ EXAMPLES: dict[str, dict[str, str]] = {
     },
     "live": {
         "watch an encrypted cluster from inside a server": "sudo raft-dissect live --process auto",
-        "watch an interface on a full screen": "sudo raft-dissect live -i eth0 --screen",
+        "watch an interface in full-screen mode": "sudo raft-dissect live -i eth0 --screen",
         "record for a minute": "sudo raft-dissect live -i eth0 --for 60 --write raft.pcapng",
     },
     "record": {
-        "record the server on this host, and save each incident": "sudo raft-dissect record",
+        "record the local server's traffic, and save each incident": "sudo raft-dissect record",
         "list the incidents": "sudo raft-dissect record list",
         "write the last five minutes as a capture to share": "sudo raft-dissect record dump --last 5m --anonymize",
     },
@@ -62,7 +62,7 @@ EXAMPLES: dict[str, dict[str, str]] = {
     },
     "audit": {
         "check every rule": "raft-dissect audit raft.pcap",
-        "check only the election rules, and list them": "raft-dissect audit --only EL --full raft.pcap",
+        "check only the election rules, and list each one's result": "raft-dissect audit --only EL --full raft.pcap",
         "fail a CI job on warnings": "raft-dissect audit --fail-on warning --junit audit.xml raft.pcap",
     },
     "sql": {
@@ -71,22 +71,22 @@ EXAMPLES: dict[str, dict[str, str]] = {
     },
     "databases": {
         "list the replicated databases": "raft-dissect databases raft.pcap",
-        "write them as SQLite files": "raft-dissect databases --extract out raft.pcap",
+        "extract the databases as SQLite files": "raft-dissect databases --extract out raft.pcap",
     },
     "anonymize": {
         "anonymize a capture": "raft-dissect anonymize raft.pcap public.pcapng",
-        "merge captures, with the same pseudonyms": "raft-dissect anonymize node1.pcap node2.pcap public.pcapng",
+        "merge and anonymize two servers' captures": "raft-dissect anonymize node1.pcap node2.pcap public.pcapng",
     },
     "wireshark": {
         "install the dissector for your user": "raft-dissect wireshark install",
-        "print its path, for tshark -X lua_script:FILE": "raft-dissect wireshark path",
+        "print the dissector's path, for tshark -X lua_script:FILE": "raft-dissect wireshark path",
     },
     "completion": {
         "print the script for bash": "raft-dissect completion bash",
         "print the script for zsh": "raft-dissect completion zsh",
     },
 }
-"""Command lines by their purpose, for each command; those under "" are for the program as a whole."""
+"""The example command lines of each command, keyed by caption. The key "" holds those of the top-level help."""
 
 _USAGE_OR_BUG = {0: "success", 2: "usage error", 70: "internal error"}
 _READING = _USAGE_OR_BUG | {
@@ -97,7 +97,7 @@ _NO_PERMISSION = "cannot write output, or a requirement is missing (permission t
 EXIT_CODES: dict[str, dict[int, str]] = {
     **dict.fromkeys(("report", "events", "messages", "ladder", "sql", "anonymize"), _READING),
     "databases": _READING | {4: "a database was not extracted, or a requirement is missing (tshark, TLS keys)"},
-    "audit": _READING | {1: "a finding reached --fail-on (precedes 3), or --require-raft found no Raft"},
+    "audit": _READING | {1: "a finding reached --fail-on (overrides 3), or --require-raft found no Raft traffic"},
     "health": _READING
     | {
         0: "healthy",

@@ -33,14 +33,14 @@ if TYPE_CHECKING:
     from raft_dissect.results.condition import Condition
 
 _EPILOG = """\
-Without FILE, -i and --process, it finds the server on this host. FILE is a pcap or pcapng file. IFACE is an interface
+Without FILE, -i or --process, the local server is detected. FILE is a pcap or pcapng file. IFACE is an interface
 name, a shell pattern such as 'veth*', or any. With several clusters, the worst one decides the exit code."""
 _POLL_NS = 1_000_000_000
 """Interval between evaluations of a live capture."""
 _MIN_SECONDS = 4.0
-"""Long enough for several heartbeats per follower, and a connection attempt to each missing server."""
+"""Long enough to observe several heartbeats per follower, and a connection attempt to each missing server."""
 _MAX_SECONDS = 12.0
-"""Two of dqlite's election timeouts, and enough heartbeats to recognize them under TLS."""
+"""Covers two dqlite election timeouts, and enough heartbeats to recognize their pattern in TLS traffic."""
 _WAIT_SECONDS = 300.0
 _HISTORY_NS = 600_000_000_000
 """How much history `--wait` retains."""
@@ -63,23 +63,23 @@ _IMPORTED_LATER = (
     "raft_dissect.tls.estimates.traffic",
     "raft_dissect.wire.client_codec",
 )
-"""Lazily imported modules. They are loaded before privileges are dropped, when they may become unreadable."""
+"""Modules that are normally imported lazily. They are preloaded, because dropping root may make them unreadable."""
 
 
 class _StopRule(NamedTuple):
-    """When to stop a live capture."""
+    """The conditions for stopping a live capture."""
 
     least: float
     most: float
-    """`least` and `most` are in seconds."""
+    """The maximum capture duration in seconds; `least` is the minimum."""
     states: tuple[HealthState, ...]
-    """States that end the capture once `least` has passed."""
+    """The health states that end the capture once `least` seconds have elapsed."""
 
 
 def add(commands: Commands) -> None:
     """Add the command and its options."""
     command = add_command(
-        commands, "health", "the leader, the quorum and the next step, in one line", run, needs_files=False
+        commands, "health", "the leader, the quorum and the recommended action, in one line", run, needs_files=False
     )
     command.epilog = _EPILOG
     formats = command.add_mutually_exclusive_group()
@@ -129,7 +129,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _read(options: argparse.Namespace) -> int:
-    """Report the health at the end of capture files."""
+    """Report the cluster's health as of the end of the capture files."""
     from raft_dissect.commands.run import Run  # lazy import: startup time
     from raft_dissect.results.builder import ReportBuilder
 
@@ -212,7 +212,7 @@ def _conditions(report: Report, options: argparse.Namespace) -> tuple[Condition,
 
 
 def _print(report: Report, options: argparse.Namespace, clock: Clock, detected: Sources | None = None) -> int:
-    """Print the health of the clusters, and return the exit code for it."""
+    """Print the health of the clusters, and return the corresponding exit code."""
     from raft_dissect.report.health import health_lines, health_record, worst
     from raft_dissect.report.nagios import plugin_lines
     from raft_dissect.report.names import names_in

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     Event = Message | Diagnostic
 
 _BEFORE = 12
-"""Maximum number of messages shown before the highlight."""
+"""Maximum number of messages shown before the most notable event."""
 _STEPS = 100
 """Default of `--limit`."""
 
@@ -90,7 +90,7 @@ def _highlight(options: argparse.Namespace) -> int | None:
 
 
 def _from_shortly_before(events: Iterable[Event], time_ns: int, count: int) -> Iterator[Event]:
-    """Yield the events from `time_ns` on, preceded by the last `count` before it."""
+    """Yield the events from `time_ns` onwards, preceded by the last `count` events before that time."""
     events = iter(events)
     before: deque[Event] = deque(maxlen=count)
     for event in events:

@@ -39,7 +39,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import MemberList
 
 _EPILOG = """\
-Without -i and --process, the server on this host is detected. --process reads the encrypted traffic of LXD and similar
+Without -i or --process, the server on this host is detected. --process reads the encrypted traffic of LXD and similar
 programs without keys, and must run on the server's host. Ctrl-C closes the files and prints a summary."""
 _SIZE = re.compile(r"(\d+(?:\.\d+)?)([kMG]?)i?B?")
 _UNITS = {"": 1, "k": 1 << 10, "M": 1 << 20, "G": 1 << 30}
@@ -62,7 +62,7 @@ _IMPORTED_LATER = (
     "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.traffic",
 )
-"""Modules that are otherwise imported lazily, perhaps after root has been dropped."""
+"""Modules to preload, because a lazy import could fail after root privileges have been dropped."""
 _SCREEN = ("raft_dissect.live.screen.app", "textual.drivers.linux_driver", "textual.widgets")
 
 
@@ -74,7 +74,7 @@ def add(commands: Commands) -> None:
     add_reading(command)
     showing = command.add_mutually_exclusive_group()
     showing.add_argument("--json", action="store_true", help="print JSON instead of text")
-    showing.add_argument("--screen", action="store_true", help="show a full-screen view; press ? for its keys")
+    showing.add_argument("--screen", action="store_true", help="show a full-screen view; press ? for key bindings")
     command.add_argument(
         "--metrics",
         type=metrics_address,
@@ -219,7 +219,7 @@ def _watch(
 
 
 def _show(clock: Clock, capture: Capturing, run: Callable[[View], LiveState], given: Mapping[str, str]) -> None:
-    """Run the full screen until the user quits, and then print the summary."""
+    """Run the full-screen display until the user quits, and then print the summary."""
     from raft_dissect.live.lines import summary_lines
     from raft_dissect.live.screen import ScreenView, run_screen
 
@@ -249,8 +249,8 @@ def _announce(options: argparse.Namespace, capture: Capturing) -> None:
 def _ended_by_signals(capture: Capturing, lines: LiveLines) -> Iterator[None]:
     """Let Ctrl-C, SIGTERM and SIGHUP stop the capture and print the summary; a second Ctrl-C aborts.
 
-    After SIGTERM or SIGHUP no user may be present to abort, so output that blocks for a few seconds ends the run. Under
-    nohup, SIGHUP stays ignored.
+    After SIGTERM or SIGHUP there may be no user to press Ctrl-C, so the run is aborted if its output blocks for a few
+    seconds. Under nohup, SIGHUP stays ignored.
     """
 
     def stop(number: int, _: object) -> None:

@@ -25,9 +25,9 @@ def add_members(command: argparse.ArgumentParser) -> None:
 
 
 def load_members(options: argparse.Namespace, default: MemberList | None = None) -> MemberList | None:
-    """Read the file of `--members`, or else take `default`, and add the names to those of `--name` in `options`.
+    """Load the `--members` file, or use `default`, and merge the member names into the `--name` option.
 
-    Raises CaptureError for a file that cannot be read or is no member list.
+    Raises CaptureError if the file cannot be read or is not a member list.
     """
     found = default
     if options.members is not None:
@@ -40,7 +40,7 @@ def load_members(options: argparse.Namespace, default: MemberList | None = None)
 
 
 def _names(members: Sequence[Member], named: Collection[str]) -> Iterator[tuple[str, str]]:
-    """Yield each member's address and host with its name, unless `--name` has `named` it already."""
+    """Yield each member's address and host with its name, except those in `named`, which `--name` has set."""
     hosts = [addresses.split(member.address)[0] for member in members]
     members_on = Counter(hosts)
     for member, host in zip(members, hosts, strict=True):

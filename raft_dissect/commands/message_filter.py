@@ -47,7 +47,7 @@ class MessageFilter:
             yield event
 
     def explain_empty_output(self) -> None:
-        """Explain on standard error why nothing matched, if that is so."""
+        """If no message matched, explain why on standard error."""
         if self.chosen and self._messages:
             return
         run = self._run

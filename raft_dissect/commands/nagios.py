@@ -1,4 +1,4 @@
-"""Runs `health --nagios` as a monitoring plugin: whatever happens, it prints a status line and exits with 0 to 3."""
+"""Runs `health --nagios` as a monitoring plugin, which always prints a status line and exits with 0 to 3."""
 
 from __future__ import annotations
 
@@ -17,10 +17,10 @@ _STATUS_BY_CODE = {HEALTH[state]: status for state, status in STATUS.items()}
 
 
 def run_as_plugin(command: Callable[[], int]) -> int:
-    """Run a command, and translate its exit code.
+    """Run a command, and translate its exit code to a Nagios status.
 
-    Nagios shows only standard output, and takes the 2 of a usage error for CRITICAL. So an error is repeated there, and
-    is UNKNOWN.
+    Nagios shows only standard output, and would interpret exit code 2 (a usage error) as CRITICAL. Errors are therefore
+    repeated on standard output and reported as UNKNOWN.
     """
     with redirect_stderr(StringIO()) as errors:
         try:

@@ -1,4 +1,4 @@
-"""Output files: atomic writes, and protection against overwriting captures and foreign files."""
+"""Output files: atomic writes, and protection against overwriting captures or other programs' files."""
 
 from __future__ import annotations
 
@@ -42,7 +42,7 @@ class Output(Generic[R]):
         self.path = path
         """None means standard output."""
         self.shows_all = shows_all
-        """Whether it includes every server, regardless of `--server`."""
+        """Whether the output includes every server, regardless of `--server`."""
 
     def write(self, result: R, clock: Clock) -> None:
         if self.path is None:
@@ -114,9 +114,9 @@ def _mode() -> int:
 
 
 def check_targets(paths: Iterable[str | None], options: argparse.Namespace) -> None:
-    """Exit if an output would overwrite a capture, a foreign file or another output.
+    """Exit if an output would overwrite a capture, another program's file or another output.
 
-    Called before the analysis, so that the user does not wait for an error. Raises OSError if a folder does not exist.
+    Called before the analysis, so that errors are reported without delay. Raises OSError if a folder does not exist.
     """
     seen: dict[str, str] = {}
     for path in paths:

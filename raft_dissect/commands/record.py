@@ -1,4 +1,4 @@
-"""The `record` command: its options, and the choice between recording and the actions on a recording."""
+"""The `record` command: defines its options, and dispatches to the recorder or to one of its actions."""
 
 from __future__ import annotations
 
@@ -18,8 +18,8 @@ if TYPE_CHECKING:
 
 DIRECTORY = "/var/lib/raft-dissect"
 _DESCRIPTION = """\
-Keep the last minutes of Raft traffic on disk, and save a bundle with capture and reports for each incident.
-Without -i and --process, it finds the server on this host."""
+Keep the last minutes of Raft traffic on disk, and save a bundle with a capture and reports for each incident.
+Without -i or --process, the server on this host is detected."""
 _EPILOG = """\
 Exit codes: 0 success, 2 usage error, 3 no such interface, process or recording, 4 cannot write, or a permission is
 missing, 70 internal error."""
@@ -37,11 +37,13 @@ def add(commands: Commands) -> None:
         nargs="?",
         choices=("list", "dump", "unit"),
         help="instead of recording: list the incidents, write the ring as a capture, or print a systemd unit that "
-        "records with the other options",
+        "runs the recorder with the given options",
     )
     command.add_argument("--dir", default=DIRECTORY, help=f"the recorder's directory (default: {DIRECTORY})")
     add_sources(command)
-    command.add_argument("--clients", action="store_true", help="also read the statements of the process's clients")
+    command.add_argument(
+        "--clients", action="store_true", help="also capture the SQL statements of the server's clients"
+    )
     add_reading(command)
     command.add_argument(
         "--metrics",
@@ -52,8 +54,10 @@ def add(commands: Commands) -> None:
     _add_storage(command.add_argument_group("ring and incidents"))
     reading = command.add_argument_group("list and dump")
     reading.add_argument("--json", action="store_true", help="list: print JSON")
-    reading.add_argument("--last", type=_duration, metavar="TIME", help="dump: only the end of the ring, such as 5m")
-    reading.add_argument("--anonymize", action="store_true", help="dump: replace addresses and names")
+    reading.add_argument(
+        "--last", type=_duration, metavar="TIME", help="dump: write only the most recent traffic, such as 5m"
+    )
+    reading.add_argument("--anonymize", action="store_true", help="dump: replace addresses and names with pseudonyms")
     reading.add_argument(
         "--output", metavar="FILE", help="dump: write FILE.pcapng or FILE.pcapng.gz (default: raft-TIME.pcapng.gz)"
     )
@@ -61,16 +65,22 @@ def add(commands: Commands) -> None:
 
 def _add_storage(group: argparse._ArgumentGroup) -> None:
     group.add_argument(
-        "--keep", type=_duration, default="10m", metavar="TIME", help="recorded time in the ring (default: 10m)"
+        "--keep",
+        type=_duration,
+        default="10m",
+        metavar="TIME",
+        help="how much recent traffic the ring buffer keeps (default: 10m)",
     )
     group.add_argument(
         "--max-size",
         type=byte_size,
         default="256M",
         metavar="SIZE",
-        help="bound on the whole directory, half of which is for the ring (default: 256M)",
+        help="size limit of the directory; the ring buffer uses half (default: 256M)",
     )
-    group.add_argument("--max-incidents", type=_count, default=20, metavar="N", help="bundles to keep (default: 20)")
+    group.add_argument(
+        "--max-incidents", type=_count, default=20, metavar="N", help="number of incident bundles to keep (default: 20)"
+    )
     group.add_argument("--content", action="store_true", help="also store database pages and SQL values")
     group.add_argument(
         "--on-incident",
@@ -103,7 +113,7 @@ def run(options: argparse.Namespace) -> int:
 
 
 def _duration(text: str) -> int:
-    """Nanoseconds."""
+    """Parse a duration such as `90s` or `10m`, and return it in nanoseconds."""
     match = _DURATION.fullmatch(text)
     seconds = float(match[1]) * _SECONDS[match[2]] if match else 0
     if seconds < 1:

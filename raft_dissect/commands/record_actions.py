@@ -40,7 +40,7 @@ def print_list(options: argparse.Namespace) -> int:
 
 
 def dump(options: argparse.Namespace) -> int:
-    """Write the newest stretch of the ring to the output, and earlier ones to numbered files beside it."""
+    """Write the ring's latest gap-free period to the output file, and earlier periods to numbered files."""
     if options.output is not None and not options.output.endswith((_PLAIN, _COMPRESSED)):
         usage(f"--output must end in {_PLAIN} or {_COMPRESSED}")
     directory = Directory(options.dir)
@@ -100,7 +100,7 @@ def print_unit(options: argparse.Namespace) -> int:
 
 
 def _service_options(options: argparse.Namespace) -> Iterator[str]:
-    """The given options as arguments again."""
+    """Convert the parsed options back into command-line arguments."""
     size = options.max_size
     values = {
         "--interface": options.interface or (),

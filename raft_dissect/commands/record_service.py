@@ -31,7 +31,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import MemberList
 
 _KERNEL_RING = 32 << 20
-"""Bytes for packets that wait in the kernel: half of what `live` takes, because the recorder is always there."""
+"""Size of the kernel's capture buffer in bytes: half the default of `live`, because the recorder runs permanently."""
 _IMPORTED_LATER = (
     "_strptime",
     "encodings.utf_8_sig",
@@ -49,11 +49,11 @@ _IMPORTED_LATER = (
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",
 )
-"""Modules that the analysis and the reports import on demand. Without root, Python's files may be unreadable."""
+"""Modules that the analysis and the reports import lazily. They may be unreadable once root is dropped."""
 
 
 def record(options: argparse.Namespace) -> int:
-    """Raises CaptureError or UnavailableError if it cannot start."""
+    """Record until stopped. Raises CaptureError or UnavailableError if the recorder cannot start."""
     detected = detect(options)
     members = load_members(options, detected.members if detected else None)
     databases = database_devices([str(detected.server.pid)] if detected else options.process or ())
@@ -87,7 +87,7 @@ def _become_user(options: argparse.Namespace, directory: Directory) -> None:
         if os.geteuid() == 0:
             usage("--on-incident never runs as root; choose another --user")
         if shutil.which(options.on_incident[0]) is None:
-            raise UnavailableError("--on-incident", f"{options.on_incident[0]} is no program that this user may run")
+            raise UnavailableError("--on-incident", f"{options.on_incident[0]} is not a program that this user can run")
 
 
 def _settings(options: argparse.Namespace, members: MemberList | None) -> Settings:
@@ -113,7 +113,11 @@ def _run_loop(
     running: RunningTime,
     members: MemberList | None,
 ) -> None:
-    """Only the metrics show statements, the audit and the kernel's counters, so without them these are skipped."""
+    """Run the recording loop.
+
+    Statement tracking, the audit and the kernel's counters feed only the metrics, so they are skipped unless metrics
+    are enabled.
+    """
     dissection = Dissection(
         recorder.source,
         ports=options.port,
@@ -141,7 +145,7 @@ def _log(line: str) -> None:
 
 @contextmanager
 def _ended_by_signals(capture: Capturing) -> Iterator[None]:
-    """SIGINT, SIGTERM and SIGHUP end the capture. After that, Ctrl-C does not wait for the last reports."""
+    """Let SIGINT, SIGTERM and SIGHUP stop the capture. A further Ctrl-C exits without waiting for pending reports."""
 
     def stop(*_: object) -> None:
         signal.signal(signal.SIGINT, signal.default_int_handler)

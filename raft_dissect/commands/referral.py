@@ -1,4 +1,4 @@
-"""Refers the user of `health` from a follower to the leader's host, where all followers are visible."""
+"""When `health` runs on a follower, directs the user to the leader's host, where all followers are visible."""
 
 from __future__ import annotations
 

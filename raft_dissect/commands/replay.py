@@ -1,4 +1,4 @@
-"""`live --screen FILE`: the full screen of a recorded capture, so that it can be tried without a cluster."""
+"""`live --screen FILE`: replays a capture in full-screen mode, so that the display can be tried without a cluster."""
 
 from __future__ import annotations
 
@@ -29,7 +29,7 @@ _OF_CAPTURING = (
 
 
 def replay(options: argparse.Namespace) -> int:
-    """Replay the files on the full screen until the user quits, and then print the summary."""
+    """Replay the files in full-screen mode until the user quits, and then print the summary."""
     if not options.screen:
         usage("live FILE requires --screen; raft-dissect events FILE prints the events of a capture")
     for name in _OF_CAPTURING:

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
 
 _PIECES = 10_000
-"""JSON fragments per write. The whole document of an election storm would need more memory than the analysis."""
+"""JSON fragments per write. For an election storm, buffering all the JSON would take more memory than the analysis."""
 
 
 def add(commands: Commands) -> None:
@@ -42,9 +42,9 @@ def add(commands: Commands) -> None:
         "--full", action="store_true", help="print all tables (default: only if the output is not a terminal)"
     )
     command.add_argument(
-        "--values", action="store_true", help="show database content: the most written row of each table"
+        "--values", action="store_true", help="show database content: the most frequently written row of each table"
     )
-    command.add_argument("--at", metavar="TIME", help="print only the leader at this time (format as for --from)")
+    command.add_argument("--at", metavar="TIME", help="print only the leader at this time (same format as --from)")
     writing = command.add_argument_group(
         "output files", 'With "-" as FILE, the output replaces the report on standard output.'
     )

@@ -1,4 +1,4 @@
-"""One pass over the capture that a command's options name, with progress and warnings on standard error."""
+"""One pass over the capture given on the command line, with progress and warnings on standard error."""
 
 from __future__ import annotations
 
@@ -134,7 +134,7 @@ class Run:
     def _ended_by_interrupt(self) -> Iterator[None]:
         """Let the first Ctrl-C or SIGTERM end the input, so that results are still printed. A second one aborts.
 
-        A pipe needs no help: the same Ctrl-C ends its writer.
+        Piped input needs no special handling, because the same Ctrl-C stops the process that writes to the pipe.
         """
         import signal  # lazy import: startup time
 
@@ -218,7 +218,10 @@ class Run:
             complain(line)
 
     def explain_empty_output(self, messages: int, available: str = "") -> None:
-        """Explain empty output: no Raft traffic, or no match. `available` lists what the filters could match."""
+        """Explain that the capture has no Raft traffic, or that nothing matched.
+
+        `available` lists the values that the filters could match.
+        """
         statistics = self.dissection.statistics
         if statistics.streams["raft"]:
             line = f"none of {counted(messages, 'message')} matches the filters"

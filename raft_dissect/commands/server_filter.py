@@ -1,4 +1,4 @@
-"""The filter `--server` for facts, findings and events. `values/selection.py` has the one for messages."""
+"""The `--server` filter for facts, findings and events. The filter for messages is in `values/selection.py`."""
 
 from __future__ import annotations
 
@@ -44,7 +44,7 @@ class ServerFilter:
         return any(is_called(wanted, names) for wanted in self._wanted)
 
     def unknown(self, names: ServerNames) -> str | None:
-        """Return a message if the filter matches none of the learned servers."""
+        """Return a message if the filter matches none of the servers seen so far."""
         if not (self._wanted and self._names) or any(map(self, self._names)):
             return None
         known = ", ".join(sorted({*map(names.short, self._names)}, key=lambda name: (len(name), name)))

@@ -30,9 +30,9 @@ _BLOCK = 500
 
 
 def add(commands: Commands) -> None:
-    command = add_command(commands, "sql", "one line for each SQL statement of a client", run)
+    command = add_command(commands, "sql", "one line for each SQL statement that clients sent", run)
     command.add_argument(
-        "--top", action="store_true", help="group statements that differ only in their values, slowest in total first"
+        "--top", action="store_true", help="group statements that differ only in their values, sorted by total time"
     )
     command.add_argument(
         "--limit",
@@ -54,7 +54,7 @@ def run(options: argparse.Namespace) -> int:
     from raft_dissect.commands.statements import Statements  # lazy import: startup time
 
     if options.top and options.parquet is not None:
-        usage("--parquet writes single statements, and cannot be combined with --top")
+        usage("--parquet writes individual statements, and cannot be combined with --top")
     load_members(options)
     prepare_parquet(options, ["statements"])
     run = Run(options, prints_lines=not (options.top or options.parquet), clients=True)

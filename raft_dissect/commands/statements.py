@@ -1,4 +1,4 @@
-"""Reads and filters the SQL statements of a run, with the gaps in which some may be missing."""
+"""Reads and filters the SQL statements of a run, along with the capture gaps that may hide statements."""
 
 from __future__ import annotations
 
@@ -31,7 +31,7 @@ class Statements:
         self._total = 0
         self._matched = 0
         self._rejected: dict[Stream, None] = {}
-        """Connections of the rejected statements, collected until the first match."""
+        """The connections of the statements that the filters rejected, collected until the first match."""
 
     def __iter__(self) -> Iterator[Statement | ClientGap]:
         """Read the capture, and yield the statements and gaps that match."""
@@ -62,7 +62,7 @@ class Statements:
         return wanted
 
     def explain_empty_output(self) -> None:
-        """Explain on standard error why no statement was printed, if that is so."""
+        """If no statement was printed, explain why on standard error."""
         if self._matched:
             return
         if self._total:

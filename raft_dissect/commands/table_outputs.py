@@ -31,7 +31,7 @@ def add_parquet(formats: Options, written: str) -> None:
 
 
 def add_table_formats(command: argparse.ArgumentParser, table: str) -> None:
-    """Add `--json`, `--csv` and `--parquet`, which exclude one another, to a command whose result is one table."""
+    """Add the mutually exclusive `--json`, `--csv` and `--parquet` to a command whose result is one table."""
     formats = command.add_mutually_exclusive_group()
     add_json(formats)
     add_csv(formats)

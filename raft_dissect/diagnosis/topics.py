@@ -43,7 +43,7 @@ TOPICS: dict[str, Topic] = {
             ),
             Step("Look for out-of-memory kills and disk errors with `sudo dmesg -T`."),
             Step("Start the server, and confirm with `sudo ss -tlnp` that it listens on its cluster address."),
-            Step("If it listens and its peers are still refused, see `raft-dissect explain addresses`."),
+            Step("If it is listening but its peers' connections are refused, see `raft-dissect explain addresses`."),
         ),
     ),
     "quorum": Topic(
@@ -52,9 +52,9 @@ TOPICS: dict[str, Topic] = {
         (
             Step("Start the voters that are down, or repair the network to them. The cluster then elects a leader."),
             Step(
-                "Only if a majority is lost for good, recover from a survivor. Writes that only the lost voters had "
-                "stored are lost too. Stop all servers and back up their data first, and never let a lost server "
-                "return with its old data.",
+                "Recover from a surviving server only if a majority of the voters is permanently lost. Writes that "
+                "were stored only on the lost voters cannot be recovered. Stop all servers and back up their data "
+                "first, and never let a lost server return with its old data.",
                 {
                     "LXD": "`sudo lxd cluster recover-from-quorum-loss` with one survivor, `sudo lxd cluster edit` "
                     "with several (https://canonical.com/lxd/docs/latest/howto/cluster_recover/)",
@@ -85,7 +85,7 @@ TOPICS: dict[str, Topic] = {
                     "`/var/snap/microk8s/current/var/kubernetes/backend`, then restart the node",
                     "dqlite": "`dqlite_node_set_network_latency_ms()`, or `WithNetworkLatency()` in Go",
                     "C-Raft": "`raft_set_election_timeout()`. Also call `raft_set_pre_vote()`, so that a rejoining "
-                    "server cannot disrupt the leader; dqlite has done so since v1.4.2",
+                    "server cannot disrupt the leader; dqlite has enabled pre-vote since v1.4.2",
                 },
             ),
         ),
@@ -105,16 +105,18 @@ TOPICS: dict[str, Topic] = {
     ),
     "addresses": Topic(
         "An address leads to the wrong place",
-        "Each member needs a fixed address of its own. DHCP, cloned machines, virtual IP addresses and NAT break that.",
+        "Each member needs a fixed address of its own. DHCP, cloned machines, virtual IP addresses and NAT can "
+        "violate this requirement.",
         (
             Step("On each member, compare `ip address` and `sudo ss -tlnp` with its address in the member list."),
             Step(
-                "From a peer, run `sudo arping -I IFACE ADDRESS`. Replies from two MAC addresses mean two hosts, "
-                "unless `ip link` shows both on one."
+                "From a peer, run `sudo arping -I IFACE ADDRESS`. Replies from two MAC addresses mean that two "
+                "hosts share the address, unless `ip link` shows both MAC addresses on the same host."
             ),
             Step("Do not join a cluster with a virtual IP address: it moves to another host, but the member does not."),
             Step(
-                "`ip route get PEER` shows the source address, and `sudo iptables -t nat -S` the rules that change it."
+                "Check the source address with `ip route get PEER`, and look for NAT rules that rewrite it with "
+                "`sudo iptables -t nat -S`."
             ),
             Step(
                 "If only established connections fail, check the stateful firewalls and NAT gateways on the path for "
@@ -124,28 +126,35 @@ TOPICS: dict[str, Topic] = {
     ),
     "starvation": Topic(
         "A process keeps stalling",
-        "The kernel acknowledges packets even when a process gets no CPU time, so packets show when it stalls but not "
-        "why.",
+        "The kernel acknowledges packets even when a process gets no CPU time, so a capture shows when the process "
+        "stalls, but not why.",
         (
-            Step("Run `vmstat 1` on its host: `r` counts waiting processes, `si` and `so` swapping, `st` stolen time."),
+            Step(
+                "Run `vmstat 1` on the server's host. The column `r` counts runnable processes, `si` and `so` show "
+                "swapping, and `st` shows CPU steal time."
+            ),
             Step("Check `nr_throttled` in the `cpu.stat` of its cgroup, and the CPU limits of its container or VM."),
-            Step("If the CPU is idle, check its disk with `iostat -x 1`."),
+            Step("If the CPU is idle, check the disk with `iostat -x 1`."),
         ),
     ),
     "slow-writes": Topic(
         "Writes are slow",
-        "A write commits when a majority of the voters has synced it to disk. It costs one round trip and one sync.",
+        "A write commits when a majority of the voters has synced it to disk. Each commit therefore takes one "
+        "network round trip and one disk sync.",
         (
             Step("Run `iostat -x 1` on the servers in the finding. A high `w_await` means a slow or busy disk."),
-            Step("Move other I/O off that disk, or the data directory to a faster one."),
+            Step("Move other I/O off that disk, or move the data directory to a faster disk."),
             Step("If the round-trip time dominates, faster disks do not help. Place the voters closer together."),
-            Step("To find what writes most, record the clients on the leader and run `raft-dissect sql --top FILE`."),
+            Step(
+                "To find the statements that write the most data, capture client traffic on the leader and run "
+                "`raft-dissect sql --top FILE`."
+            ),
         ),
     ),
     "catch-up": Topic(
         "A follower does not catch up",
         "A lagging follower does not count towards fault tolerance. When the leader no longer has the entries that "
-        "it needs, the leader sends a snapshot of the whole database.",
+        "the follower needs, it sends a snapshot of the whole database.",
         (
             Step("If the lag is shrinking, wait. Do not stop another voter meanwhile."),
             Step("If it is growing, check the follower's disk and the bandwidth to it, or reduce the write load."),
@@ -190,8 +199,11 @@ TOPICS: dict[str, Topic] = {
         "dqlite allows one write transaction per database at a time. Occasional failures are normal, and clients "
         "retry them. If every write fails, a client has probably left a transaction open.",
         (
-            Step("Record the clients on the leader: `sudo raft-dissect live --clients --write sql.pcapng`."),
-            Step("Run `raft-dissect report sql.pcapng` for the lock holder, and `raft-dissect sql` for statements."),
+            Step("Capture client traffic on the leader: `sudo raft-dissect live --clients --write sql.pcapng`."),
+            Step(
+                "Run `raft-dissect report sql.pcapng` to identify the lock holder, and `raft-dissect sql` to list "
+                "the statements."
+            ),
             Step("On the holder's host, find the process that owns the client port with `sudo ss -tnp`."),
             Step("Restart that process. Closing its connection rolls back the transaction and releases the lock."),
         ),
@@ -200,16 +212,19 @@ TOPICS: dict[str, Topic] = {
         "A statement is slow or fails",
         "The leader runs SQL and sends heartbeats on the same thread, so a long statement can cost it the leadership.",
         (
-            Step("Record the clients on the leader: `sudo raft-dissect live --clients --write sql.pcapng`."),
+            Step("Capture client traffic on the leader: `sudo raft-dissect live --clients --write sql.pcapng`."),
             Step("Run `raft-dissect sql --top sql.pcapng` to see which statements are slow or fail."),
             Step("In your own application, add an index or split the work into smaller transactions."),
-            Step("For a product's own statement, remove objects that you no longer need, and report the statement."),
+            Step(
+                "If the statement comes from a product such as LXD, remove objects that you no longer need, and "
+                "report the statement to the product's maintainers."
+            ),
         ),
     ),
     "clients": Topic(
         "Clients wait for a former leader",
-        "A host that loses power closes no connections. With Linux's defaults, its clients retransmit for about 15 "
-        "minutes before they give up and find the new leader.",
+        "A host that loses power does not close its connections. With Linux's defaults, its clients retransmit for "
+        "about 15 minutes before they give up and find the new leader.",
         (
             Step("On each client's host, list the stuck connections with `sudo ss -tnp dst OLD_LEADER`."),
             Step("Restart the processes that own them, one host at a time. They then connect to the new leader."),
@@ -217,8 +232,8 @@ TOPICS: dict[str, Topic] = {
     ),
     "certificates": Topic(
         "TLS handshakes fail",
-        "The members of a cluster share a cluster certificate. A peer rejects one that differs, has expired or is not "
-        "yet valid by its own clock.",
+        "The members of a cluster share a cluster certificate. A peer rejects a certificate that differs from its "
+        "own, or that has expired or is not yet valid according to the peer's clock.",
         (
             Step(
                 "On every member, run `openssl x509 -noout -fingerprint -dates -in FILE` and compare the results.",
@@ -250,7 +265,7 @@ TOPICS: dict[str, Topic] = {
         "Raft does not depend on the time of day, but certificate checks and the comparison of logs do.",
         (
             Step("Run `timedatectl` on every host, and check that the system clock is synchronized."),
-            Step("Where it is not, run `sudo timedatectl set-ntp true`, and check that the NTP server is reachable."),
+            Step("If it is not, run `sudo timedatectl set-ntp true`, and check that the NTP server is reachable."),
         ),
     ),
     "open-files": Topic(
@@ -289,12 +304,12 @@ TOPICS: dict[str, Topic] = {
     "membership": Topic(
         "A member has the wrong address or data",
         "Each server id belongs to one address and one data directory. A cloned machine, a restored backup or a "
-        "changed address breaks that.",
+        "changed address violates this requirement.",
         (
             Step("If two hosts run as the same server, stop the copy."),
-            Step("If a member was removed while it was down, it does not know that. Stop it, and clear its data."),
+            Step("A member that was removed while it was down is unaware of its removal. Stop it, and clear its data."),
             Step(
-                "If an address changed, restore it. Otherwise stop all members, and change the configuration.",
+                "If an address changed, restore it. If you cannot, stop all members and edit the configuration.",
                 {"LXD": "`sudo lxd cluster edit`", "Incus": "`sudo incus admin cluster edit`"},
             ),
             Step(

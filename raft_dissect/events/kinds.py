@@ -140,8 +140,8 @@ KINDS: dict[str, Kind] = {
     ),
     "follower_returned": Kind("a silent follower responds again", "{follower} responds again after {seconds}", "good"),
     "server_missing": Kind(
-        "a server has been down for two seconds, or otherwise missing for four; a hung follower with readable "
-        "messages gives `follower_silent` instead",
+        "a server has been down for two seconds, or missing for another reason for four; if the traffic is "
+        "readable, a hung follower is reported as `follower_silent` instead",
         _missing,
         "problem",
         topics=("logs", "network"),
@@ -217,11 +217,11 @@ KINDS: dict[str, Kind] = {
         "warning",
     ),
     "finding_begun": Kind(
-        "a warning or problem of the report was detected; it has the keys of a finding",
+        "a finding with severity warning or problem was detected; the event has the same keys as a report's finding",
         "{severity}: {text} {advice}",
         "problem",
     ),
-    "finding_ended": Kind("such a finding was resolved", "resolved: {text}", "good"),
+    "finding_ended": Kind("a warning or problem was resolved", "resolved: {text}", "good"),
     "diagnostic": Kind(
         "packets or bytes are missing from the capture, or are not valid Raft messages",
         _diagnostic,
@@ -251,7 +251,7 @@ LIVE_KINDS: dict[str, Kind] = {
         "note",
     ),
     "late": Kind(
-        "the analysis lags the capture by `seconds`, which is more than two",
+        "the analysis is more than two seconds behind the capture; `seconds` gives the delay",
         "the analysis is {late_seconds:seconds} behind the capture",
         "problem",
     ),
