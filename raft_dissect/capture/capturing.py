@@ -23,18 +23,18 @@ class SourceStatistics(NamedTuple):
     """The packet counts of one source since the capture was opened."""
 
     name: str
-    """The interface, patterns or processes, as the user gave them."""
+    """The interface name, patterns or processes, as the user specified them."""
     received: int
     """Packets that passed the kernel's filter and were captured."""
     dropped: int
-    """Packets that passed the filter, but did not fit into the ring or were discarded at the end."""
+    """Packets that passed the filter, but did not fit into the ring or were discarded at shutdown."""
 
 
 class InterfaceStatistics(NamedTuple):
     """The packet counts of one interface since the capture was opened."""
 
     number: int
-    """The interface number in its packets."""
+    """The interface number that its packets carry."""
     received: int
     dropped: int | None
     """Dropped packets; None if the kernel cannot attribute them to one interface."""
@@ -46,14 +46,14 @@ class Capturing(ABC):
     def __init__(self, files: Sequence[str], names: InterfaceNames, shutdown: Shutdown) -> None:
         self.shutdown = shutdown
         self.files = files
-        """The sources as the user gave them, with all patterns as one. `PacketBlock.file` indexes this list."""
+        """The sources as the user specified them; all patterns form one source. Indexed by `PacketBlock.file`."""
         self.names = names
         """Maps the interface numbers in packets to interfaces."""
         self.frame = 0
         """The number of the last packet that was yielded."""
         self._items = self._all_items()
         self._last: list[SourceStatistics] | None = None
-        """The final counts, once it is closed."""
+        """The final counts, saved when the capture is closed."""
 
     @property
     @abstractmethod
@@ -62,11 +62,11 @@ class Capturing(ABC):
 
     @property
     def process_link_type(self) -> int | None:
-        """The link type of the packets of processes; None if no process is followed."""
+        """The link type of packets synthesized from traced processes; None if no process is traced."""
         return None
 
     def explain_silence(self) -> str | None:
-        """Why the followed processes may have yielded no traffic; None if they have yielded some, or there are none."""
+        """Explain why the traced processes may have yielded no traffic; None if there is traffic or no process."""
         return None
 
     def read_in_batches(self) -> None:  # noqa: B027 - processes alone are always read so
@@ -76,15 +76,15 @@ class Capturing(ABC):
         """Yield blocks of packets as they arrive. Each block is valid until the next item is requested.
 
         After a quarter of a second without packets, a `TimePassed` is yielded. A `CaptureProblem` reports drops,
-        skipped payloads and changes of interfaces. The iteration ends after `stop`, or soon after the last source has
-        gone.
+        skipped payloads and interface changes. The iteration ends after `stop`, or soon after the last source has
+        disappeared.
         """
         return self._items
 
     def stop(self) -> None:
-        """End `blocks` within a second of CPU time; a signal handler or another thread may call this.
+        """Make `blocks` end within a second of CPU time. Safe to call from a signal handler or another thread.
 
-        Packets that were captured before are still yielded, or else reported as dropped.
+        Packets that were already captured are either yielded or reported as dropped.
         """
         self.shutdown.request()
 

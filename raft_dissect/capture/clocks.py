@@ -1,8 +1,8 @@
 """Measure the clock skew between capture files from their first packets, before the files are merged.
 
-Linux puts its clock into TCP timestamps (RFC 7323), so a few segments show which files share a capture clock, as the
-parts of a rotation do. The skew of other files is measured on packets that appear in two files. The mean of both
-directions is used, so that network latency cancels out.
+Linux derives TCP timestamps (RFC 7323) from its clock, so a few segments show which files share a capture clock, as the
+files of a rotation do. The skew between other files is measured on packets that appear in both. The two directions are
+averaged, so that network latency cancels out.
 """
 
 from __future__ import annotations
@@ -25,15 +25,15 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 _EXPLAINED_NS = 10_000_000
-"""Skew below this is explained by queueing and by the resolution of TCP timestamps."""
+"""Apparent skew below this threshold can result from queueing and the resolution of TCP timestamps."""
 _DRIFT = 2000
-"""Free-running clocks drift apart by less than one part in this many."""
+"""Free-running clocks drift apart by less than 1/`_DRIFT` of the elapsed time."""
 _MILLISECOND = 1_000_000
 _FEW, _MANY = 50, 3000
-"""Packets needed to recognize a clock, and packets needed to find some that two files share."""
+"""How many packets are read to identify a file's clock, and how many to find packets that two files share."""
 _PIECE = 16 * 1024
 _FAR = 64 * 1024 * 1024
-"""Maximum bytes of a file that are searched for the time at which another file starts."""
+"""Maximum number of bytes to read from a file when seeking the start time of another file."""
 
 
 class _File:
@@ -59,7 +59,7 @@ class _File:
         }
 
     def _segments(self, begin_ns: int, packets: int) -> Iterator[tuple[Place, Segment]]:
-        """Yield the TCP segments among the first `packets` packets from `begin_ns` on."""
+        """Yield the TCP segments among the first `packets` packets at or after `begin_ns`."""
         for packet in islice(self._since(begin_ns), packets):
             segment = decode_segment(packet)
             if isinstance(segment, Segment):
@@ -84,7 +84,7 @@ class _Pair(NamedTuple):
     one: _File
     other: _File
     apart_ns: int
-    """How far the clock of `other` is ahead, accurate to a few milliseconds."""
+    """How far the clock of `other` is ahead of the clock of `one`, accurate to a few milliseconds."""
 
     @property
     def between_ns(self) -> int:
@@ -98,7 +98,7 @@ class _Pair(NamedTuple):
 
 
 def clock_differences(sources: Sequence[CaptureFile]) -> tuple[ClockDifference, ...]:
-    """Return the clocks that differ from that of most files. Pipes are skipped: they can be read only once."""
+    """Return the clocks that differ from the majority clock. Pipes are skipped because they can be read only once."""
     sources = [source for source in sources if source.size is not None and source.path != STANDARD_INPUT]
     files = [_File(source, _FEW) for source in sources]
     if next(_pairs(combinations(files, 2)), None) is None:
@@ -169,7 +169,8 @@ def _pairs(files: Iterable[tuple[_File, _File]]) -> Iterator[_Pair]:
 def _shared_packet(clock: Sequence[_File], other: Sequence[_File]) -> tuple[Place, int] | None:
     """Return a packet that both groups of files contain, and how far the clock of `other` is ahead.
 
-    Returns None if they share no packet. They then cover different times, between which the clock may have been set.
+    Returns None if the groups share no packet. In that case they cover different periods, and the clock may have been
+    adjusted in between.
     """
     pair = min(_pairs(product(clock, other)), key=lambda pair: pair.between_ns, default=None)
     if pair is None:
@@ -184,15 +185,15 @@ def _shared_packet(clock: Sequence[_File], other: Sequence[_File]) -> tuple[Plac
 
 
 def _median_offset(apart: Mapping[bytes, int]) -> int | None:
-    """Average the two directions of each connection, and return the median. None if no connection has both."""
+    """Return the median of the connections' offsets, each averaged over both directions; None if none has both."""
     means = sorted((apart[key] + apart[reverse_key(key)]) // 2 for key in apart if reverse_key(key) in apart)
     return means[len(means) // 2] if means else None
 
 
 def _host(group: Iterable[_File], files: Iterable[_File]) -> str | None:
-    """Infer the host on which the files `group` were captured; None if that is ambiguous.
+    """Infer the host on which the files in `group` were captured; None if that is ambiguous.
 
-    It is the host with the most connections, among those whose connections all appear in these files.
+    Only hosts whose connections all appear in these files qualify, and the one with the most connections is chosen.
     """
     here, anywhere = _connections(group), _connections(files)
     ends = Counter(host for connection in here for host in connection)

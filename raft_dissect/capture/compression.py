@@ -23,14 +23,14 @@ if TYPE_CHECKING:
     """A factory for the decompressor of one member, and the exception that it raises on damaged data."""
 
 _INPUT_SIZE = 16 * 1024
-"""Compressed bytes per step. If a step hits damage, all its output is lost."""
+"""Compressed bytes per decompression call. If a call hits damaged data, all of its output is lost."""
 
 _XZ_MEMORY = 256 * 1024 * 1024
 """Memory limit in bytes for an xz dictionary. `xz -9` needs 65 MiB."""
 _ZSTD_WINDOW = 128 * 1024 * 1024
 """Maximum zstd window in bytes: enough for `zstd --ultra -22` and for the default of `--long`."""
 _MEMORY_ERRORS = ("Memory usage limit", "too much memory")
-"""How xz and zstd report that these limits are exceeded; neither has an exception type for it."""
+"""The error messages with which xz and zstd report an exceeded memory limit; neither has a dedicated exception."""
 
 
 class CompressionError(Exception):
@@ -52,7 +52,7 @@ class MemoryLimitError(CompressionError):
 
 
 class MissingPackageError(Exception):
-    """The package that decompresses a format is not installed; the message says how to install it."""
+    """The package needed to decompress a format is not installed; the message explains how to install it."""
 
 
 class _Decompressor(Protocol):
@@ -75,7 +75,7 @@ class Compression(NamedTuple):
 
 
 def detect_compression(head: bytes) -> Compression | None:
-    """Return the compressed format that a file beginning with `head` (6 bytes or more) has, if any."""
+    """Return the compression format, if any, of a file that begins with `head` (6 bytes or more)."""
     return next((known for known in _COMPRESSIONS if head.startswith(known.magic)), None)
 
 
@@ -85,8 +85,8 @@ _REQUIREMENTS = {"zstd": "zstandard>=0.22", "lz4": "lz4>=4.3"}
 class DecompressedStream:
     """The decompressed content of a file, with all its members concatenated.
 
-    If the data is damaged or truncated, `read` first returns what precedes the problem, and then raises
-    `CompressionError`. With damage, the output of the last 16 KiB of input is lost.
+    If the data is damaged or truncated, `read` first returns the data before that point, and then raises
+    `CompressionError`. If it is damaged, the output of the last 16 KiB of input is lost.
     """
 
     def __init__(self, source: Readable, compression: Compression) -> None:

@@ -1,6 +1,7 @@
 """Deduplicate connections that were recorded in the processes at both ends: use one file until it ends.
 
-Each recording numbers a connection's bytes from when it began, so the sequence numbers of the two files differ.
+Each recording numbers a connection's bytes from the start of that recording, so the two files have different sequence
+numbers.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ class _Connection:
         """By direction: the offset that makes sequence numbers continue those of the previous file."""
         self._last_ns = 0
         self._differences: Counter[tuple[int, bytes, int]] = Counter()
-        """How often each sequence number offset of another file was observed while no data was in flight."""
+        """How often each sequence number offset between two files was observed while no data was in flight."""
 
     def compare(self, time_ns: int) -> None:
         """Compare the files' sequence numbers, if the packet at `time_ns` follows a pause."""

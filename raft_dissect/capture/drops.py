@@ -1,6 +1,6 @@
-"""Reports of packets that a live capture dropped: their order among the packets, and their record in a pcapng file.
+"""Orders the drop reports of a live capture among its packets, and encodes them for pcapng files.
 
-The record is the comment of an Interface Statistics Block; docs/compatibility.md describes it.
+A report is stored as the comment of an Interface Statistics Block; docs/compatibility.md describes the format.
 """
 
 from __future__ import annotations
@@ -21,25 +21,25 @@ _MAX_PENDING = 64
 
 
 def dropped(file: int, count: int, first_ns: int, last_ns: int, detail: str) -> CaptureProblem:
-    """Return the report that `count` packets were dropped between two times, in nanoseconds since the epoch."""
+    """Return a report that `count` packets were dropped between two times, in nanoseconds since the epoch."""
     return CaptureProblem(
         "dropped", file, 0, 0, detail, size=count, time_ns=last_ns, duration_ns=max(last_ns - first_ns, 0)
     )
 
 
 def discarded(name: str, file: int, count: int, first_ns: int, last_ns: int) -> CaptureProblem:
-    """Return the report of a backlog that was still unread when the capture had to end."""
+    """Return a report that a backlog was still unread when the capture had to end."""
     return dropped(file, count, first_ns, last_ns, f"{counted(count, 'packet')} of {name} discarded to end on time")
 
 
 def interval(problem: CaptureProblem) -> tuple[int, int]:
-    """Return the times between which the packets of a `dropped` report were dropped."""
+    """Return the start and end of the interval that a `dropped` report covers."""
     last_ns = problem.time_ns or 0
     return last_ns - problem.duration_ns, last_ns
 
 
 class PendingDrops:
-    """Holds each report until the reader reaches its time: the ring still has older packets when drops are noticed."""
+    """Delays each report until the reader reaches its time, because the ring still holds older packets."""
 
     def __init__(self) -> None:
         self._pending: list[CaptureProblem] = []
@@ -48,13 +48,16 @@ class PendingDrops:
         self._pending.append(problem)
 
     def due(self, time_ns: int, frame: int) -> Iterator[CaptureProblem]:
-        """Yield the reports that start at or before a time, or early if too many wait; `frame` is the last frame."""
+        """Yield the reports that start at or before `time_ns`, and later ones too if too many are pending.
+
+        `frame` is the number of the last frame.
+        """
         while self._pending and (interval(self._pending[0])[0] <= time_ns or len(self._pending) > _MAX_PENDING):
             yield self._pending.pop(0)._replace(frame=frame)
 
 
 def encode_drop(problem: CaptureProblem) -> bytes:
-    """Return the comment for a report. The time of its block is the start of the interval."""
+    """Return the comment that encodes a report. The enclosing block's timestamp is the start of the interval."""
     return f"dropped packets={problem.size or 0} ns={problem.duration_ns}".encode()
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 
 class CaptureError(Exception):
-    """A file cannot be opened, or is not a capture. `str()` gives one line for the user.
+    """A file cannot be opened, or is not a capture. `str()` is a one-line message for the user.
 
-    Damage or truncation later in a valid capture does not raise. It is reported as a `CaptureProblem` among the
+    Damage or truncation later in a valid capture raises no exception. It is reported as a `CaptureProblem` among the
     packets.
     """
 

@@ -13,7 +13,7 @@ _POLL_SECONDS = 0.2
 
 
 class FollowedFile:
-    """An unbuffered regular file whose `read` waits for data until the file is deleted. It may be renamed."""
+    """An unbuffered regular file whose `read` waits for data until the file is deleted. Renaming has no effect."""
 
     def __init__(self, file: RawFile) -> None:
         self._file = file
@@ -25,7 +25,7 @@ class FollowedFile:
         self.stopped = True
 
     def read(self, size: int, /) -> bytes:
-        """Return data as soon as there is any, or nothing at the end. Raises OSError if the file shrinks."""
+        """Return data as soon as any is available, or empty bytes at the end. Raises OSError if the file shrinks."""
         while not self.stopped:
             # Check before reading, so that data written just before the deletion is not missed.
             status = os.fstat(self._file.fileno())

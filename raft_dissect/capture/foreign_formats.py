@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 _SHOWN = 4
 _TEXT_SIZE = 24
-"""Bytes examined to recognize text."""
+"""The number of bytes examined to recognize a text file."""
 _REACH = 1000
 """Consecutive records must span this many bytes to identify a capture whose start is missing."""
 _STEPS = 10_000
@@ -75,7 +75,7 @@ _KINDS = (
 
 
 def describe_unknown(head: bytes, path: str) -> str:
-    """Describe in one line what the non-capture at `path` is, judging by `head`, and what to do about it."""
+    """Return one line that identifies the non-capture file at `path` from `head`, and suggests a remedy."""
     for kind in _KINDS:
         if kind.pattern.match(head):
             return f"it is {kind.what}{_advised(kind.advice, path)}"

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.records import RecordReader
 
 HEAD_SIZE = 24
-"""Bytes examined. No capture is shorter, so waiting for them on a pipe is safe."""
+"""The number of bytes examined. No capture is shorter, so it is safe to wait for that many on a pipe."""
 
 MAGIC_SIZE = 6
 """Bytes needed to recognize a capture or a compressed file."""

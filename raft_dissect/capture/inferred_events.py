@@ -1,4 +1,4 @@
-"""Infers process events from the packets of one process, for files of release 0.1.0, which recorded none."""
+"""Infers process events from the packets of one process, for files from release 0.1.0, which did not record events."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ _WITHOUT_DATA = (40, 60)
 
 
 class InferredEvents:
-    """Adds `attached` where the packets show the process's own address, and `exited` where they show its exit."""
+    """Adds an `attached` event once the packets reveal the process's address, and `exited` when they show its exit."""
 
     def __init__(self) -> None:
         self._is_attached = False
@@ -35,7 +35,7 @@ class InferredEvents:
         self._has_exited = False
 
     def annotate(self, block: PacketBlock) -> Iterator[PacketBlock | ProcessEvent]:
-        """Yield the block, with each event before the packet that proves it."""
+        """Yield the block, inserting each event before the packet from which it is inferred."""
         begin, lengths = block.begin, block.columns.captured
         for row in range(block.begin, block.end):
             if (self._left or lengths[row] in _WITHOUT_DATA) and (events := self._examine(block.packet(row))):

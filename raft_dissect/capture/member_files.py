@@ -1,6 +1,7 @@
-"""Reads the file of `--members`: go-dqlite's cluster.yaml, or the output of `lxc cluster list` or `incus cluster list`.
+"""Reads the `--members` file: go-dqlite's cluster.yaml, or the output of `lxc cluster list` or `incus cluster list`.
 
-The format is recognised by the content. JSON, YAML, CSV and tables all become records with the keys of the JSON.
+The format is detected from the content. JSON, YAML, CSV and tables are all converted to records that use the keys of
+the JSON format.
 """
 
 from __future__ import annotations
@@ -39,7 +40,7 @@ _DATABASE_ROLES: dict[str, MemberRole] = {
     "database-standby": "standby",
     "database-client": "spare",  # a setting of Incus; the member keeps one of the roles above until it is demoted
 }
-"""The roles of LXD and Incus that concern Raft, by precedence. A member with none of them is a spare."""
+"""The LXD and Incus roles that are relevant to Raft, in order of precedence. A member with none of them is a spare."""
 _DQLITE_ROLES = {str(number): role for number, role in ROLES.items()}
 _DEFAULT_PORT = "8443"
 """The default port of LXD and Incus."""
@@ -48,7 +49,7 @@ _ADDRESS = re.compile(rf"(?:{_HOST}):\d{{1,5}}", re.ASCII)
 _URL = re.compile(rf"https?://({_HOST})(?::(\d{{1,5}}))?/?", re.ASCII | re.IGNORECASE)
 _YAML_ITEM = re.compile(r"^ *- +\w+:(?: |$)", re.MULTILINE)
 _DECORATION = re.compile(r"\x1b\[[0-9;?]*[A-Za-z]|^```\w*$", re.MULTILINE)
-"""Terminal escape sequences and Markdown fences, which come with copied output."""
+"""Terminal escape sequences and Markdown fences, which copied output often contains."""
 _MAX_QUOTED = 60
 """Maximum characters of a value in an error message."""
 
@@ -77,7 +78,7 @@ def parse_members(content: bytes) -> MemberList:
 
 
 def _decode(content: bytes) -> str:
-    """Decode a text file as editors, spreadsheets and PowerShell save it."""
+    """Decode a text file in the encodings that editors, spreadsheets and PowerShell use."""
     if content.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)):
         encoding = "utf-16"
     elif 0 in content[:2]:
@@ -117,12 +118,12 @@ def _json_records(text: str) -> Sequence[Record]:
 
 
 def _table_rows(text: str) -> list[Row]:
-    """The rows of a table with borders; none unless a cell is a URL."""
+    """The rows of a table with borders; empty unless some cell contains a URL."""
     return _with_url(line.split("|")[1:-1] for line in text.split("\n") if "|" in line)
 
 
 def _csv_rows(text: str) -> list[Row]:
-    """The rows of a CSV file, with whichever delimiter makes a cell a URL; none if no delimiter does."""
+    """The rows of a CSV file, split at whichever delimiter yields a cell with a URL; empty if no delimiter does."""
     for delimiter in ",;\t":
         reader = csv.reader(io.StringIO(text), delimiter=delimiter, skipinitialspace=True)
         try:
@@ -178,7 +179,7 @@ def _join_lines(rows: Sequence[Row], url: int) -> list[Row]:
 
 
 def _roles_column(rows: Sequence[Row], url: int) -> int | None:
-    """The column with database roles; by default it follows the URL."""
+    """The column that holds the database roles; by default it follows the URL column."""
     found = {column for row in rows for column, cell in enumerate(row) if _is_role_cell(cell)}
     return url + 1 if url + 1 in found else min(found - {url - 1} or found, default=None)
 

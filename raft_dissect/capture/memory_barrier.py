@@ -1,14 +1,14 @@
 """A memory barrier for the rings that are shared with the kernel.
 
-Python's loads and stores are plain ones, which arm64 may reorder, and Python has no atomic operations. A spin lock of
-the C library supplies them: unlocking is a store-release, and locking a read-modify-write with acquire semantics.
+Python uses plain loads and stores, which arm64 may reorder, and has no atomic operations. A spin lock from the C
+library provides them: unlocking is a store-release, and locking is a read-modify-write with acquire semantics.
 
 Invariant: every access before `memory_barrier()` is ordered before every access after it. Earlier accesses precede the
-release, and later ones follow the acquire. The Armv8 memory model orders a release before a later acquire
-(`[L]; po; [A]` in barrier-ordered-before), and on x86-64 the locked instruction is a full barrier by itself.
+release, and later ones follow the acquire. The Armv8 memory model orders a release before a later acquire (`[L]; po;
+[A]` in barrier-ordered-before), and on x86-64 the locked instruction is a full barrier by itself.
 
-A mutex would not do, because glibc omits its atomic instructions in a single-threaded process. Neither would a system
-call, which is no barrier on arm64.
+A mutex would not work, because glibc omits its atomic instructions in a single-threaded process. A system call would
+not work either, because it is not a barrier on arm64.
 """
 
 from __future__ import annotations

@@ -15,20 +15,20 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 _BACK_NS = 10_000_000_000
-"""No packet is reordered by more than this."""
+"""The largest backward jump in time that packet reordering can explain."""
 _ENOUGH = 200
-"""Packets examined to decide whether the clock was set."""
+"""The number of packets examined to decide whether the clock was stepped."""
 _MILLISECOND = 1_000_000
 _TICKS_NS = 50_000_000
 _DRIFT = 2000
-"""Free-running clocks drift apart by less than one part in this many."""
+"""Free-running clocks drift apart by less than 1/`_DRIFT` of the elapsed time."""
 
 
 def in_order(items: Iterable[Item], path: str) -> Iterator[Item]:
-    """Yield the items of a file until it jumps back in time, and then a `CaptureProblem`.
+    """Yield the items of a file until it jumps back in time, and then yield a `CaptureProblem`.
 
-    The later packets would look like retransmissions, and the gaps like silence. If only the capture clock was set
-    back, reading continues.
+    Otherwise the packets after the jump would look like retransmissions, and the gaps would look like silence. If the
+    jump only means that the capture clock was set back, reading continues.
     """
     first: list[Packet] = []
     newest = -1
@@ -62,7 +62,7 @@ def _problem(block: PacketBlock, row: int, path: str) -> CaptureProblem:
 
 
 def _have_one_clock(earlier: Iterable[Packet], later: Iterable[Packet]) -> bool:
-    """Whether TCP timestamps show that the capture clock was not set between two groups of packets."""
+    """Whether TCP timestamps show that the capture clock was not stepped between two groups of packets."""
     before, after = _zeros(earlier), _zeros(later)
     shared = before.keys() & after.keys()
     apart = ((abs(after[key].zero - before[key].zero), abs(after[key].sent - before[key].sent)) for key in shared)
@@ -78,7 +78,7 @@ class _Stamp(NamedTuple):
 
 
 def _zeros(packets: Iterable[Packet]) -> dict[bytes, _Stamp]:
-    """The latest stamp of each direction."""
+    """The latest `_Stamp` of each direction."""
     from raft_dissect.streams.segments import NO_STAMP, Segment, decode_segment  # imported lazily: few captures need it
 
     segments = ((packet.time_ns, decode_segment(packet)) for packet in packets)

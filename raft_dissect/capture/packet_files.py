@@ -54,7 +54,7 @@ def pcapng_file(
 ) -> Iterator[bytes]:
     """Yield the bytes of a pcapng file with packets of any link types, preserving their frame numbers.
 
-    Packets from processes have `OF_PROCESS` in their link type. Process events are written only if there is a
+    Packets from processes have the `OF_PROCESS` flag in their link type. Process events are written only if there is a
     `process_link_type` for their interface. Each `CaptureProblem` must be a report of dropped packets.
     """
     yield written_block(SECTION, _SECTION)

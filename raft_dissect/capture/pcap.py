@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.records import Item
 
 _LINK_TYPE_MASK = 0xFFFF
-"""The rest of the field is the length of the frame check sequence and reserved bits."""
+"""Masks out the rest of the field, which holds the length of the frame check sequence and reserved bits."""
 
 
 class PcapReader(RecordReader):
@@ -52,7 +52,7 @@ class PcapReader(RecordReader):
         return FILE_HEADER_SIZE
 
     def _take_header(self, buffer: bytes) -> str | None:
-        """Apply the settings of the file header. Return a description of its defect, if it has one."""
+        """Apply the settings in the file header. If the header is invalid, return a description of the defect."""
         if buffer[:4] not in MAGICS:
             return f"no pcap file header: it begins with {buffer[:4].hex(' ')}"
         order, fraction_ns = MAGICS[buffer[:4]]
@@ -115,7 +115,7 @@ class PcapReader(RecordReader):
         return end
 
     def _accepts(self, records: RecordFormat, buffer: bytes, position: int) -> bool:
-        """Whether the unusual record at `position` is valid. If not, it is damaged or more bytes are needed."""
+        """Whether the unusual record at `position` is valid. If false, it is damaged or more bytes are needed."""
         if self.offset + position == self._accepted:
             return True
         suspicion = examine(records, buffer, position, self._seconds, at_end=self._at_end)

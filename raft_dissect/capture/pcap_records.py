@@ -18,7 +18,7 @@ MAGICS = {
     b"\xa1\xb2\x3c\x4d": (">", 1),
     b"\x4d\x3c\xb2\xa1": ("<", 1),
 }
-"""First four bytes of a file: its byte order, and the nanoseconds in one unit of a timestamp's fraction."""
+"""Maps a file's first four bytes to its byte order and to the nanoseconds per unit of the timestamp fraction."""
 
 FILE_HEADER_SIZE = 24
 HEADER_SIZE = 16
@@ -63,13 +63,13 @@ class RecordFormat:
         return header
 
     def impossible(self, header: RecordHeader) -> str | None:
-        """Return why this header cannot be valid; None if it can."""
+        """Return the reason why this header cannot be valid; None if it is possibly valid."""
         if header.captured > self.largest:
             return f"claims {header.captured} captured bytes; at most {self.largest} are plausible"
         return None if any(header) else "has an all-zero header"
 
     def oddities(self, header: RecordHeader, seconds_before: int | None) -> set[str]:
-        """Return what is unusual about a record. `seconds_before` is the time of the previous record."""
+        """Return the anomalies of a record. `seconds_before` is the time of the previous record."""
         odd = set()
         if header.fraction >= self.fractions:
             odd.add("has a timestamp fraction of a second or more")
@@ -83,7 +83,7 @@ class RecordFormat:
 
 
 class Suspicion(NamedTuple):
-    """The verdict on an unusual record: `damage`, or more bytes `needed` to decide. If neither, it is accepted."""
+    """The verdict on an unusual record: `damage`, or more bytes `needed`. If neither is set, the record is accepted."""
 
     damage: str | None = None
     needed: int = 0
@@ -93,9 +93,10 @@ class Suspicion(NamedTuple):
 def examine(
     records: RecordFormat, buffer: bytes, position: int, seconds_before: int | None, *, at_end: bool
 ) -> Suspicion:
-    """Judge the unusual record at `position` by the two that follow it.
+    """Decide whether the unusual record at `position` is damaged, by examining the two records that follow it.
 
-    Clocks jump, and some programs write unusual records, but the next records then have no other anomalies.
+    Clocks can jump, and some programs write unusual records. In those cases the following records have no other
+    anomalies.
     """
     start = position
     header = records.header(buffer, position)
@@ -124,7 +125,7 @@ def search_rules(records: RecordFormat, seconds: int | None) -> Rules:
 
 
 class _RecordChain:
-    """Validates candidate records after damage, accepting nothing unusual."""
+    """Validates candidate records after damage, and rejects any unusual record."""
 
     def __init__(self, records: RecordFormat, seconds: int | None) -> None:
         self._records = records
@@ -175,7 +176,7 @@ def _pattern(records: RecordFormat, seconds: int | None) -> tuple[re.Pattern[byt
 
 
 def _number(order: str, low: int, high: int) -> Sequence[bytes]:
-    """Return patterns for the bytes of a 32-bit number from `low` to `high`; they match a few others too."""
+    """Return byte patterns for a 32-bit number between `low` and `high`; they also match a few other values."""
     top = low >> 24, high >> 24
     second = (low >> 16 & 0xFF, high >> 16 & 0xFF) if top[0] == top[1] else (0, 0xFF)
     classes = [_byte(*top), _byte(*second), _ANY, _ANY]

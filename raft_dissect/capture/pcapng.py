@@ -78,7 +78,7 @@ class PcapngReader(RecordReader):
         self._event_interfaces: set[int] = set()
         self._processes = 0
         self._inferred: InferredEvents | None = None
-        """Set while the file has shown exactly one process, and no process events."""
+        """Set as long as the file has contained exactly one process and no process events."""
 
     def _end_block(self, buffer: bytes, items: list[Item]) -> None:
         count = len(items)
@@ -131,7 +131,7 @@ class PcapngReader(RecordReader):
         return position
 
     def _wait(self, position: int, block_type: int, length: int) -> None:
-        """Wait for the rest of the block at `position`. At the end of the file, check whether it really is a block."""
+        """Request the rest of the block at `position`. At the end of the file, check whether it really is a block."""
         self._needed = length
         if self._at_end and block_type not in KNOWN_BLOCKS and self.offset + position != self._accepted:
             detail = f"a block of the unknown type {block_type:#x} claims {length} bytes"
@@ -217,7 +217,7 @@ class PcapngReader(RecordReader):
     def _add_packet(
         self, link_type: int, buffer: bytes, start: int, captured: int, original: int, time_ns: int, items: list[Item]
     ) -> None:
-        """Put a packet into the columns; a block holds packets of one link type."""
+        """Add a packet to the columns. Each `PacketBlock` holds packets of only one link type."""
         if link_type != self._link_type:
             self._end_block(buffer, items)
             self._link_type = link_type
@@ -348,7 +348,7 @@ def _options(layout: BlockLayout, buffer: bytes, start: int, stop: int) -> dict[
 
 
 def _resolution(value: bytes) -> tuple[int, int]:
-    """Return the nanoseconds in one tick as a fraction, from an if_tsresol option."""
+    """Return the nanoseconds per timestamp unit as a fraction, from an if_tsresol option."""
     if len(value) != 1:
         raise _DamagedBodyError(f"the if_tsresol option of an interface has {len(value)} bytes, not 1")
     exponent = value[0] & 0x7F
@@ -358,7 +358,7 @@ def _resolution(value: bytes) -> tuple[int, int]:
 
 
 def _offset(layout: BlockLayout, value: bytes) -> int:
-    """Return the nanoseconds to add to every time, from an if_tsoffset option."""
+    """Return the nanoseconds to add to every timestamp, from an if_tsoffset option."""
     if len(value) != layout.seconds.size:
         raise _DamagedBodyError(f"the if_tsoffset option of an interface has {len(value)} bytes, not 8")
     (seconds,) = layout.seconds.unpack(value)

@@ -27,7 +27,7 @@ TLS_KEY_LOG = 0x544C534B
 COUNTED_AS_FRAMES = frozenset({9, 0x00000BAD, 0x40000BAD})
 """Blocks without a packet that Wireshark numbers like packets: systemd journal entries and custom blocks."""
 EVENTS_INTERFACE = "raft_dissect process events"
-"""The name of the interface, without packets, whose statistics blocks hold process events."""
+"""The name of the packetless interface whose statistics blocks hold process events."""
 
 SMALLEST_BLOCK = 12
 BODY = 8
@@ -35,7 +35,7 @@ BODY = 8
 TRAILER_SIZE = 4
 
 KNOWN_BLOCKS = frozenset({SECTION, *range(1, 11), 0x00000BAD, 0x40000BAD})
-"""The block types that are searched for after damage: those in the specification."""
+"""The block types that the specification defines. Only these are searched for after damage."""
 
 _BYTE_ORDERS = {b"\x1a\x2b\x3c\x4d": ">", b"\x4d\x3c\x2b\x1a": "<"}
 
@@ -54,7 +54,7 @@ MOST_INTERFACES = 65536
 
 
 class BlockLayout:
-    """The fixed fields of the blocks in one byte order, each from the start of the block's body."""
+    """The fixed fields of each block type in one byte order, relative to the start of the block's body."""
 
     def __init__(self, order: str) -> None:
         self.order = order
@@ -102,7 +102,7 @@ def plausible_length(length: int) -> bool:
 
 
 def lengths_agree(buffer: bytes, start: int, stop: int) -> bool:
-    """Whether the block `buffer[start:stop]` has the same length at both ends."""
+    """Whether the leading and trailing length fields of the block `buffer[start:stop]` are equal."""
     return buffer[start + 4 : start + 8] == buffer[stop - 4 : stop]
 
 

@@ -19,7 +19,7 @@ _ENHANCED_PACKET = pcapng_blocks.ENHANCED_PACKET
 _HEAD_SIZE = 28
 """Bytes of a block before its packet data."""
 _AROUND = _HEAD_SIZE + pcapng_blocks.TRAILER_SIZE
-"""Bytes of a block other than its packet data, padding and options."""
+"""The overhead of a block in bytes, excluding its packet data, padding and options."""
 _LARGEST = records.LARGEST_RECORD
 _MOST_NS = 2**61
 """Larger timestamps take the slow path."""

@@ -1,7 +1,7 @@
-"""Process events as text, for the comments of Interface Statistics Blocks in a pcapng file.
+"""Encodes process events as text, for the comments of Interface Statistics Blocks in a pcapng file.
 
-Such a block has a time, takes no frame number, and is skipped by programs that do not know the comment. The format is
-described in docs/compatibility.md.
+Such a block has a timestamp, does not consume a frame number, and is skipped by programs that do not understand the
+comment. The format is described in docs/compatibility.md.
 """
 
 from __future__ import annotations
@@ -16,7 +16,7 @@ _LARGEST_PORT = 65535
 
 
 def encode_record(item: ProcessEvent | TimePassed) -> bytes:
-    """Return the comment for an event, or for a mark that the recording was still running."""
+    """Return the comment for an event, or for a marker showing that the recording was still running."""
     if isinstance(item, TimePassed):
         return _RECORDING.encode()
     fields = {"hosts": ",".join(item.hosts), "peer": item.peer, "error": item.error}
@@ -24,7 +24,7 @@ def encode_record(item: ProcessEvent | TimePassed) -> bytes:
 
 
 def decode_record(comment: bytes, place: Place) -> ProcessEvent | TimePassed:
-    """Parse a comment into an event. An unknown comment, as from a later release, becomes `TimePassed`."""
+    """Parse a comment into an event. An unknown comment, such as one from a later release, becomes `TimePassed`."""
     kind, *words = comment.decode(errors="replace").split(" ")
     fields = {key: value for key, _, value in (word.partition("=") for word in words)}
     if kind not in get_args(ProcessEventKind):
@@ -50,6 +50,6 @@ def _failure(fields: dict[str, str]) -> tuple[Endpoint, ConnectError]:
 
 
 def _host(text: str) -> str:
-    """Return `text` if it is an IP address without a zone, which could hold any text. Raises ValueError otherwise."""
+    """Return `text` if it is an IP address, or raise ValueError. Zones are rejected, as they can hold any text."""
     ip_address(text.replace("%", " "))
     return text

@@ -29,9 +29,9 @@ def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
     missing, unreadable, empty or not a capture.
 
     With `follow`, a single uncompressed regular file is tailed, even if it is still empty, and each packet is yielded
-    within 0.2 s of being written. Following ends when the file is removed or `stop_following` is called, and with a
-    `CaptureProblem` if the file shrinks. Standard input and pipes end as usual. `follow` raises `CaptureError` for
-    several files, or for a compressed one.
+    within 0.2 s of being written. Following ends when the file is removed or `stop_following` is called. If the file
+    shrinks, it ends with a `CaptureProblem`. Standard input and pipes end as usual. `follow` raises `CaptureError` for
+    several files, or for a compressed file.
     """
     if follow and len(paths) > 1:
         raise CaptureError(paths[1], "only one file can be followed; leave this one out")
@@ -49,7 +49,7 @@ def open_capture(paths: Sequence[str], *, follow: bool = False) -> Capture:
 
 
 def last_time(paths: Sequence[str]) -> int | None:
-    """Return the time at which a capture ends, in nanoseconds since the epoch; None if it cannot be read twice."""
+    """Return the end time of a capture, in nanoseconds since the epoch; None if the capture cannot be read twice."""
     try:
         with open_capture(paths) as capture:
             if capture.size is None or STANDARD_INPUT in paths:
@@ -69,8 +69,8 @@ class Capture:
 
     It yields every `Packet`, and a `CaptureProblem` wherever a file is damaged or truncated. Several files are merged
     by capture time, after correcting clock skew. The packets of one file keep their order regardless of their times,
-    and ties go to the earlier file. Files are opened only when their turn comes, so a rotation can have any number of
-    parts.
+    and ties go to the earlier file. A file is opened only when the merge reaches it, so a rotation can have any number
+    of files.
     """
 
     def __init__(self, sources: Sequence[CaptureFile]) -> None:
@@ -87,7 +87,7 @@ class Capture:
 
     @property
     def size(self) -> int | None:
-        """Total size of the files on disk in bytes; None if one is followed or is not a regular file."""
+        """Total size of the files on disk in bytes; None if any file is being followed or is not a regular file."""
         sizes = [source.size for source in self._sources if source.size is not None]
         return sum(sizes) if len(sizes) == len(self._sources) else None
 
@@ -100,7 +100,7 @@ class Capture:
         return self._packets
 
     def blocks(self) -> Iterator[Item]:
-        """Yield the packets in blocks, each valid until the next item, along with TLS secrets and process events."""
+        """Yield packet blocks, TLS secrets and process events. A block is valid until the next item is requested."""
         return self._items
 
     def _merged(self) -> Generator[Item, None, None]:
@@ -172,7 +172,7 @@ def _merge(
 
 
 def _in_turn(block: PacketBlock, end_of_turn: tuple[int, int], source: int) -> tuple[int, int]:
-    """Return the row and time of the first packet in `block` that comes after the end of its source's turn."""
+    """Return the row and time of the first packet in `block` that must wait for packets from another source."""
     times = block.columns.times
     time_ns = 0
     for index in range(block.begin, block.end):

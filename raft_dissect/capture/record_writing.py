@@ -30,7 +30,7 @@ _SECOND = 1_000_000_000
 
 
 def rows_before(columns: RingColumns, row: int, end: int, around: int, room: int, until_ns: int) -> int:
-    """Return the first row that exceeds `room` bytes or reaches `until_ns`, or else `end`.
+    """Return the first row that does not fit in `room` bytes or is at or after `until_ns`; `end` if there is none.
 
     `around` is the overhead per packet in bytes.
     """
@@ -71,10 +71,10 @@ def pcap_records(columns: RingColumns, row: int, end: int, data: bytes) -> bytes
 def enhanced_packets(
     columns: RingColumns, row: int, end: int, data: bytes, ids: dict[int, tuple[int, bytes]]
 ) -> tuple[bytes, int]:
-    """Encode rows as Enhanced Packet Blocks, and return them with the next row.
+    """Encode rows as Enhanced Packet Blocks, and return the encoded bytes and the next row.
 
     `ids` maps each interface to its number in the file and to the options of its packets. Encoding stops at the first
-    interface that `ids` lacks.
+    packet whose interface is not in `ids`.
     """
     starts, lengths, originals, times = columns.starts, columns.captured, columns.originals, columns.times
     interfaces = columns.interfaces

@@ -20,7 +20,7 @@ OF_PROCESS = 1 << 16
 """A flag added to the link type of an interface that represents a process."""
 
 MIN_LARGEST_RECORD = 256 * 1024
-"""Packet size in bytes that is always accepted: the default snaplen of capture tools."""
+"""Packets up to this size in bytes are always accepted. It is the default snaplen of capture tools."""
 
 LARGEST_RECORD = 16 * 1024 * 1024
 """Maximum size in bytes of a record or block, regardless of the file header, to bound memory."""
@@ -34,15 +34,15 @@ class _Damage(NamedTuple):
     detail: str
     search: Search
     is_certain: bool
-    """If false, the record is accepted after all when the search finds no other."""
+    """If false, the record is accepted after all, provided that the search finds no later record."""
 
 
 class RecordReader(ABC):
-    """An incremental reader for one capture file, which accepts its bytes in pieces of any size.
+    """An incremental reader for one capture file, which accepts input in chunks of any size.
 
-    `feed` never raises on bad data. Damage is reported as a `CaptureProblem` before the packets that follow it, once
-    their start has been found. An unrecoverable problem is the last item. The results do not depend on how the input is
-    split, and are valid until the next `feed`.
+    `feed` never raises on bad data. Damage is reported as a `CaptureProblem` once the next valid record has been found,
+    ahead of the packets that follow the damage. An unrecoverable problem is always the last item. The results do not
+    depend on how the input is split, and are valid until the next `feed`.
     """
 
     def __init__(self, file: int = 0) -> None:
@@ -51,7 +51,7 @@ class RecordReader(ABC):
         self.frame = 0
         """Frame number of the last complete packet."""
         self.offset = 0
-        """Byte offset of the first record that was not read yet."""
+        """Byte offset of the first record that has not been read yet."""
         self.stopped = False
         """True once further input is ignored."""
         self._at_end = False
@@ -79,7 +79,7 @@ class RecordReader(ABC):
         return self._read(bytes(self._pending) + data)
 
     def close(self) -> list[Item]:
-        """Signal the end of the file. Return the remaining items, and a problem if it ended inside a record."""
+        """Signal the end of the file. Return the remaining items, plus a problem if the file ended inside a record."""
         items = self._read_to_end()
         if self._pending:
             detail = (
@@ -119,7 +119,7 @@ class RecordReader(ABC):
         return CaptureProblem(kind, self.file, self.frame, self.offset + position, detail)
 
     def _search_behind(self, position: int, detail: str, first: int, rules: Rules, *, is_certain: bool = True) -> None:
-        """Start a search at offset `first`, after damage at `position`. Damage is uncertain only at end of file."""
+        """Search from offset `first`, after damage at `position`. Damage can be uncertain only at end of file."""
         reach = min(self._longest, MIN_LARGEST_RECORD) if self.frame else MIN_LARGEST_RECORD
         fewest = 1 if is_certain else ENOUGH_RECORDS
         search = Search(rules, self.offset + first, reach, fewest=fewest, steps=self._steps)
@@ -146,7 +146,7 @@ class RecordReader(ABC):
         return items
 
     def _resume(self, damage: _Damage, buffer: bytes, items: list[Item]) -> int | None:
-        """Continue the search. Once it is decided, append the problem and return the offset to resume at, if any."""
+        """Continue the search. When it finishes, append the problem and return the offset to resume at, if any."""
         search = damage.search
         found = search.run(buffer, self.offset, at_end=self._at_end)
         if not found and not damage.is_certain:

@@ -1,8 +1,9 @@
 """Find where to resume reading after damage in a capture file. This is format-independent, and does no I/O.
 
-Neither format marks record boundaries, so the search looks for a chain of consecutive plausible records. A packet's
-payload can itself contain a capture, which also forms a chain, but one that ends with the packet. So a chain counts
-only if it is longer than the longest packet so far, or ends with the file.
+Neither pcap nor pcapng marks record boundaries, so the search looks for a chain of consecutive plausible records. A
+packet's payload can itself contain a capture. Such a nested capture also forms a chain, but that chain ends where the
+packet ends. A chain therefore counts only if it is longer than the longest packet so far, or reaches the end of the
+file.
 """
 
 from __future__ import annotations
@@ -14,13 +15,13 @@ if TYPE_CHECKING:
     from collections.abc import Callable
 
 ENOUGH_RECORDS = 3
-"""Minimum records in a chain. Fewer can be enough if it ends exactly with the file."""
+"""Minimum number of records in a chain. A shorter chain can suffice if it ends exactly at the end of the file."""
 
 MOST_STEPS = 5_000_000
-"""Maximum records of false chains examined per file, which limits a hostile file to about ten seconds."""
+"""Maximum records examined in false chains per file. This limits the time spent on a hostile file to about 10 s."""
 
 STEPS_PER_SEARCH = 50
-"""Minimum steps charged per search, which limits a file to about 100,000 damaged places."""
+"""Minimum cost of a search against `MOST_STEPS`. This limits a file to about 100,000 damaged regions."""
 
 _MAX_EXTRA_BYTES = 1024 * 1024
 """Maximum extra bytes to wait for, so that a large buffer is not copied for every few bytes of input."""
@@ -33,7 +34,7 @@ class Chain(Protocol):
         """Return the length of the record whose header is at `position`; 0 if that is not plausible."""
 
     def accept(self, buffer: bytes, position: int, length: int) -> bool:
-        """Whether the complete record is plausible. If so, it becomes the predecessor of the next."""
+        """Whether the complete record is plausible. If so, the next record is validated against it."""
 
 
 class Rules(NamedTuple):
@@ -47,20 +48,20 @@ class Rules(NamedTuple):
     begins_capture: Callable[[bytes, int], bool]
     """Whether the bytes before a buffer position are the file header of another capture."""
     look_back: int
-    """Bytes before the position that `begins_capture` reads."""
+    """The number of bytes before the position that `begins_capture` reads."""
 
 
 class Search:
     """Finds the first chain after the damage. The result does not depend on how the input is split."""
 
     def __init__(self, rules: Rules, start: int, reach: int, *, fewest: int, steps: int) -> None:
-        """Search from byte `start` for a chain longer than `reach` bytes, or of `fewest` records to end of file."""
+        """Search from byte `start` for a chain that exceeds `reach` bytes, or has `fewest` records and ends at EOF."""
         self.position = start
         """File offset of the chain once it is found. Until then, no chain starts before this offset."""
         self.needed = rules.header_size
         """Bytes from `position` that must be available to continue the search."""
         self.steps = steps
-        """Remaining budget of false-chain records. The search is abandoned when it is used up."""
+        """How many more records of false chains may be examined. The search is abandoned when this reaches zero."""
         self._rules = rules
         self._start = start
         self._reach = reach
@@ -74,9 +75,10 @@ class Search:
         return max(self._start, self.position - self._rules.look_back)
 
     def run(self, buffer: bytes, base: int, *, at_end: bool) -> bool:
-        """Search on, and return whether a chain starts at `position`.
+        """Continue the search, and return whether a chain starts at `position`.
 
-        `buffer` holds the file from offset `base`, and `at_end` says whether it reaches the end of the file.
+        `buffer` holds the file's content from offset `base`. `at_end` is true if the buffer extends to the end of the
+        file.
         """
         pattern, lead = self._rules.pattern, self._rules.lead
         while self.steps > 0 and (match := pattern.search(buffer, self.position - base + lead)):
@@ -104,7 +106,10 @@ class Search:
         return found
 
     def _begins_inside(self, buffer: bytes, start: int) -> bool:
-        """Whether the chain follows a file header in the skipped bytes. One at the damage itself is a file join."""
+        """Whether a file header in the skipped bytes precedes the chain, which indicates a nested capture.
+
+        A file header exactly at the point of damage indicates concatenated files instead.
+        """
         look_back = self._rules.look_back
         return self.position - look_back >= self._start and self._rules.begins_capture(buffer, start)
 
@@ -130,7 +135,7 @@ class Search:
     def _end_of_buffer(
         self, buffer: bytes, start: int, starts: list[int], position: int, needed: int, at_end: bool
     ) -> bool | None:
-        """Judge a chain whose next record, at `position`, needs `needed` bytes but is incomplete."""
+        """Evaluate a chain whose next record, at `position`, needs `needed` bytes but is incomplete."""
         if at_end:
             # A normal-sized record that is truncated by the end of the file does not invalidate the earlier ones.
             if position == len(buffer):
@@ -143,8 +148,8 @@ class Search:
     def _exclude(self, base: int, starts: list[int]) -> None:
         """Exclude the records of a capture that is nested in a packet.
 
-        A packet ends with its payload, so the chain may continue with real records. Those further away than the longest
-        packet certainly are real.
+        The nested capture ends where the packet ends, so the chain may continue with real records. Records that start
+        more than the longest packet's length into the chain are certainly real.
         """
         ahead = {base + start for start in starts if start - starts[0] <= self._reach}
         self._inside = ahead.union(offset for offset in self._inside if offset > self.position)

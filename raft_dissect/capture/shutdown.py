@@ -8,7 +8,7 @@ import time
 from contextlib import suppress
 
 _DRAIN_SECONDS = 0.75
-"""Time for reading the backlog after a stop. The rest of two seconds is left for the summary."""
+"""Time allowed for reading the backlog after a stop. The rest of the two-second budget is for the summary."""
 _OVERLOAD_SECONDS = 10.0
 """A capture counts as overloaded for this long after it dropped packets."""
 _NICE = 10
@@ -24,7 +24,7 @@ class Shutdown:
         self._cpu_deadline = self._deadline = math.inf
         self._dropped_at = -math.inf
         self._nice: int | None = None
-        """The nice value from before `lower_priority`."""
+        """The nice value before `lower_priority` was called."""
 
     def request(self) -> None:
         """Start the shutdown; a signal handler or another thread may call this."""
@@ -44,8 +44,8 @@ class Shutdown:
     def is_overdue(self) -> bool:
         """Whether the rest of the backlog must be discarded.
 
-        The limit is CPU time, so that a capture that was complete stays so on a busy host. Once packets are being
-        dropped anyway, it is elapsed time.
+        The limit is measured in CPU time, so that a busy host does not cause drops in an otherwise complete capture. If
+        packets are already being dropped, the limit is measured in wall-clock time.
         """
         if not self.is_requested:
             return False
@@ -53,7 +53,7 @@ class Shutdown:
         return time.process_time() > self._cpu_deadline or (is_overloaded and time.monotonic() > self._deadline)
 
     def lower_priority(self) -> None:
-        """Let the servers have the CPU first, until the shutdown. Call this before giving up root."""
+        """Lower the capture's CPU priority in favour of the servers, until shutdown. Call this before dropping root."""
         import resource  # Windows lacks it
 
         self._nice = os.getpriority(os.PRIO_PROCESS, 0)

@@ -42,7 +42,7 @@ _UNKNOWN_SIZE = 1024 * 1024
 """Bytes examined to identify a file that is not a capture."""
 _FIRST_LOOK_SIZE = 4096
 _FIRST_LOOK_LIMIT = 1024 * 1024
-"""Bytes searched for a file's first packet before several files are merged."""
+"""Maximum bytes to read when looking for a file's first packet, before several files are merged."""
 
 
 class CaptureFile:
@@ -79,7 +79,7 @@ class CaptureFile:
             self._opened.close()
 
     def stop_following(self) -> None:
-        """End a followed file at the current position. Other files are not affected."""
+        """If the file is being followed, treat the current position as its end. Otherwise do nothing."""
         if self._opened:
             self._opened.stop_following()
 
@@ -130,7 +130,10 @@ class _OpenFile:
     """An open file or standard input, with its decompressed content."""
 
     def __init__(self, path: str, *, follow: bool) -> None:
-        """`follow` waits at the end of a regular file. Raises CaptureError if it is unreadable or not a capture."""
+        """With `follow`, reads wait at the end of a regular file.
+
+        Raises CaptureError if the file is unreadable or not a capture.
+        """
         self._path = path
         self._file = _standard_input() if path == STANDARD_INPUT else _open(path)
         try:

@@ -36,7 +36,7 @@ class PeekableStream:
         self.bytes_read = 0
 
     def peek(self, size: int) -> bytes:
-        """Return the next `size` bytes or more, or all that are left; a later `read` returns them again."""
+        """Return at least `size` bytes, or all that are left, without consuming them."""
         while len(self._ahead) < size:
             data = self._source.read(max(size, _PIECE))
             if not data:

@@ -1,6 +1,6 @@
 """Repair captures that were piped through a terminal, as with `docker run -t`.
 
-The terminal inserts a CR before each LF, and mixes tcpdump's messages into the data. Both are reversible.
+The terminal inserts a CR before each LF, and mixes tcpdump's messages into the data. Both changes are reversible.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ _AFTER = rb"(?:\^C)?%scaptured\n%sreceived by filter\n(?:%sdropped by [a-z]{1,20
 _LONGEST = 300
 """Maximum size in bytes of tcpdump's closing statistics."""
 _PARTIAL_AFTER = rb"(?:\^C?)?(?:\d[\da-z \n]*)?\Z"
-"""Matches a possible start of those statistics at the end of the data so far."""
+"""Matches what may be the start of tcpdump's closing statistics, at the end of the data read so far."""
 
 
 def is_only_banner(head: bytes) -> bool:
@@ -58,7 +58,7 @@ def _is_damaged(head: bytes) -> bool:
 
 
 class FromTerminal:
-    """A stream that restores the original bytes of such a capture."""
+    """A stream that restores the original bytes of a capture that was piped through a terminal."""
 
     def __init__(self, source: Readable) -> None:
         self._source = source

@@ -26,10 +26,10 @@ _PCAP, _PCAPNG = ".pcap", ".pcapng"
 _ETHERNET = 1
 _NO_LIMIT = 2**62
 _MODE = 0o600
-"""Owner-only, as in Wireshark, because packets contain private data."""
+"""Files are accessible only to their owner, as in Wireshark, because packets contain private data."""
 _RETRY_SECONDS = 2.0
 _MARK_NS = 5_000_000_000
-"""Interval between marks in a silent process recording, so that its length is known even if it is killed."""
+"""Interval between time markers in an idle process recording. They preserve its length if the writer is killed."""
 _ROOM = 1 << 20
 """Free bytes required to resume after a full disk. A lower threshold would create many small files."""
 
@@ -51,7 +51,7 @@ NO_ROTATION = Rotation()
 class CaptureWriter:
     """Writes the packets of a live capture to one file, or to a rotation of files.
 
-    The names in a rotation have a sequence number and the start time in UTC: `c.pcapng` becomes
+    File names in a rotation include a sequence number and the start time in UTC: `c.pcapng` becomes
     `c-0000001-20260131T235959Z.pcapng`. No file is overwritten, and only files created by this writer are removed.
     Packets are in the file as soon as `write` returns.
     """
@@ -76,7 +76,7 @@ class CaptureWriter:
         """Time of the first packet of the file; None before it."""
         self._last_ns = time.time_ns()
         self._marked_ns = self._last_ns
-        """Time of the last packet, process event or mark in the file."""
+        """Time of the last packet, process event or time marker in the file."""
         self._running: list[tuple[str, ...]] = []
         """The addresses of each traced process that has not exited."""
         self._file = -1
@@ -151,7 +151,7 @@ class CaptureWriter:
     def pass_time(self, time_ns: int) -> str | None:
         """Record that a process recording is still running. Errors are handled as in `write`.
 
-        Silence never starts a new file, so a rotation keeps the last packets before it.
+        An idle period never starts a new file, so a rotation retains the packets that preceded it.
         """
         record = self._format.process_record(TimePassed(time_ns))
         if not record or not self.is_writing:
@@ -178,7 +178,7 @@ class CaptureWriter:
         return None
 
     def _write_rows(self, block: PacketBlock, row: int) -> int:
-        """Write as many packets from `row` as fit in the file, or else rotate. Return the next row."""
+        """Write packets from `row` for as long as they fit in the file; rotate if none fits. Return the next row."""
         columns = cast("RingColumns", block.columns)
         is_first = self._since_ns is None
         if self._since_ns is None:
@@ -203,13 +203,13 @@ class CaptureWriter:
         return len(record) <= room and time_ns < until_ns
 
     def _remember(self, event: ProcessEvent) -> None:
-        """Track the running processes; one that has gained addresses replaces its earlier entry."""
+        """Track the running processes. If a process has gained addresses, its earlier entry is replaced."""
         self._running = [hosts for hosts in self._running if not {*hosts} <= {*event.hosts}]
         if event.kind != "exited" and event.hosts:
             self._running.append(event.hosts)
 
     def _attachments(self) -> bytes:
-        """Return the `attached` events that start each later file of a rotation, so that it can be read alone."""
+        """Return the `attached` events that begin each later file of a rotation, to make the file self-contained."""
         place = Place(self._last_ns, 0)
         return b"".join(self._format.process_record(ProcessEvent("attached", place, hosts)) for hosts in self._running)
 
@@ -224,7 +224,7 @@ class CaptureWriter:
         return room, since_ns + span_ns if time_ns > since_ns - span_ns else time_ns
 
     def _begin(self, room: int = 0) -> None:
-        """Remove the oldest file if there are too many, and start the next if `room` bytes are free."""
+        """Remove the oldest file if there are too many, and start a new file if `room` bytes are free."""
         if len(self._kept) == self._rotation.files:
             self._kept[0].unlink(missing_ok=True)
             self._kept.popleft()
@@ -268,7 +268,7 @@ class CaptureWriter:
         self._size += len(data)
 
     def _suspend(self, error: OSError) -> str:
-        """Stop writing, until the retry in a rotation and otherwise for good. Return a notice with the reason."""
+        """Stop writing, and return a notice with the reason. A rotation retries later; a single file does not."""
         self._abandon_file()
         problem = f"{error.filename or self.path}: {error.strerror}"
         if not self._rotates:

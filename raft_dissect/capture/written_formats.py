@@ -45,9 +45,9 @@ _MAX_DROPS = 16
 _PROCESS_AND_THREAD = 8
 _NANOSECONDS = b"\x09"
 _PROCESS, _PROCESS_NAME, _PROCESS_BLOCK = 0x80000001, 2, 0x8001
-"""Apple's process information block, its name option, and the packet option that refers to it.
+"""Apple's process information block, its name option, and the packet option that refers to the block.
 
-Wireshark shows them from 4.6 on. Older versions show the process as the interface.
+Wireshark 4.6 and later display this information. Older versions show the process as the interface.
 """
 
 
@@ -62,18 +62,18 @@ class Format(ABC):
 
     @abstractmethod
     def records(self, block: PacketBlock, row: int, end: int) -> tuple[bytes, int]:
-        """Encode packets from `row` up to at most `end`, and return them with the next row."""
+        """Encode packets from `row` up to at most `end`, and return the encoded bytes and the next row."""
 
     @abstractmethod
     def end(self, time_ns: int) -> bytes:
         """Return the trailer of a file."""
 
     def process_record(self, item: ProcessEvent | TimePassed) -> bytes:  # noqa: ARG002 - it depends on the format
-        """A process event, or a mark that the recording is still running; empty if the file cannot hold it."""
+        """Encode a process event, or a marker that the recording is still running; empty if the format lacks them."""
         return b""
 
     def drop_record(self, problem: CaptureProblem) -> bytes:  # noqa: ARG002 - it depends on the format
-        """A report of dropped packets; empty if the file cannot hold it, or if it follows with the first packets."""
+        """Encode a drop report; empty if the format lacks them, or if it is deferred until the file's first packets."""
         return b""
 
     def takes(self, link_type: int) -> bool:  # noqa: ARG002 - it depends on the format
@@ -109,9 +109,9 @@ class Pcapng(Format):
         self._capture = capture
         self._interfaces = self._processes = 0
         self._ids: dict[int, dict[int, tuple[int, bytes]]] = {}
-        """The interface's number in the file and its packet options, by link type and by the capture's own number."""
+        """Each interface's number in the file and packet options, keyed by link type and number in the capture."""
         self._drops: deque[CaptureProblem] = deque(maxlen=_MAX_DROPS)
-        """The latest reports. A file repeats those that reach into it, so that it can be read alone."""
+        """The latest drop reports. Each file repeats those that overlap it in time, to be self-contained."""
         self._has_packets = False
 
     def around(self, interface: int) -> int:

@@ -1,4 +1,4 @@
-"""The present state of each cluster, decoded or estimated. Its `Condition` is the one that `health` prints."""
+"""The current state of each cluster, decoded or estimated, with the same `Condition` that `health` prints."""
 
 from __future__ import annotations
 
@@ -26,19 +26,19 @@ _OF_ABSENCES = ("server_down", "server_gone", "server_unresponsive", "silent_fol
 
 
 class ClusterPoller:
-    """Reads the counters of the servers at each call, and evaluates the conditions once a second."""
+    """Reads the servers' counters on every call, and evaluates the cluster conditions once a second."""
 
     def __init__(self, audit: AuditBuilder | Unaudited, watch: Watch, ports: Collection[int]) -> None:
-        """`ports` are those that are known to carry Raft."""
+        """`ports` are the ports that are known to carry Raft."""
         self._audit = audit
         self._watch = watch
         self._ports = ports
         self._polled_ns = 0
         self._cache: dict[Analysis, tuple[object, Condition | None]] = {}
-        """Each condition, and the leader and servers that it was evaluated with: a change of them does not wait."""
+        """Each cached condition, with its leader and servers. If these change, it is re-evaluated immediately."""
 
     def poll(self, now_ns: int, *, is_last: bool) -> tuple[tuple[ClusterState, ...], dict[int, Condition]]:
-        """Return the clusters, and their conditions by number. The leader of a cluster is that of its condition."""
+        """Return the clusters, and their conditions by cluster number. Each leader is taken from the condition."""
         if is_last or not 0 <= now_ns - self._polled_ns < _POLL_NS:
             self._polled_ns, self._cache = now_ns, {}
         found = [*self._decoded(now_ns)] or [*self._estimated()]
@@ -54,7 +54,7 @@ class ClusterPoller:
                 yield state._replace(number=number, parts=parts), self._condition(analysis, state, now_ns)
 
     def _condition(self, analysis: Analysis, state: ClusterState, now_ns: int) -> Condition | None:
-        """None before the first message."""
+        """Return the cluster's condition; None before its first message."""
         key = state.leader, [server.name for server in state.servers]
         cached_key, found = self._cache.get(analysis, (None, None))
         if found is None or key != cached_key:
@@ -74,7 +74,7 @@ class ClusterPoller:
 
 
 def _is_outdated(finding: Finding, facts: ClusterFacts, state: ClusterState) -> bool:
-    """Whether a leader was elected, or a server came back, since the findings were polled."""
+    """Whether a finding is outdated because a leader was elected or a server returned since the last poll."""
     if finding.ended is not None:
         return False
     if finding.kind in _OF_ABSENCES:
@@ -83,7 +83,7 @@ def _is_outdated(finding: Finding, facts: ClusterFacts, state: ClusterState) -> 
 
 
 def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition) -> ServerState:
-    """Encrypted traffic shows who follows, but neither terms nor indexes."""
+    """Estimate a server's state. Encrypted traffic reveals the followers, but neither terms nor indexes."""
     seen_ns = (server.last_seen and server.last_seen.time_ns) or None
     is_recent = seen_ns is not None and facts.end is not None and facts.end.time_ns - seen_ns <= FOLLOWING_NS
     is_absent = any(absence.server == server.name for absence in found.absences)
@@ -103,7 +103,7 @@ def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition)
 
 
 def _led_by(cluster: ClusterState, leader: ServerName | None) -> ClusterState:
-    """Return the cluster with this leader, and no other."""
+    """Return the cluster state with the given server as its only leader."""
     if cluster.leader == leader:
         return cluster
 

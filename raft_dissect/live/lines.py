@@ -34,7 +34,7 @@ if TYPE_CHECKING:
 _PROGRESS_NS = 1_000_000_000
 """The interval between progress lines for a snapshot transfer."""
 _LATE_SECONDS, _ON_TIME_SECONDS = 2.0, 1.0
-"""The delay above which the analysis is reported as behind, and below which it has caught up."""
+"""The analysis is reported as lagging above the first delay, and as caught up below the second."""
 _TLS_HINT_NS = 3_000_000_000
 """How long to wait for readable Raft before pointing out TLS traffic."""
 _JSON_ONLY_LEVELS = ("note", "chat")
@@ -49,7 +49,7 @@ class LiveLines(View):
     def __init__(self) -> None:
         self._late = False
         self._progress: dict[Place, int] = {}
-        """The time of the last progress line of each snapshot, by its first packet."""
+        """The time of the last progress line for each snapshot, keyed by the snapshot's first packet."""
         self.printing_since = math.inf
         """When the current write to standard output began, in monotonic seconds; infinity if there is none."""
 
@@ -166,7 +166,7 @@ def _fields(about: LiveState | SnapshotInFlight) -> dict[str, object]:
 
 
 def summary_lines(snapshot: LiveState, clock: Clock, given: Mapping[str, str] | None, width: int | None) -> list[str]:
-    """The line of `health` for each cluster, and then the totals; `given` are the user's names for servers."""
+    """The `health` line for each cluster, followed by the totals. `given` are the user's names for servers."""
     servers = ((server.name, [server.address]) for cluster in snapshot.clusters for server in cluster.servers)
     states = health_lines([*snapshot.conditions.values()], clock, ServerNames(given).learn(servers))
     return [line for text in (*states, summary(snapshot)) for line in wrapped(text, width, "", "")]

@@ -1,4 +1,4 @@
-"""The live loop: runs packets through the same stages as a file, and passes the results to the views."""
+"""The live loop: runs packets through the same stages as file analysis, and passes the results to the views."""
 
 from __future__ import annotations
 
@@ -42,10 +42,10 @@ class Loop:
         sources: Callable[[], Sequence[SourceStatistics]] = tuple,
         now_ns: Callable[[], int] | None = None,
     ) -> None:
-        """`rules_off` are the audit rules to skip; without `audits` all are. `sources` returns the capture's counters.
+        """`rules_off` are the audit rules to skip. If `audits` is false, all rules are skipped.
 
-        `now_ns` returns the current time in a live capture, from which the analysis's delay is computed. `ports` are
-        known to carry Raft.
+        `sources` returns the capture's counters. In a live capture, `now_ns` returns the current time, which is used to
+        compute the analysis lag. `ports` are the ports that are known to carry Raft.
         """
         self._dissection = dissection
         self._views = views
@@ -148,7 +148,7 @@ class Loop:
         )
 
     def _encrypted_ports(self, now_ns: int) -> Sequence[int]:
-        """Return the TLS ports while no Raft has been found. This visits every connection, so it is cached."""
+        """Return the TLS ports as long as no Raft has been found. Cached, because it visits every connection."""
         if self._audit.present():
             return ()
         if not 0 <= now_ns - self._tls_polled_ns < _TLS_POLL_NS:

@@ -1,4 +1,4 @@
-"""Plays capture files to the views of `live` at the pace at which they were captured."""
+"""Replays capture files to the views of `live`, at the pace at which they were captured."""
 
 from __future__ import annotations
 
@@ -17,22 +17,26 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _PART = 64
-"""A replay can stop after this many packets. One block of an idle cluster lasts for minutes."""
+"""Packets between two checks for a stop. A whole block can span minutes if the cluster is idle."""
 _LONGEST_STEP_NS = 1_000_000_000
-"""Ticks are 100 ms apart. A longer step skips the rest of a silence of over a minute, and is not waited for."""
+"""The longest interval between ticks that is replayed in real time.
+
+Ticks are normally 100 ms apart. A longer interval means that the rest of a silence of over a minute was skipped, so the
+replay does not wait.
+"""
 _MOST_BEHIND_SECONDS = 1.0
-"""After a longer delay, such as Ctrl-Z, the replay resumes its pace instead of catching up."""
+"""If the replay falls further behind than this, as after Ctrl-Z, it resumes at normal pace instead of catching up."""
 
 
 class Replay(View):
-    """Both a packet source that can be stopped, and a view that delays the loop at each tick."""
+    """Acts both as a stoppable packet source and as a view that delays the loop at each tick."""
 
     wants_state = False
 
     def __init__(self, capture: Capture, speed: float) -> None:
-        """`speed` is in capture seconds per second."""
+        """`speed` is the number of capture seconds replayed per real second."""
         self.damage: list[CaptureProblem] = []
-        """The damaged or truncated places found so far."""
+        """The damage and truncation found in the files so far."""
         self._capture = capture
         self._speed = speed
         self._stopped = Event()

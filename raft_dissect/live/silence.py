@@ -1,4 +1,4 @@
-"""Notices that a live capture yields no Raft messages."""
+"""Detects that a live capture yields no Raft messages."""
 
 from __future__ import annotations
 
@@ -12,11 +12,11 @@ if TYPE_CHECKING:
     from raft_dissect.live.view import LiveState
 
 _WAIT_NS = 10_000_000_000
-"""Several heartbeat intervals of any product."""
+"""Long enough to cover several heartbeat intervals of any supported product."""
 
 
 class SilenceAlarm(View):
-    """Calls a function once if no Raft message was decoded in the first seconds, or in all of a shorter capture."""
+    """Calls a function once if no Raft message is decoded in the first seconds, or before a shorter capture ends."""
 
     wants_state = False
 

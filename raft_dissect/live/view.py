@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 
 class SnapshotInFlight(NamedTuple):
     fact: Facts
-    """Its sender, receiver, last index, size and first packet."""
+    """The snapshot's sender, receiver, last index, size and first packet."""
     stream: Stream
     received: int
     """Bytes of its data transferred so far, including those missing from the capture."""
@@ -34,7 +34,7 @@ class SnapshotInFlight(NamedTuple):
 
     @property
     def bytes_per_second(self) -> int | None:
-        """The mean transfer rate; None after only one packet."""
+        """The mean transfer rate; None if only one packet has been seen."""
         seconds = (self.last_ns - self.fact.started.time_ns) / 1e9
         return round(self.received / seconds) if seconds > 0 else None
 
@@ -44,10 +44,10 @@ class LiveState(NamedTuple):
     """The time of the tick, in nanoseconds since the epoch."""
     begun_ns: int
     clusters: tuple[ClusterState, ...]
-    """The decoded clusters, or else the estimated ones. Empty at ticks unless a view sets `wants_state`."""
+    """The decoded clusters, or else the estimated ones. Except in the final state, it requires `wants_state`."""
     sources: Sequence[SourceStatistics]
     packets: int
-    """All counts are since the start of the capture."""
+    """The number of packets. This and all other counts are totals since the start of the capture."""
     bytes: int
     happened: Counter[str]
     """The number of events of each kind."""
@@ -55,12 +55,12 @@ class LiveState(NamedTuple):
     """The number of audit findings by rule and verdict."""
     gaps: int
     late_seconds: float
-    """The delay of the analysis behind the capture; 0 for a file."""
+    """How far the analysis lags behind the capture; 0 for a file."""
     arriving: tuple[SnapshotInFlight, ...]
     tls_ports: Sequence[int] = ()
     """The ports that carry TLS, as long as no Raft has been found."""
     conditions: Mapping[int, Condition] = MappingProxyType({})
-    """The condition of each of `clusters` by its number, at most a second old; none before its first message."""
+    """Each cluster's condition by cluster number, at most a second old. Absent until the cluster's first message."""
     estimated: bool = False
     """Whether no Raft message could be read, so that `clusters` are estimated."""
 
@@ -74,7 +74,7 @@ class LiveState(NamedTuple):
 
 
 class View:
-    """Receives the results of the live loop. Override the methods that you need, and return quickly: packets wait."""
+    """Receives the results of the live loop. Override the methods that you need; they block the loop, so be quick."""
 
     wants_messages = False
     """Whether `batch` is called."""
@@ -83,10 +83,10 @@ class View:
     wants_state = True
     """Whether `LiveState.clusters` is needed at each tick; the final state always has it."""
     names: ServerNames | None = None
-    """The view's names of servers, which the loop updates before `happened` and `found`."""
+    """The view's server names, which the loop updates before it calls `happened` and `found`."""
 
     def begin(self, whereabouts: Callable[[Stream], Whereabouts | None]) -> None:
-        """Called first. `whereabouts` returns the cluster and the ends of a stream; use it only in this thread."""
+        """Called first. `whereabouts` returns a stream's cluster and ends; call it only from the loop's thread."""
 
     def batch(self, batch: MessageBatch) -> None:
         """Called with new messages. The batch is valid until this returns."""
@@ -104,7 +104,7 @@ class View:
         """Called once for each audit finding."""
 
     def beat(self, snapshot: LiveState) -> None:
-        """Called at each tick, which is 100 ms of capture time."""
+        """Called at each tick, that is, every 100 ms of capture time."""
 
     def finish(self, snapshot: LiveState) -> None:
         """Called with the final state, after the last packet."""

@@ -1,8 +1,8 @@
 """Insert the plaintext recorded in a process into the encrypted packets that carried it.
 
-The packets keep their headers and times, and so their evidence about the network: round-trip times, retransmissions,
-and which side closed. Plaintext that matches no packet in time, or that crossed no captured interface, is emitted in
-synthesized packets.
+The packets keep their headers and timestamps, which preserves the evidence about the network: round-trip times,
+retransmissions, and which side closed. Plaintext is emitted in synthesized packets if no matching packet arrives in
+time, or if it did not cross a captured interface.
 """
 
 from __future__ import annotations
@@ -27,21 +27,21 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import PacketBlock
 
 HOLD_NS = 500_000_000
-"""How long a packet waits for its plaintext, and plaintext for its packet."""
+"""How long a packet is held to wait for its plaintext, and vice versa."""
 _SAME_NS = 50_000_000
 """Maximum time between a packet on the interface and the read or write of its content in the process."""
 _SETTLED_NS = HOLD_NS // 2
-"""After this time the process's records for a packet have all arrived, and are still being held."""
+"""This long after a packet, all of the process's records for it have arrived, and none has been released yet."""
 _MAX_CANDIDATES = 16
-"""Maximum candidate alignments kept. One is enough if no packet was delayed."""
+"""Maximum number of candidate alignments kept. One is enough if no packet was delayed."""
 _MOST_CONNECTIONS = 4096
 MAX_QUEUED = 48 << 20
-"""Bytes of memory for held packets and records; beyond that the oldest are released early."""
+"""Memory limit in bytes for held packets and records. Above it, the oldest are released early."""
 _ITEM_BYTES = 600
-"""Memory of a held item, without its data."""
+"""The memory overhead of a held item in bytes, excluding its data."""
 _MAX_UNPLACED = 32
 _MAX_BROUGHT = 128 << 10
-"""Bytes of plaintext that one packet can complete. More is due only after the capture has dropped packets."""
+"""Maximum bytes of plaintext that one packet can complete. This is exceeded only if the capture dropped packets."""
 _BLOCK_PACKETS, _BLOCK_BYTES = 1024, 1 << 20
 _MASK = 0xFFFFFFFF
 _FAR_AWAY = 1 << 31
@@ -91,23 +91,23 @@ class _Record:
         self.on_wire = on_wire
         self.is_emitted = self.is_late = False
         self.missing = 0
-        """Skipped bytes after `data`."""
+        """The number of skipped bytes after `data`."""
 
     @property
     def size(self) -> int:
         return len(self.data) + self.missing
 
     def is_due(self, end: int) -> bool:
-        """Whether a packet that ends at wire offset `end` carries or completes some of it."""
+        """Whether a packet that ends at wire offset `end` carries or completes some of this record."""
         return self.on_wire is not None and self.on_wire.offset < end + self.on_wire.is_end
 
     @property
     def wire_end(self) -> int:
-        """The earliest wire offset by which all of it has been sent; 0 if unknown."""
+        """The earliest wire offset by which the whole record has been sent; 0 if unknown."""
         return 0 if self.on_wire is None else self.on_wire.offset + (0 if self.on_wire.is_end else self.size)
 
     def split(self, end: int) -> _Record | None:
-        """Detach the part that was sent before wire offset `end`; None if that is all of it."""
+        """Detach the part that was sent before wire offset `end`; None if that part is the whole record."""
         if self.on_wire is None or self.wire_end <= end:
             return None
         size = end - self.on_wire.offset
@@ -128,7 +128,7 @@ class _Direction:
         self.is_new = self.is_opened = False
         """Whether the process saw the connection start, and whether its SYN was captured."""
         self.ended_ns = NEVER_NS
-        """When the process saw the connection end. This shows better than TCP which side ended it."""
+        """When the process saw the connection end. This shows which side ended it more reliably than TCP does."""
         self.first = 1
         """Sequence number of the first plaintext byte."""
         self.begin: int | None = None
@@ -142,7 +142,7 @@ class _Direction:
         self._since = self._marked = 0
         self._positions = Positions(0)
         self._unplaced: list[tuple[int, Segment]] = []
-        """Packets, with their times, from which the alignment may be learned."""
+        """Packets, with their times, that can be used to determine the alignment."""
         self._may_begin: set[tuple[int, int]] = set()
 
     @property
@@ -162,10 +162,10 @@ class _Direction:
             self._unplaced.append((time_ns, segment))
 
     def align(self, until_ns: int) -> bool:
-        """Learn the sequence number at which the process began to count, from the packets up to `until_ns`.
+        """Determine the sequence number at which the process began counting, from the packets up to `until_ns`.
 
-        Each packet is matched with the nearest plaintext of a fitting length, and two matches must agree. Returns
-        whether there is nothing left to examine.
+        Each packet is matched with the plaintext of compatible length that is nearest in time, and two matches must
+        agree. Returns true if there is nothing left to examine.
         """
         while self._unplaced and self._unplaced[0][0] <= until_ns and self.begin is None:
             place = self._candidate_alignment(*self._unplaced.pop(0))
@@ -178,7 +178,7 @@ class _Direction:
         return not self._unplaced
 
     def _candidate_alignment(self, time_ns: int, segment: Segment) -> tuple[int, int] | None:
-        """Return the alignment of both directions, assuming that the packet carries the nearest fitting plaintext."""
+        """Return the alignment of both directions, assuming the packet carries the nearest compatible plaintext."""
         near = [
             (abs(time_ns - record.time_ns), number)
             for number, record in enumerate(self.waiting)
@@ -205,7 +205,7 @@ class _Direction:
     def unfit(self, end: int) -> list[_Record]:
         """Return the records that are due at wire offset `end`, but cannot go into the packet that ends there.
 
-        A packet holds contiguous bytes, so these are all records up to the last skipped or dropped byte.
+        A packet holds contiguous bytes, so the result includes every record up to the last skipped or dropped byte.
         """
         count = size = 0
         expected = self.next
@@ -259,11 +259,11 @@ class Carrying(Packets):
         self._opened: dict[bytes, int] = {}
         """The first sequence number of each direction whose SYN was captured."""
         self._passed: dict[bytes, int] = {}
-        """A sequence number of each direction whose ciphertext was emitted before its plaintext was known."""
+        """One sequence number for each direction whose ciphertext was emitted before its plaintext was known."""
         self._unaligned: dict[_Direction, None] = {}
         """The directions whose alignment is still unknown."""
         self._queue: list[tuple[int, int, int, _Captured | _Record | ProcessEvent]] = []
-        """A heap of the held items, each after its release time, its arrival number and its memory in bytes."""
+        """A heap of (release time, arrival number, memory in bytes, held item)."""
         self._queued = 0
         self._order = self._now_ns = 0
         self._link_type, self._file = link_type, 0
@@ -316,7 +316,7 @@ class Carrying(Packets):
         self._wait(packet.time_ns + HOLD_NS, _Captured(packet, segment, interface), 2 * len(packet.data))
 
     def released(self, now_ns: int) -> Iterator[PacketBlock | ProcessEvent]:
-        """Yield the packets that have been held long enough that no more can be learned about them.
+        """Yield the packets that have been held for so long that no more plaintext can arrive for them.
 
         `now_ns` is the time up to which all packets from the interfaces have arrived.
         """
@@ -345,11 +345,11 @@ class Carrying(Packets):
 
     @property
     def is_full(self) -> bool:
-        """Whether `released` must be called before more is added."""
+        """Whether `released` must be called before more items are added."""
         return self._queued > MAX_QUEUED
 
     def discard(self) -> tuple[int, int]:
-        """Empty the queue; return the number of items, and a time before the oldest, in nanoseconds since the epoch."""
+        """Empty the queue. Return the number of items, and a time that precedes all of them, in epoch nanoseconds."""
         count, oldest_ns = len(self._queue), self._queue[0][0] - 2 * HOLD_NS if self._queue else NEVER_NS
         self._queue, self._queued = [], 0
         return count, oldest_ns
@@ -373,7 +373,7 @@ class Carrying(Packets):
         return direction
 
     def _pass(self, captured: _Captured) -> Iterator[PacketBlock | ProcessEvent]:
-        """Emit a packet from an interface, with its plaintext if a process recorded that."""
+        """Emit a packet from an interface, substituting its plaintext if a process recorded any."""
         packet, segment, interface = captured
         direction = None if segment is None else self._directions.get(segment.key)
         if segment is None or direction is None or segment.flags & SYN:
@@ -421,7 +421,7 @@ class Carrying(Packets):
         )
 
     def _block(self, link_type: int, file: int) -> Iterator[PacketBlock | ProcessEvent]:
-        """Flush the current block if the next packet has another link type or file."""
+        """Flush the current block if the next packet has a different link type or file."""
         if (link_type, file) != (self._link_type, self._file):
             yield from self._rest()
             self._link_type, self._file = link_type, file

@@ -1,7 +1,8 @@
-"""Decrypt TLS connections with tshark, replacing each packet's payload with plaintext before the stream engine.
+"""Decrypt TLS connections with tshark, replacing each packet's payload with plaintext ahead of the stream engine.
 
 The engine sees the same addresses, flags, frames and times, with sequence numbers that count plaintext bytes.
-Connections that cannot be decrypted pass unchanged. If decryption stops midway, an `Undecrypted` item reports it.
+Connections that cannot be decrypted pass through unchanged. If decryption stops mid-connection, an `Undecrypted` item
+reports that.
 """
 
 from __future__ import annotations
@@ -30,10 +31,10 @@ if TYPE_CHECKING:
     from raft_dissect.values.capture_time import Item
 
 GRACE_NS = 1_000_000_000
-"""How long to wait for a reordered packet, in capture time, as in the engine."""
+"""How long to wait for a reordered packet, in capture time. The stream engine uses the same grace period."""
 MAX_CONNECTIONS = 50_000
 MOST_GIVEN = 2 * 1024 * 1024 * 1024
-"""Maximum bytes sent to one tshark process, whose memory grows by about as much as it decrypts."""
+"""Maximum bytes sent to one tshark process. Its memory use grows by roughly the amount of data that it decrypts."""
 PATIENCE_NS = 500_000_000
 """How long after a handshake to wait for its secrets, if the key log is still being written."""
 _POLL_SECONDS = 0.02
@@ -50,7 +51,7 @@ _CLIENT_PORT, _TLS_PORT = 40000, 443
 _SERVER = bytes((192, 0, 2, 1))
 _IP_SIZE = _TCP_SIZE = 20
 _HANDSHAKE_RECORDS = 16
-"""During this many records of a direction, the key log is rechecked for missing secrets."""
+"""The key log is rechecked for missing secrets during this many initial records of each direction."""
 
 # Connection states.
 _UNDECIDED = 0
@@ -90,7 +91,7 @@ class _Result(NamedTuple):
 
 
 class _Decrypted:
-    """One direction of a connection. It is the sink of its own reassembly."""
+    """One direction of a connection. It also acts as the sink for that direction's TCP reassembly."""
 
     def __init__(self, decryption: Decryption, key: bytes) -> None:
         self._decryption = decryption
@@ -104,7 +105,7 @@ class _Decrypted:
         """Bytes sent to tshark."""
         self.records = 0
         self.queue: list[records.Record] = []
-        """Records held until the other side has sent its first one."""
+        """Records that are held until the other side has sent its first record."""
         self.backlog: list[_Result] = []
         """Results that arrived with a packet of the other direction."""
         self.fin = UNKNOWN
@@ -150,7 +151,7 @@ class _Decrypted:
     ) -> None:
         """Stop decrypting at a gap.
 
-        Each record is encrypted with its sequence number, and the number of lost records is unknown.
+        Decrypting a record requires its TLS sequence number, which is unknown after an unknown number of lost records.
         """
         if cut:
             reason = f"the snaplen cut off {size} bytes of TLS"
@@ -178,8 +179,8 @@ class _Connection:
 class Decryption:
     """Decrypts the connections whose secrets are known.
 
-    `log` is the user's key log; without one, only secrets embedded in the capture are used. If `ports` are given, other
-    connections pass unchanged.
+    `log` is the user's key log; without one, only secrets embedded in the capture are used. If `ports` are given,
+    connections on other ports pass through unchanged.
     """
 
     def __init__(self, log: KeyLog | None, ports: Collection[int] | None = None) -> None:
@@ -194,7 +195,7 @@ class Decryption:
         self._tshark: TsharkProcess | None = None
         self._given = 0
         self.without_tshark: TsharkError | None = None
-        """Why tshark is unavailable, if there are secrets that need it."""
+        """The reason why tshark is unavailable; set only if there are secrets to decrypt with."""
         self._asked: dict[int, tuple[_Slot, _Decrypted, records.Record]] = {}
         self._slot: _Slot | None = None
         self._notices: list[Undecrypted] = []
@@ -206,7 +207,7 @@ class Decryption:
         self.counts: Counter[str] = Counter()
         """TLS connections by outcome: decrypted, without_secret, without_tshark, begun_midway, failed."""
         self.failure: str | None = None
-        """The reason for the first failed connection."""
+        """The reason why the first failed connection could not be decrypted."""
         self._removed = 0
 
     def add(self, secrets: TlsSecrets) -> None:
@@ -254,7 +255,7 @@ class Decryption:
         return notices
 
     def _block(self, block: PacketBlock) -> Iterator[Item]:
-        """Decrypt a block. Unchanged packets stay in parts of the block."""
+        """Decrypt a block. Unchanged packets are passed on as slices of the original block."""
         found: list[tuple[int, list[_Slot | Packet | Undecrypted]]] = []
         for index in range(block.begin, block.end):
             packet = block.packet(index)
@@ -275,7 +276,7 @@ class Decryption:
     # Packets to records
 
     def _packet(self, packet: Packet) -> list[_Slot | Packet | Undecrypted]:
-        """Return the items for a packet: itself, a slot to fill once tshark has answered, or nothing while held."""
+        """Return the items for a packet: the packet itself, a slot for tshark's result, or nothing if it is held."""
         self._now = max(self._now, packet.time_ns)
         self._place = Place(packet.time_ns, packet.frame, packet.file)
         self._settle()
@@ -330,7 +331,7 @@ class Decryption:
         return forth
 
     def _forget(self) -> None:
-        """Evict half of the connections: the oldest first, and decrypted ones last."""
+        """Evict half of the connections, oldest first. Decrypted connections are evicted last."""
         known = sorted(self._directions.items(), key=lambda item: item[1].connection.state == _OPEN)
         for key, _ in known[: len(known) // 2]:
             del self._directions[key]
@@ -457,7 +458,7 @@ class Decryption:
             self._asked[number] = self._slot, direction, record
 
     def _give_secrets(self, connection: _Connection) -> None:
-        """Send tshark the secrets of a connection that it does not have yet."""
+        """Send tshark any of a connection's secrets that it does not have yet."""
         random = connection.random
         assert self._tshark is not None
         assert random is not None
@@ -486,7 +487,7 @@ class Decryption:
             self._renew()
 
     def _renew(self) -> None:
-        """Restart tshark to free its memory. Decryption of the existing connections ends."""
+        """Restart tshark to free its memory. Existing connections can no longer be decrypted afterwards."""
         reason = f"limit: tshark was restarted after {self._given} bytes; only new connections are decrypted"
         for direction in self._directions.values():
             self.end(direction, direction.last, reason)
@@ -520,7 +521,10 @@ class Decryption:
         return packet
 
     def _content(self, result: _Result, slot: _Slot) -> bytes:
-        """Return a record's plaintext for this packet. That of the other direction waits for its next packet."""
+        """Return a record's plaintext for this packet.
+
+        Plaintext of the opposite direction is deferred until the next packet in that direction.
+        """
         direction = result.direction
         if direction.failed:
             return b""

@@ -47,7 +47,8 @@ def open_both(
 class JoinedCapture(Capturing):
     """Packets from interfaces, with the plaintext that processes recorded for them.
 
-    Packets are delayed by half a second, until their content is known. The capture ends with that of the interfaces.
+    Packets are delayed by half a second, until their content is known. The joined capture ends when the interface
+    capture ends.
     """
 
     def __init__(self, interfaces: LiveCapture, processes: Sequence[str], ring_size: int, clients: bool) -> None:
@@ -110,7 +111,10 @@ class JoinedCapture(Capturing):
         yield TimePassed(end_ns)
 
     def _read_processes(self, until_ns: int, now_ns: int) -> Iterator[LiveItem]:
-        """Queue the system calls up to a time, and yield what the queue has no room for; packets are at `now_ns`."""
+        """Queue the system calls up to `until_ns`, and release packets early whenever the queue is full.
+
+        `now_ns` is the time that the interface capture has reached.
+        """
         while self._reader.read_ns < until_ns and not self.shutdown.is_overdue and self._reader.read():
             if self._carrying.is_full:
                 yield from self._numbered(now_ns)

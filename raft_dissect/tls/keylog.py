@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Collection
 
 _LINE = re.compile(rb"(?<![A-Z0-9_])([A-Z][A-Z0-9_]*) ([0-9A-Fa-f]{64}) ((?:[0-9A-Fa-f]{32}){2,4})(?![0-9A-Fa-f])")
-"""Matches one secret, even after a prefix such as that of syslog."""
+"""Matches one secret, even if the line has a prefix, as in syslog."""
 _BEFORE_1_3 = b"CLIENT_RANDOM"
 _OF_1_3 = frozenset(
     f"{side}_{what}".encode()
@@ -58,17 +58,17 @@ class Secrets:
             self.add(line)
 
     def of(self, random: bytes) -> Collection[bytes]:
-        """The lines for the connection with this random."""
+        """The key log lines for the connection with this client random."""
         return self._lines.get(random, {}).values()
 
     def is_complete(self, random: bytes) -> bool:
-        """Whether all secrets are known that are needed to decrypt the connection with this random."""
+        """Whether all secrets needed to decrypt the connection with this client random are known."""
         labels = self._lines.get(random, {}).keys()
         return _BEFORE_1_3 in labels or labels >= _OF_1_3
 
 
 class KeyLog:
-    """A key log file that may still grow. It is kept open, so that it stays readable after dropping privileges."""
+    """A key log file that may still grow. It is kept open, so that it stays readable after privileges are dropped."""
 
     def __init__(self, path: str, *, grows: bool = False) -> None:
         """Read the file. Raises UnavailableError if it is unreadable, or has no secret and `grows` is false."""

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 
 
 def remarks(decryption: Decryption) -> list[str]:
-    """Return one sentence for each reason why connections were not decrypted."""
+    """Return one message for each reason why connections were not decrypted."""
     counts = decryption.counts
     lines = []
     if decryption.without_tshark is not None:

@@ -1,4 +1,4 @@
-"""Rewrite the packets of a TLS connection as if it carried plaintext: the same headers with another payload."""
+"""Rewrite the packets of a TLS connection as if it carried plaintext, keeping the headers and replacing the payload."""
 
 from __future__ import annotations
 
@@ -44,7 +44,10 @@ class Positions:
         del self._ends[:-1], self._totals[:-1]
 
     def clear(self, position: int) -> int:
-        """Return the plaintext position after all records that end by `position`, clamped to the oldest one kept."""
+        """Return the plaintext position after all records that end at or before `position`.
+
+        The result is clamped to the oldest mapping that is still retained.
+        """
         if position < self.base:
             return position
         at = bisect_right(self._ends, position) - 1

@@ -1,4 +1,4 @@
-"""Finds the Raft server on this host, and where to capture its traffic. It sends nothing to the server."""
+"""Finds the Raft server on this host and determines where to capture its traffic, without contacting the server."""
 
 from raft_dissect.capture.detection.selection import SelectionError
 from raft_dissect.capture.detection.sources import Sources, detect_sources

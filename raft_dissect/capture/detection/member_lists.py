@@ -3,8 +3,8 @@
 go-dqlite's `app` package (k8s-dqlite, Juju, microcluster) keeps `cluster.yaml` in the Raft directory. LXD and Incus
 keep the table `raft_nodes` in the SQLite file `local.db`, beside their Raft directory `global`.
 
-Any local user can run a process that looks like a server, so these files are untrusted input to root. `local.db` is
-therefore parsed in Python. That also takes no lock, which would delay the server's writes.
+Any local user can run a process that looks like a server, so these files are untrusted input that is read as root.
+`local.db` is therefore parsed in Python. This also avoids taking a lock, which would delay the server's writes.
 """
 
 from __future__ import annotations
@@ -32,14 +32,14 @@ class StoredMembers(NamedTuple):
     """The result of reading a server's member list."""
 
     path: PurePosixPath
-    """As the server sees it."""
+    """The file's path as the server sees it."""
     members: MemberList | None
     """None if the file is unusable. Empty for an LXD or Incus server that is not clustered."""
     problem: str = ""
 
 
 def stored_members(root: str, directory: PurePosixPath) -> StoredMembers | None:
-    """Read the member list of a Raft directory below a process's root directory; None if it has no such file."""
+    """Read the member list for a Raft directory under a process's root directory; None if there is no such file."""
     is_lxd = directory.name == LXD_RAFT_DIRECTORY and os.path.lexists(f"{root}{directory.with_name(LXD_DATABASE)}")
     path = directory.with_name(LXD_DATABASE) if is_lxd else directory / "cluster.yaml"
     try:
@@ -54,7 +54,7 @@ def stored_members(root: str, directory: PurePosixPath) -> StoredMembers | None:
 
 
 def _read_regular_file(path: str, limit: int) -> bytes:
-    """Check the type before opening: a FIFO would block, a device may act on open, and a link may lead anywhere."""
+    """Read a file after checking its type: a FIFO would block, and opening a device or symlink is unsafe."""
     handle = os.open(path, os.O_PATH | os.O_NOFOLLOW)
     try:
         if not stat.S_ISREG(os.fstat(handle).st_mode):
@@ -69,7 +69,7 @@ def _read_regular_file(path: str, limit: int) -> bytes:
 
 
 def _raft_nodes(database: bytes) -> MemberList:
-    """The columns are id, address, role and name; the oldest releases lack the last two."""
+    """Parse `raft_nodes`. Its columns are id, address, role and name; the oldest releases lack the last two."""
     if not sqlite.is_header(database):
         raise ValueError("not an SQLite database")
     schema = (row for _, row in _rows(database, 1) if row[:2] == ["table", "raft_nodes"] and len(row) > 3)
@@ -90,7 +90,7 @@ def _name(row: dict[str, Value]) -> str | None:
 
 
 def _rows(database: bytes, root: int) -> Iterator[tuple[int | None, list[Value]]]:
-    """The row id and the columns of each row of a table, without columns that overflow their page."""
+    """The row id and the columns of each row of a table, omitting columns that overflow their page."""
     size, pending, visited = sqlite.page_size(database), [root], set()
     while pending:
         number = pending.pop()

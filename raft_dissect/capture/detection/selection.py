@@ -1,4 +1,4 @@
-"""Selects one of the local servers, or explains how to select one."""
+"""Selects one of the local servers, or tells the user how to select one."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ _EXPLICIT = (
 
 
 class SelectionError(Exception):
-    """There is no server to select, or more than one; `str()` is one line for the user."""
+    """No server matches, or more than one does; `str()` is a one-line message for the user."""
 
     def __init__(self, problem: str, choices: Sequence[str]) -> None:
         super().__init__(problem)
@@ -33,9 +33,10 @@ class SelectionError(Exception):
 
 
 def select_server(scan: Scan, pid: int | None, ports: Collection[int] | None) -> LocalServer:
-    """Return the process `pid`, or else the only clustered server that listens on one of `ports`, or on any port.
+    """Return the process `pid`, or else the only clustered server; with `ports`, it must listen on one of them.
 
-    Raises SelectionError, UnavailableError without the permission to inspect it, and CaptureError for a bad `pid`.
+    Raises SelectionError if there is no unique server, UnavailableError if inspecting it is not permitted, and
+    CaptureError for an invalid `pid`.
     """
     if pid is not None:
         return _given(pid)
@@ -83,7 +84,7 @@ def _denied(pid: int) -> UnavailableError:
 
 
 def _choices(servers: Sequence[LocalServer]) -> list[str]:
-    """Prefer a port that only one server has: unlike a PID, it survives a restart."""
+    """Suggest options that select each server. A unique port is preferred: unlike a PID, it survives a restart."""
     users = Counter(port for server in servers for port in server.ports)
     lines = []
     for server in servers:

@@ -1,7 +1,8 @@
 """Finds Raft servers among the processes in /proc.
 
-A name is not enough: LXD runs helpers under its own name, and programs that embed dqlite have any name. A server is a
-process that listens on TCP, and that has a file of a Raft directory open or has loaded a Raft library.
+The process name is not enough: LXD runs helpers under its own name, and a program that embeds dqlite can have any name.
+A process counts as a server if it listens on TCP, and either has a file open in a Raft directory or has loaded a Raft
+library.
 """
 
 from __future__ import annotations
@@ -23,7 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.capture.processes.finding import Ends
 
 _RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
-"""Open segments, which exist from the first append after a start, and the lock file of recent releases of dqlite."""
+"""Matches open segments, which exist from the first append after startup, and the lock file of recent dqlite."""
 _LIBRARY = re.compile(rb"/lib(?:dqlite|cowsql|raft)\.so\.\d")
 _DEFAULT_DIRECTORIES = {
     "jujud": "/var/lib/juju/dqlite",
@@ -50,7 +51,7 @@ class LocalServer(NamedTuple):
 
     @property
     def ports(self) -> list[int]:
-        """The ports on which it listens; only those of the member list, if that has any of them."""
+        """The ports on which it listens. If any of them appear in the member list, only those are returned."""
         listening = {ends.local[1] for ends in self.sockets if ends.is_listening}
         return sorted(listening & {port for _, port in self.member_addresses} or listening)
 
@@ -61,11 +62,11 @@ class LocalServer(NamedTuple):
 
 
 class Scan(NamedTuple):
-    """The result of looking at all processes."""
+    """The result of inspecting all processes."""
 
     servers: list[LocalServer]
     denied: list[int]
-    """The processes that this user may not inspect."""
+    """The processes that this user is not permitted to inspect."""
 
 
 def find_servers() -> Scan:
@@ -86,7 +87,7 @@ def find_servers() -> Scan:
 
 
 def inspect(pid: int, *, is_server: bool = False) -> LocalServer | None:
-    """Describe a process if it is a server; with `is_server`, listening on TCP is enough. Raises OSError."""
+    """Describe a process if it is a server. With `is_server`, any TCP listener counts as one. Raises OSError."""
     targets = list(_descriptor_targets(pid))
     if not any(target.startswith("socket:") for target in targets):
         return None
@@ -113,7 +114,7 @@ def _descriptor_targets(pid: int) -> Iterator[str]:
 
 
 def _open_raft_directory(root: str, targets: list[str]) -> PurePosixPath | None:
-    """The Raft directory that some open files belong to, as their process sees it."""
+    """The Raft directory that contains some of the open files, as a path in the process's own file system."""
     for target in targets:
         parent, _, name = target.rpartition("/")
         if name != LXD_DATABASE and not _RAFT_FILE.fullmatch(name):
@@ -132,9 +133,10 @@ def _has_raft_library(pid: int) -> bool:
 
 
 def _named_directories(pid: int, name: str) -> Iterator[PurePosixPath]:
-    """Possible Raft directories of a server that has none of its files open, as after a restart without quorum.
+    """Candidate Raft directories of a server that has no Raft file open, as after a restart without quorum.
 
-    k8s-dqlite names it in `--storage-dir`, microcluster uses `database` below `--state-dir`; others use `data`.
+    k8s-dqlite specifies the directory with `--storage-dir`, microcluster uses `database` under `--state-dir`, and other
+    programs use `data`.
     """
     arguments = os.fsdecode(Path(f"/proc/{pid}/cmdline").read_bytes()).split("\0")[1:]
     paths = [argument.partition("=")[2] if argument.startswith("-") else argument for argument in arguments]

@@ -1,4 +1,4 @@
-"""Derives from a local server what to capture: its process, network namespace, interfaces and ports."""
+"""Determines what to capture for a local server: its process, network namespace, interfaces and ports."""
 
 from __future__ import annotations
 
@@ -27,11 +27,11 @@ class Sources(NamedTuple):
 
     server: LocalServer
     process: str
-    """Its name, by which it is followed across restarts; or its PID, if other processes have that name."""
+    """The process name, which allows tracing across restarts, or the PID if other processes share that name."""
     namespace: int | None
-    """The PID of the process in whose network namespace the interfaces are; None for our own namespace."""
+    """The PID of a process whose network namespace contains the interfaces; None for our own namespace."""
     interfaces: list[str]
-    """Those that lead to its peers, or `any` if no peer is known or one has no route."""
+    """The interfaces that lead to the server's peers, or `any` if no peer is known or a peer has no route."""
     ports: list[int] | None
     """The Raft ports of the server and its peers; None if they are not certain."""
 
@@ -41,7 +41,7 @@ class Sources(NamedTuple):
         return None if self.server.stored is None else self.server.stored.members
 
     def describe(self) -> str:
-        """The server and its sources, as part of a line."""
+        """Describe the server and its sources in a phrase, for use in a message."""
         ports, stored = self.server.ports, self.server.stored
         where = f"{', '.join(self.interfaces)}{'' if self.namespace is None else ' in its network namespace'}"
         if stored is None:
@@ -54,11 +54,11 @@ class Sources(NamedTuple):
 
 
 def detect_sources(pid: int | None = None, ports: Collection[int] | None = None) -> Sources:
-    """Find the local server and what to capture, from /proc, its member list and the routing table.
+    """Find the local server and determine what to capture, from /proc, its member list and the routing table.
 
-    Of several servers, `pid` or one of `ports` selects one. `pid` may also be a process that is not recognised.
-    Raises SelectionError if there is no server or more than one, UnavailableError without the permission to inspect it,
-    and CaptureError for a `pid` that is no server.
+    If there are several servers, `pid` or `ports` selects one. `pid` may also be a process that is not recognised as a
+    server. Raises SelectionError if there is no server or more than one, UnavailableError if inspecting it is not
+    permitted, and CaptureError if `pid` cannot be a server.
     """
     scan = find_servers()
     server = select_server(scan, pid, ports)
@@ -73,7 +73,11 @@ def detect_sources(pid: int | None = None, ports: Collection[int] | None = None)
 
 
 def _process(server: LocalServer, servers: Sequence[LocalServer]) -> str:
-    """Namesakes of a known program are its helpers, unless they are servers. Those of `python3` may be anything."""
+    """Return the server's process name if that identifies it unambiguously, and otherwise its PID.
+
+    For a known program, only other servers make the name ambiguous, since the remaining processes with that name are
+    its helpers. For a name such as `python3`, any other process does.
+    """
     if server.name in KNOWN:
         namesakes = {other.pid for other in servers if other.name == server.name}
     else:
@@ -94,7 +98,7 @@ def _raft_ports(server: LocalServer, given: Collection[int] | None) -> list[int]
 
 
 def _interfaces(server: LocalServer, ports: Collection[int] | None, routes: RouteSocket) -> list[str]:
-    """Look up the routes to the peers. A peer that the list has by host name is found by its connection, not by DNS."""
+    """Look up the routes to the peers. A peer that is listed by host name is found from its connection, not by DNS."""
     connections = [ends for ends in server.sockets if not ends.is_listening]
     dialled = [ends.remote for ends in connections if ends.local[1] not in server.ports]
     addresses = {address for address in dialled if ports is None or address[1] in ports}
@@ -109,7 +113,7 @@ def _interfaces(server: LocalServer, ports: Collection[int] | None, routes: Rout
 
 
 def _is_own(server: LocalServer, host: str, port: int, routes: RouteSocket) -> bool:
-    """Servers on one host may have the same port on different addresses."""
+    """Whether an address is the server's own. Servers on one host may use the same port on different addresses."""
     bound = {ends.local[0] for ends in server.sockets if ends.is_listening and ends.local[1] == port}
     route = routes.route(host)
     return host in bound or (not bound.isdisjoint(WILDCARDS) and route is not None and route.is_local)

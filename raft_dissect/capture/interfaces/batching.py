@@ -1,4 +1,4 @@
-"""Reads light traffic in batches: each wake-up finds cold caches, and costs more than the packets that it brings."""
+"""Reads light traffic in batches, because waking up with cold CPU caches costs more than processing a few packets."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ if TYPE_CHECKING:
 
 _PAUSE_SECONDS = 0.5
 _LIGHT_BYTES = 1 << 20
-"""Bytes between two pauses up to which traffic is light: a small part of a ring."""
+"""Traffic counts as light if at most this many bytes, a small fraction of a ring, arrive between two pauses."""
 _HEAVY_SECONDS = 1.0
-"""There is no pause for this long after heavy traffic."""
+"""After heavy traffic, the reader does not pause for this long."""
 
 
 class Batching:

@@ -39,7 +39,7 @@ def matches(name: str, patterns: Sequence[str]) -> bool:
 
 
 class Devices:
-    """Lists the devices of the network namespace in which it was created; it needs no privileges."""
+    """Lists the devices of the network namespace in which this object was created. It needs no privileges."""
 
     def __init__(self) -> None:
         self._socket = RouteSocket()
@@ -70,7 +70,7 @@ class Devices:
 
 
 def _open_changes() -> socket.socket | None:
-    """Open a netlink socket that receives a message for each device change. Only their arrival matters."""
+    """Open a netlink socket that receives a message for each device change. The messages' content is ignored."""
     try:
         changes = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
         changes.setblocking(False)

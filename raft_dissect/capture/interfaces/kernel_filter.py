@@ -1,8 +1,8 @@
 """The kernel's packet filter for live capture: a classic BPF program and its assembler.
 
-It accepts TCP, and the packets that distinguish a dead host from a dead process: ARP, neighbour discovery, and ICMP
-errors about TCP. It rejects only what is certainly useless: fragments and other packets that may hold TCP are left to
-the stream engine.
+The filter accepts TCP, and the packets that distinguish a dead host from a dead process: ARP, neighbour discovery, and
+ICMP errors about TCP. It rejects only packets that are certainly irrelevant. Fragments and other packets that may
+contain TCP are left to the stream engine.
 
 Sources: the kernel's Documentation/networking/filter.rst and linux/filter.h; IEEE 802.1Q, ARP (RFC 826), IPv4 (RFC
 791), ICMP (RFC 792), IPv6 (RFC 8200), ICMPv6 (RFC 4443 and 4861), TCP (RFC 9293).
@@ -17,13 +17,13 @@ if TYPE_CHECKING:
     from collections.abc import Collection, Sequence
 
 LONGEST_PACKET = 262144
-"""The snaplen. Offloading produces no longer packets, and Wireshark reads none."""
+"""The snaplen. Offloading never produces longer packets, and Wireshark cannot read them."""
 
 MOST_PORTS = 50
-"""With more ports the filter accepts all TCP, because a conditional jump spans at most 255 instructions."""
+"""Above this number of ports the filter accepts all TCP, because a conditional jump spans at most 255 instructions."""
 
 MOST_INTERFACES = 2000
-"""The kernel accepts programs of up to 4096 instructions."""
+"""Maximum interfaces in a filter; the kernel limits a program to 4096 instructions."""
 
 _INSTRUCTION = struct.Struct("=HBBI")
 _FARTHEST_JUMP = 255
@@ -73,12 +73,12 @@ _ERRORS_V6 = (1, 2)
 _NEIGHBOURS = (135, 136)
 """Neighbor Solicitation and Neighbor Advertisement."""
 _ICMP_HEADER = 8
-"""The IP header of the packet that caused the error follows this header."""
+"""The size of the ICMP header, which is followed by the IP header of the packet that caused the error."""
 _LEAF = 8
 
 
 class Instruction(NamedTuple):
-    """One instruction. Jump targets are labels; None is the next instruction."""
+    """One instruction. Jump targets are labels; None means the next instruction."""
 
     code: int
     value: int = 0
@@ -87,18 +87,19 @@ class Instruction(NamedTuple):
 
 
 Line = Instruction | str
-"""An instruction, or the label of the next one."""
+"""An instruction, or a label for the instruction that follows."""
 
 _NOTHING = Instruction(_TAKE, 0)
 _ALL = Instruction(_TAKE, LONGEST_PACKET)
 
 
 def device_filter(ports: Collection[int] | None = None, interfaces: Collection[int] | None = None) -> bytes:
-    """Return the filter for packets with their link-layer headers.
+    """Return the filter for packets that include their link-layer headers.
 
-    It accepts TCP over IPv4 and IPv6 inside up to three VLAN tags, from or to one of `ports`, on the devices with the
-    indexes `interfaces`; None accepts all. Fragments, IPv6 extension headers, ARP and ICMP are accepted on any port. A
-    loopback device shows each packet twice; like libpcap, the filter accepts the incoming copy.
+    It accepts TCP over IPv4 and IPv6, with up to three VLAN tags, from or to one of `ports`, on the devices whose
+    indexes are in `interfaces`. None means all ports or all devices. Fragments, IPv6 extension headers, ARP and ICMP
+    are accepted regardless of `ports`. A loopback device delivers each packet twice; like libpcap, the filter accepts
+    the incoming copy.
     """
     return assemble(
         [
@@ -180,7 +181,7 @@ def _distance(label: str | None, following: int, places: dict[str, int]) -> int:
 
 
 def _among(indexes: Sequence[int]) -> list[Line]:
-    """Jump to the label `wanted` if A is one of the ascending `indexes`, using a binary search."""
+    """Jump to the label `wanted` if register A is in the sorted `indexes`, using a binary search."""
     if len(indexes) <= _LEAF:
         found = f"found {indexes[:1]}"
         return [
@@ -226,7 +227,7 @@ def _ethernet() -> list[Line]:
 
 
 def _network(ports: Collection[int] | None) -> list[Line]:
-    """Accept or reject the packet whose IP header is at X."""
+    """Accept or reject the packet whose IP header is at the offset in register X."""
     return [
         "ipv4",
         Instruction(_A_BYTE_BEHIND_X, 9),
@@ -261,7 +262,7 @@ def _network(ports: Collection[int] | None) -> list[Line]:
 
 
 def _icmp() -> list[Line]:
-    """Accept or reject the ICMP packet whose IP header is at X."""
+    """Accept or reject the ICMP packet whose IP header is at the offset in register X."""
     return [
         "icmp",
         Instruction(_A_HALF_BEHIND_X, 6),
@@ -287,7 +288,7 @@ def _icmp() -> list[Line]:
 
 
 def _ports(ports: Collection[int] | None) -> list[Line]:
-    """Accept or reject the packet whose TCP header is at X."""
+    """Accept or reject the packet whose TCP header is at the offset in register X."""
     if ports is None or len(ports) > MOST_PORTS:
         return [Instruction(_GO, if_true="all")]
     equal = [Instruction(_IF_EQUAL, port, if_true="all") for port in sorted(ports)]

@@ -36,7 +36,7 @@ _STOP_SECONDS = 2.0
 _SETTLE_SECONDS = 0.02
 """How long another CPU may take to put an accepted packet into the ring."""
 _HOLD_NS = 250_000_000
-"""A little over twice the kernel's block timeout, so any older packet is already readable."""
+"""Slightly more than twice the kernel's block timeout, so any packet older than this is already readable."""
 
 
 def open_interfaces(
@@ -46,15 +46,16 @@ def open_interfaces(
     ring_size: int = RING_SIZE,
     promiscuous: bool = True,
 ) -> LiveCapture:
-    """Start capturing TCP on interfaces: names, shell patterns such as `veth*`, or `any` alone for all.
+    """Start capturing TCP on interfaces, given as names, shell patterns such as `veth*`, or just `any` for all.
 
-    With `ports`, only packets from or to these ports, and fragments, are captured. `ring_size` is in bytes, is
-    allocated at once, and is divided among the names; all patterns together count as one. `promiscuous` also captures
-    what a bridge forwards between other hosts. Like libpcap's, `any` uses LINKTYPE_LINUX_SLL2 and is never promiscuous.
-    Patterns also match interfaces that are created later, and wait for the first one.
+    With `ports`, only fragments and packets from or to these ports are captured. `ring_size` is in bytes; it is
+    allocated up front and divided among the names, with all patterns together counting as one name. `promiscuous` also
+    captures traffic that a bridge forwards between other hosts. As in libpcap, `any` uses LINKTYPE_LINUX_SLL2 and is
+    never promiscuous. Patterns also match interfaces that are created later; if none matches yet, the capture waits for
+    one.
 
     Raises UnavailableError if capturing is not permitted or not supported, and CaptureError for an unknown interface or
-    a lack of memory.
+    insufficient memory.
     """
     if not sys.platform.startswith("linux"):
         raise UnavailableError(names[0], "capturing on interfaces requires Linux; pipe a capture in instead")
@@ -73,10 +74,10 @@ def open_interfaces(
 
 
 class LiveCapture(Capturing):
-    """The packets of some interfaces, from the moment it is opened.
+    """A capture on one or more interfaces, which starts as soon as it is opened.
 
-    Packets of several interfaces are merged by time and numbered in that order. For this they are delayed by a quarter
-    of a second, unless a ring is filling up. The capture ends two seconds after its last interface has gone.
+    Packets from several interfaces are merged by time and numbered in that order. Merging delays them by a quarter of a
+    second, unless a ring is filling up. The capture ends two seconds after its last interface has disappeared.
     """
 
     def __init__(self, sources: Sequence[InterfaceSource], devices: Devices, names: InterfaceNames) -> None:
@@ -140,7 +141,7 @@ class LiveCapture(Capturing):
         yield from self._drops.due(NEVER_NS, self.frame)
 
     def _in_order(self, block: PacketBlock) -> Generator[PacketBlock | CaptureProblem, None, None]:
-        """Yield a block, after the reports of the drops that start before its end."""
+        """Yield a block, preceded by the reports of any drops that start before the block ends."""
         self._read_ns = block.columns.times[block.end - 1]
         if self._batching is not None:
             self._batching.note(block)
@@ -148,7 +149,7 @@ class LiveCapture(Capturing):
         yield block
 
     def _drain(self) -> Generator[PacketBlock | CaptureProblem, None, None]:
-        """Yield the packets that were captured before the stop, as far as there is time."""
+        """Yield the packets that were captured before the stop, as time permits."""
         for source in self._sources:
             source.stop()
         self._count_drops()
@@ -174,7 +175,7 @@ class LiveCapture(Capturing):
         return block
 
     def _merged(self, now_ns: int) -> PacketBlock | None:
-        """Return packets of the source with the oldest one, up to the first packet of any other source."""
+        """Return packets from the source that has the oldest packet, up to the first packet of any other source."""
         times = [(_time(head), number) for number, source in enumerate(self._sources) if (head := source.head())]
         if not times:
             return None

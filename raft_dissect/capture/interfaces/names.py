@@ -13,7 +13,7 @@ class CapturedInterface(NamedTuple):
     file: int
     """The index of its source in the capture's list of files."""
     process: int = 0
-    """The PID, if this stands for a process instead of an interface."""
+    """The PID, if this entry represents a process instead of an interface."""
     description: str = ""
 
     @property
@@ -26,7 +26,7 @@ _FORGOTTEN = CapturedInterface("a removed interface", 0)
 
 
 class InterfaceNames:
-    """Maps numbers, from 0, to interfaces. An interface that is recreated with the same name keeps its number."""
+    """Maps numbers, starting at 0, to interfaces. An interface recreated with the same name keeps its number."""
 
     def __init__(self) -> None:
         self._interfaces: dict[int, CapturedInterface] = {}
@@ -39,7 +39,7 @@ class InterfaceNames:
         return self._interfaces.get(number, _FORGOTTEN)
 
     def number(self, name: str, file: int, process: int = 0, description: str = "") -> int:
-        """Return an interface's number, and assign one if needed. At the limit, a removed interface is forgotten."""
+        """Return an interface's number, assigning one if needed. If the table is full, evict a removed interface."""
         interface = CapturedInterface(name, file, process, description)
         known = self._numbers.get(interface)
         if known is not None:

@@ -1,4 +1,4 @@
-"""Enters the network namespace of another process. Sockets that are opened there stay there."""
+"""Enters the network namespace of another process. Sockets opened in that namespace remain in it afterwards."""
 
 from __future__ import annotations
 
@@ -17,15 +17,15 @@ _OWN = "/proc/thread-self/ns/net"
 
 
 def has_other_network(pid: int) -> bool:
-    """Whether a process is in another network namespace than this thread; raises OSError."""
+    """Whether a process is in a different network namespace from this thread. Raises OSError."""
     return not os.path.samefile(f"/proc/{pid}/ns/net", _OWN)
 
 
 @contextmanager
 def network_of(pid: int | None) -> Iterator[None]:
-    """Move this thread into the network namespace of a process, and back; with None it stays where it is.
+    """Temporarily move this thread into the network namespace of a process; do nothing if the PID is None.
 
-    Raises UnavailableError without CAP_SYS_ADMIN, and when the process has exited.
+    Raises UnavailableError if CAP_SYS_ADMIN is missing, or if the process has exited.
     """
     with ExitStack() as stack:
         if pid is not None:

@@ -52,7 +52,7 @@ class Route(NamedTuple):
 
 
 class RouteSocket:
-    """Describes the network namespace in which it was opened, wherever the process is later. Needs no privileges."""
+    """Queries the network namespace in which it was opened, even after the process leaves it. Needs no privileges."""
 
     def __init__(self) -> None:
         self._socket = socket.socket(socket.AF_NETLINK, socket.SOCK_RAW | socket.SOCK_CLOEXEC, socket.NETLINK_ROUTE)
@@ -110,7 +110,7 @@ def _packed(kind: int, value: bytes) -> bytes:
 
 
 def _attribute(body: bytes, at: int, wanted: int) -> bytes:
-    """The value of one of the attributes that begin at an offset; empty if it is missing."""
+    """The value of one attribute in the list that begins at an offset; empty if the attribute is missing."""
     while at < len(body):
         length, kind = _ATTRIBUTE.unpack_from(body, at)
         if kind == wanted:

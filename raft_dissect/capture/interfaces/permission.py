@@ -26,7 +26,10 @@ def _sudo() -> str:
 
 
 def _file_capability() -> tuple[str, ...]:
-    """Return commands that grant the capability to a private interpreter; a shared one would pass it to any script."""
+    """Return commands that grant the capability to a private interpreter.
+
+    Granting it to a shared interpreter would give it to every script.
+    """
     interpreter = Path(sys.executable or "/usr/bin/python3").resolve()  # sys.executable may be empty
     source = shlex.quote(str(interpreter))
     if sys.prefix != sys.base_prefix:
@@ -49,7 +52,7 @@ def _file_capability() -> tuple[str, ...]:
 
 
 def _own_interpreter() -> Path:
-    """Return the virtual environment's own interpreter file, which may be a link to the system's."""
+    """Return the virtual environment's own interpreter file, which may be a link to the system interpreter."""
     prefix = Path(sys.prefix).resolve()
     path = Path(sys.executable)
     while path.is_symlink() and (target := path.parent / path.readlink()).parent.resolve().is_relative_to(prefix):

@@ -34,8 +34,8 @@ def user_name(uid: int) -> str:
 def drop_privileges(user: str | None = None, *, is_loaded: bool = False) -> ProcessIdentity | None:
     """Permanently switch to an ordinary user and its groups, and drop all capabilities. Open captures stay open.
 
-    Root becomes `user`, or by default the caller of sudo, or else `nobody`. A process that is not root only loses its
-    capabilities, and with `user` "root" nothing changes; both cases return None.
+    A root process switches to `user`, which defaults to the user who invoked sudo, or else to `nobody`. A non-root
+    process only loses its capabilities, and nothing changes if `user` is "root"; both cases return None.
 
     Raises UnavailableError for an unknown user, if any privilege remains, or if the new user cannot read the program's
     modules. `is_loaded` skips the last check, for callers that have imported everything they need.

@@ -4,9 +4,10 @@ Source: the kernel's Documentation/networking/packet_mmap.rst and linux/if_packe
 
 The status word of a block names its owner. The kernel fills a block, issues a write barrier, and sets TP_STATUS_USER.
 
-Invariant: a block is accessed only after its status was loaded as ours, and its status is cleared only after the last
-access. A memory barrier follows that load and precedes that store. The status is cleared by a single store, as an item
-of a typed memoryview: `struct.pack_into` stores twice, and could clear a block that the kernel has refilled meanwhile.
+Invariant: a block is accessed only after a load of its status has shown TP_STATUS_USER, and its status is cleared only
+after the last access. A memory barrier follows that load and precedes that store. The status is cleared by a single
+store, as an item of a typed memoryview: `struct.pack_into` stores twice, and could clear a block that the kernel has
+refilled meanwhile.
 """
 
 from __future__ import annotations
@@ -29,7 +30,7 @@ BLOCK_SIZE = 256 * 1024
 """Bytes per block: enough for the longest packet, but no more, since a block may hold only one packet."""
 FEWEST_BLOCKS = 2
 BLOCK_MILLISECONDS = 100
-"""The kernel hands over a partly filled block after one or two such periods."""
+"""The block timeout. The kernel hands over a partly filled block after one or two timeout periods."""
 
 _SOL_PACKET = 263
 _ADD_MEMBERSHIP, _DROP_MEMBERSHIP = 1, 2
@@ -47,13 +48,13 @@ _ROOM = 32
 """Headroom before each packet, for a VLAN tag or a LINKTYPE_LINUX_SLL2 header."""
 _REQUEST = struct.Struct("=7I")
 _BLOCK = struct.Struct("=8xIIII")
-"""Status, number of packets, offset of the first one, and length."""
+"""The block header: status, number of packets, offset of the first packet, and length."""
 _STATUS_WORD, _BLOCK_WORDS = 2, BLOCK_SIZE // 4
 _STATISTICS_FIELDS = struct.Struct("=III")
 _TOO_LARGE = 1 << 32
 _LARGE_BLOCK = 16 * 1024 * 1024
 _HELD_PARTS = 4
-"""While the kernel drops packets, blocks are returned to it in batches of a quarter of the ring."""
+"""While the kernel is dropping packets, blocks are returned to it in batches of a quarter of the ring."""
 
 
 class PacketCounts(NamedTuple):
@@ -65,12 +66,13 @@ class PacketCounts(NamedTuple):
 
 
 class Ring:
-    """A packet socket and its ring. It captures nothing until `attach`, and `bind` unless it is for all devices."""
+    """A packet socket and its ring. Capturing starts after `attach` and, for a single device, `bind`."""
 
     def __init__(self, name: str, size: int, *, cooked: bool = False, all_devices: bool = False) -> None:
         """Create a ring of about `size` bytes. `cooked` captures packets without their link-layer headers.
 
-        `name` is used in errors. Raises UnavailableError without the permission, and CaptureError for a lack of memory.
+        `name` is used in error messages. Raises UnavailableError if capturing is not permitted, and CaptureError if
+        there is not enough memory.
         """
         self._name = name
         self._blocks = max(size // BLOCK_SIZE, FEWEST_BLOCKS)
@@ -78,7 +80,7 @@ class Ring:
         self._held = 0
         """Blocks that were read but not yet returned to the kernel."""
         self._losing = 0
-        """The number of further blocks that may have drops between them."""
+        """The number of upcoming blocks between which packets may have been dropped."""
         self.passed = 0
         """The number of packets in the blocks that were read."""
         self._taken = self._dropped = 0
@@ -117,7 +119,7 @@ class Ring:
         self._socket.setsockopt(socket.SOL_SOCKET, _SO_ATTACH_FILTER, struct.pack("HP", size // 8, address))
 
     def set_promiscuous(self, index: int) -> bool:
-        """Put a device into promiscuous mode, as bridges need; return whether that worked."""
+        """Put a device into promiscuous mode, which bridges require; return whether that succeeded."""
         request = struct.pack("iHH8x", index, _PROMISCUOUS, 0)
         try:
             self._socket.setsockopt(_SOL_PACKET, _ADD_MEMBERSHIP, request)
@@ -133,7 +135,7 @@ class Ring:
         return PacketCounts(self._taken, self._dropped)
 
     def discard(self, unused: int) -> int:
-        """Count the unread packets, and `unused` of those that were read, as dropped; return their number."""
+        """Count all unread packets, plus `unused` packets that were already read, as dropped; return the total."""
         count = max(self.counts().taken - self.passed, 0) + unused
         self._taken -= count
         self._dropped += count
@@ -153,11 +155,11 @@ class Ring:
         return self._is_ready((self._next + self._blocks // 4) % self._blocks)
 
     def take(self, scan: RingScan, file: int) -> list[PacketBlock]:
-        """Read the next block, which must be ready, as one `PacketBlock` per run of a link type.
+        """Read the next block, which must be ready, as one `PacketBlock` per run of packets with the same link type.
 
-        They are valid until the next call, and have no frame numbers yet. While the kernel is dropping, it fills a
-        returned block at once and then drops again, which would leave a hole after every block. So blocks are then
-        returned in batches.
+        The results are valid until the next call, and have no frame numbers yet. While the kernel is dropping packets,
+        it fills a returned block immediately and then drops again, which would leave a gap after every block. To avoid
+        this, blocks are returned to the kernel in batches during drops.
         """
         memory_barrier()  # acquire the status that `is_ready` has loaded
         begin = self._next * BLOCK_SIZE

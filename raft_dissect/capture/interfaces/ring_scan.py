@@ -16,8 +16,11 @@ from raft_dissect.values.batches import PacketColumns
 COMPILED = not __file__.endswith(".py")
 _LITTLE = sys.byteorder == "little"
 _HEADER = struct.Struct("=IIIIIIHH4xIH14xiH").unpack_from
-"""Offset of the next packet, seconds, nanoseconds, captured and original length, status, places of the link-layer and
-of the network header, VLAN tag and its type; index and hardware type of the device."""
+"""The ring header of a packet.
+
+The fields are the offset of the next packet, seconds, nanoseconds, captured and original length, status, the offsets of
+the link-layer and network headers, the VLAN tag and its type, and the device's index and hardware type.
+"""
 _ADDRESS = struct.Struct("=2sIHBB8s").unpack_from
 """The end of `struct sockaddr_ll`: protocol, device index, hardware type, packet type, address length, address."""
 _COOKED = struct.Struct(">2s2xIHBB8s").pack_into
@@ -35,7 +38,7 @@ _TAG_SIZE = 4
 _PROTOCOL = 50
 """The offset of `sll_protocol` from the start of a packet's ring header."""
 _ADDRESSES = 12
-"""Bytes of an Ethernet header before its tags."""
+"""The size of the MAC addresses in an Ethernet header, which precede any VLAN tags."""
 _SECOND = 1_000_000_000
 
 
@@ -72,7 +75,7 @@ class RingScan:
         self.place = self.left = 0
         """The ring offset of the next packet, and the number of packets left in its block."""
         self.link_type = 0
-        """The link type of the last run."""
+        """The link type of the packets that the last `run` scanned."""
 
     def run(self, begin: int) -> None:  # noqa: C901 - function calls would dominate its cost
         """Scan packets of one link type from the block at `begin` into the columns, and restore their VLAN tags."""

@@ -1,4 +1,4 @@
-"""The sources of a live capture, each with its own ring: one interface, those that match patterns, or `any`."""
+"""The sources of a live capture, each with its own ring: one interface, all that match some patterns, or `any`."""
 
 from __future__ import annotations
 
@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import PacketBlock
 
 _GONE_SECONDS = 1.0
-"""How long to wait for the last packets of a removed interface before reporting it."""
+"""How long to wait for the last packets of a removed interface before reporting its removal."""
 _RETURN_SECONDS = 2.0
 """How long to wait for the last interface to be recreated, as in a network restart, before the capture ends."""
 
@@ -32,13 +32,13 @@ class Options(NamedTuple):
     ports: Collection[int] | None
     """TCP ports; None for all."""
     ring_size: int
-    """In bytes."""
+    """The ring size in bytes."""
     promiscuous: bool = True
 
 
 class Change(NamedTuple):
     is_gone: bool
-    """Whether the interface was removed; otherwise it was set down."""
+    """Whether the interface was removed, as opposed to being brought down."""
     interface: str
 
 
@@ -49,7 +49,7 @@ class _Removal(NamedTuple):
     mark: int
     """The ring's packet count when the removal was noticed."""
     deadline: float
-    """When the removal is reported at the latest, in monotonic seconds."""
+    """The deadline for reporting the removal, in monotonic seconds."""
 
 
 class InterfaceSource(ABC):
@@ -57,7 +57,7 @@ class InterfaceSource(ABC):
 
     def __init__(self, name: str, file: int, ring: Ring, numbers: dict[int, int] | None, names: InterfaceNames) -> None:
         self.name = name
-        """As the user gave it."""
+        """The name as the user specified it."""
         self.ring = ring
         self._file = file
         self._names = names
@@ -67,7 +67,7 @@ class InterfaceSource(ABC):
         self._delivered = self._dropped = 0
         self._removals: list[_Removal] = []
         self._ends = 0.0
-        """Until when a removed interface may return, in monotonic seconds."""
+        """The deadline for a removed interface to reappear, in monotonic seconds."""
         self._down: set[int] = set()
         self._changes: list[Change] = []
 
@@ -79,7 +79,7 @@ class InterfaceSource(ABC):
     @property
     @abstractmethod
     def is_over(self) -> bool:
-        """Whether all interfaces have gone, and none has returned in time."""
+        """Whether all interfaces have been removed, and none has reappeared in time."""
 
     @abstractmethod
     def update(self, devices: dict[str, Device]) -> None:
@@ -101,7 +101,7 @@ class InterfaceSource(ABC):
         return None if self.head() is None else self._blocks.pop(0)
 
     def pop_until(self, time_ns: int) -> PacketBlock:
-        """Return the pending packets up to a time, but at least one. `head` must have returned a block."""
+        """Return the pending packets up to a given time, and always at least one. `head` must have returned a block."""
         block = self._blocks[0]
         times = block.columns.times
         end = block.end if times[block.end - 1] <= time_ns else block.begin + 1
@@ -125,7 +125,7 @@ class InterfaceSource(ABC):
         return count
 
     def changes(self) -> list[Change]:
-        """Return the interface changes; a removal only after that interface's last packets have been read."""
+        """Return the interface changes. A removal is withheld until that interface's last packets have been read."""
         now = time.monotonic()
         while self._removals and (self._delivered >= self._removals[0].mark or now >= self._removals[0].deadline):
             gone = self._removals.pop(0)
@@ -272,9 +272,10 @@ class AllInterfaces(InterfaceSource):
 def open_sources(
     given: Sequence[str], options: Options, present: dict[str, Device], names: InterfaceNames
 ) -> list[InterfaceSource]:
-    """Start capturing on names and patterns. `options.ring_size` is divided among the sources.
+    """Start capturing on the given interface names and patterns. `options.ring_size` is divided among the sources.
 
-    Raises UnavailableError without the permission, and CaptureError for an unknown interface or a lack of memory.
+    Raises UnavailableError if capturing is not permitted, and CaptureError for an unknown interface or insufficient
+    memory.
     """
     if ANY in given and len(given) > 1:
         raise CaptureError(ANY, "it already includes all interfaces; omit the others")

@@ -29,7 +29,7 @@ _libc = ctypes.CDLL(None, use_errno=True)
 
 
 class MissingFeatureError(OSError):
-    """The kernel lacks a feature of BPF."""
+    """The kernel lacks a required BPF feature."""
 
     def __init__(self, number: int, feature: str) -> None:
         super().__init__(number, os.strerror(number))
@@ -37,7 +37,7 @@ class MissingFeatureError(OSError):
 
 
 def _bpf(command: int, attributes: bytes, feature: str | None = None) -> int:
-    """Make the call. Our arguments are valid, so a kernel that rejects them lacks the `feature` that they use."""
+    """Call bpf(). The arguments are known to be valid, so a kernel that rejects them must lack `feature`."""
     buffer = ctypes.create_string_buffer(attributes, _ATTRIBUTES)
     result: int = _libc.syscall(CALLS[platform.machine()], command, buffer, _ATTRIBUTES)
     if result >= 0:
@@ -85,6 +85,6 @@ def load(code: bytes) -> int:
 
 
 def attach(program: int, tracepoint: str) -> int:
-    """Attach a program to a tracepoint, until the returned descriptor is closed."""
+    """Attach a program to a tracepoint. It stays attached until the returned descriptor is closed."""
     name = ctypes.create_string_buffer(tracepoint.encode())
     return _bpf(_ATTACH, struct.pack("=QI", ctypes.addressof(name), program), f"the tracepoint {tracepoint}")

@@ -1,8 +1,8 @@
 """Finds the Raft connections among a process's reads and writes, and turns their plaintext into packets.
 
-LXD and similar programs copy between a TLS connection and a UNIX socket that leads to dqlite. One thread reads from one
-socket and then writes to the other, and the TLS record is a fixed number of bytes longer than its plaintext. That pairs
-the two sockets. The UNIX socket carries the plaintext.
+LXD and similar programs copy data between a TLS connection and a UNIX socket that leads to dqlite. One thread reads
+from one socket and then writes to the other, and the TLS record is a fixed number of bytes longer than its plaintext.
+This pattern identifies the two sockets as a pair. The UNIX socket carries the plaintext.
 """
 
 from __future__ import annotations
@@ -27,35 +27,35 @@ if TYPE_CHECKING:
 _ALERT = 2
 """The plaintext size of a TLS close_notify alert."""
 _FORWARD_NS = 1_000_000_000
-"""A write that follows a read later than this does not forward it."""
+"""A write counts as forwarding a read only if it follows the read within this time."""
 _MAX_INTERNAL_CALLS = 30
-"""A UNIX socket is dqlite's own end after this many calls by threads that never use TCP."""
+"""A UNIX socket is classified as dqlite's own end after this many calls by threads that never use TCP."""
 _CLIENT_REQUESTS = 4
-"""A stream belongs to a dqlite client after this many calls that each hold one whole client message."""
+"""A stream is classified as a dqlite client after this many calls that each hold one whole client message."""
 _IDENTIFY_NS = 30_000_000_000
-"""How long a stream that predates the capture may be inside a large message, and so not look like Raft."""
+"""How long to wait for a stream that predates the capture to look like Raft; it may be inside a large message."""
 _MAX_HELD = 4 << 20
-"""Bytes held per UNIX socket until its TCP connection is known."""
+"""Maximum bytes buffered per UNIX socket until its TCP connection is known."""
 _MAX_HELD_TOTAL = 16 << 20
 _EVENT_BYTES = 400
-"""Memory of a held event, without its data."""
+"""The memory overhead of a buffered event in bytes, excluding its data."""
 _MAX_SEGMENT = 65_000
-"""Payload that fits into one IP packet."""
+"""The maximum payload of one IP packet, in bytes."""
 _MAX_SOCKETS = 65536
-"""Sockets per process; the kernel tracks the same number. Only lost close events can exceed it."""
+"""Maximum sockets per process, equal to the kernel-side limit. It can be exceeded only if close events are lost."""
 _MAX_CANDIDATES = 256
 _MAX_UNPAIRED_CALLS = 1000
-"""A TCP socket that is still unpaired after this many calls carries no Raft."""
+"""A TCP socket that is still unpaired after this many calls is assumed not to carry Raft."""
 _MAX_CONVERSATIONS = _MAX_FORGOTTEN = 4096
 _REQUEST = struct.Struct("<I2xH")
 _OPENING_SIZE = 512
 """The number of initial bytes that identify a stream's protocol."""
 _LOCAL, _REMOTE = 0, 1
 _MATCHES = 3
-"""Matches needed to pair a client's sockets, and the factor by which they must outnumber all other matches."""
+"""The matches needed to pair a client's sockets, and also the factor by which they must outnumber other matches."""
 _Kind = Literal["raft", "client", "other"]
 _KINDS: dict[str, _Kind | None] = {"handshake": "raft", "dqlite_client": "client", "more": None}
-"""Maps the results of `wire.recognise` to stream kinds; None needs more bytes."""
+"""Maps the results of `wire.recognise` to stream kinds; None means that more bytes are needed."""
 
 
 class Mute(Protocol):
@@ -72,7 +72,7 @@ class _Conversation:
         self.interface = interface
         """The interface number of the emitting process."""
         self.next = [0, 0]
-        """The offset of the next byte from the local and from the remote end."""
+        """The offset of the next byte sent by the local end, and of the next byte sent by the remote end."""
         self.ended_ns = 0
 
 
@@ -103,12 +103,12 @@ class _UnixSocket:
         self.kind: _Kind | None = None
         """Its protocol, once that is known."""
         self.matches: Counter[_TcpSocket] = Counter()
-        """How often a thread has forwarded data between it and each TCP socket."""
+        """For each TCP socket, how often a thread has forwarded data between that socket and this one."""
         self.requests = 0
-        """Calls that each held one whole message of the client protocol."""
+        """The number of calls that each held one whole message of the client protocol."""
         self.begin = b""
         self.since_ns = 0
-        """The time of its first call, or of the last one while events were being dropped."""
+        """The time of its first call, or of its latest call during a period in which events were dropped."""
         self.internal_calls = 0
         """The number of consecutive calls by threads that have never used TCP."""
         self.held: deque[SocketEvent] = deque()
@@ -117,7 +117,7 @@ class _UnixSocket:
 
 
 class _Backlog:
-    """Holds the events of UNIX sockets whose TCP connection is not known yet; discards the oldest beyond a limit."""
+    """Buffers the events of UNIX sockets whose TCP connection is not known yet. Drops the oldest events when full."""
 
     def __init__(self) -> None:
         self._sockets: dict[_UnixSocket, None] = {}
@@ -184,9 +184,9 @@ class Conversations:
     ) -> None:
         """`interface_of` returns the interface number of a process.
 
-        `mute` stops the kernel's events for a socket. `clock_ns` converts an event's time to the time since the epoch.
-        `serves` is called with the process and the time when a conversation begins. With `clients`, the connections of
-        dqlite's clients are emitted too.
+        `mute` stops the kernel from reporting events for a socket. `clock_ns` converts an event's time to the time
+        since the epoch. `serves` is called with the process and the time whenever a conversation begins. With
+        `clients`, the connections of dqlite's clients are emitted too.
         """
         self._packets = packets
         self._interface_of = interface_of
@@ -195,7 +195,7 @@ class Conversations:
         self._serves = serves
         self._clients = clients
         self.is_lossy = False
-        """Whether events are being dropped. No socket is given up then for failing to show what it carries."""
+        """Whether events are being dropped. During drops, sockets are not abandoned for being unidentified."""
         self._backlog = _Backlog()
         self._processes: dict[int, _Process] = {}
         self._conversations: dict[frozenset[Address], _Conversation] = {}
@@ -291,7 +291,7 @@ class Conversations:
             self._forget(process, unix)  # it is dqlite's own end
 
     def _pair(self, process: _Process, now: _TcpSocket | _UnixSocket, event: SocketEvent) -> None:
-        """Pair two sockets if a thread writes to one what it has just read from the other."""
+        """Pair two sockets if a thread writes to one of them the data that it has just read from the other."""
         if event.kind == Kind.READ:
             process.threads[event.thread] = _Read(event, now)
             return
@@ -324,7 +324,7 @@ class Conversations:
         return times >= _MATCHES and times >= _MATCHES * sum(count for _, count in others) and most is tcp
 
     def _release(self, process: _Process, unix: _UnixSocket) -> None:
-        """Emit a socket's held data as soon as its protocol and its addresses are known."""
+        """Emit a socket's buffered data as soon as its protocol and its addresses are known."""
         tcp = unix.tcp
         if tcp is None or unix.kind is None or not unix.held:
             return
@@ -342,7 +342,7 @@ class Conversations:
             self._forget(process, unix)
 
     def _begin(self, process: _Process, unix: _UnixSocket, tcp: _TcpSocket, ends: Ends) -> None:
-        """Start a conversation, unless the process at the other end already emits it."""
+        """Start a conversation, unless it is already being emitted for the process at the other end."""
         known = self._conversations.get(frozenset(ends))
         if known is None or 0 < known.ended_ns < tcp.connect_ns:
             known = _Conversation(ends, unix, tcp, process.interface)
@@ -433,7 +433,7 @@ def _on_wire(tcp: _TcpSocket, event: SocketEvent) -> OnWire:
 
 
 def _new_socket(event: SocketEvent) -> _TcpSocket | _UnixSocket:
-    """Create the state of a socket that was just opened, or whose opening was dropped."""
+    """Create the state for a socket that was just opened, or whose open event was dropped."""
     is_new = event.kind == Kind.OPENED
     if event.is_unix:
         return _UnixSocket(event.socket, is_new=is_new)
@@ -441,7 +441,7 @@ def _new_socket(event: SocketEvent) -> _TcpSocket | _UnixSocket:
 
 
 def _kind_of(unix: _UnixSocket, event: SocketEvent) -> _Kind | None:
-    """Return whether a stream is Raft, a client's, or something else; None while that is unknown."""
+    """Return whether a stream carries Raft, client traffic or something else; None while that is unknown."""
     if event.offset > len(unix.begin):
         unix.is_new = False  # its first bytes were dropped
     if unix.is_new:

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 KNOWN = ("lxd", "incusd", "k8s-dqlite", "k8sd", "jujud", "jujuagentd", "microcephd", "microovnd", "microcloudd")
-"""The programs of `--process auto`, which keep their data in dqlite and encrypt the traffic between their servers."""
+"""The programs that `--process auto` traces. They store their data in dqlite and encrypt server-to-server traffic."""
 NAME_SIZE = 15
 """The kernel truncates process names to this many bytes."""
 WILDCARDS = frozenset(("0.0.0.0", "::"))
@@ -49,13 +49,13 @@ def other_processes() -> list[int]:
 
 
 def processes_of(name: str) -> list[int]:
-    """Return the PIDs of the other processes with a name."""
+    """Return the PIDs of all other processes that have the given name."""
     kept = os.fsdecode(os.fsencode(name)[:NAME_SIZE])
     return [process for process in other_processes() if name_of(process) == kept]
 
 
 def name_of(process: int) -> str:
-    """Return a process's name in the kernel; empty if it has exited."""
+    """Return a process's name as the kernel reports it; empty if the process has exited."""
     with suppress(OSError):
         return os.fsdecode(Path(f"/proc/{process}/comm").read_bytes()[:-1])
     return ""

@@ -1,4 +1,4 @@
-"""Derives process events from system calls: start, exit, own addresses and failed connection attempts."""
+"""Derives process events from system calls: start, exit, local addresses and failed connection attempts."""
 
 from __future__ import annotations
 
@@ -28,13 +28,16 @@ _ERRORS: dict[int, ConnectError] = {
     errno.EACCES: "prohibited",
     errno.EPERM: "prohibited",
 }
-"""Other errors, such as a lack of local ports, are no evidence about the peer."""
+"""The connection errors to record. Others, such as running out of local ports, reveal nothing about the peer."""
 _DEADLINE_NS = 900_000_000
-"""An attempt that is closed sooner was cancelled: go-dqlite dials all servers, and stops once it finds the leader."""
+"""An attempt that is closed before this deadline counts as cancelled, not as failed.
+
+go-dqlite dials all servers, and cancels the remaining attempts once it finds the leader.
+"""
 _REPEAT_NS = 500_000_000
-"""A repeated failure to connect to one peer is recorded once in this interval."""
+"""Identical failures to connect to the same peer are recorded at most once per interval of this length."""
 _MAX_FAILURES = 32
-"""Distinct failures that are recorded in each `_REPEAT_NS`."""
+"""Maximum number of distinct failures recorded per `_REPEAT_NS`."""
 _MAX_HOSTS, _MAX_ATTEMPTS = 16, 4096
 
 
@@ -46,7 +49,7 @@ class _Attempt(NamedTuple):
 class _Process:
     def __init__(self, opening: ProcessEventKind, *, is_server: bool) -> None:
         self.opening: ProcessEventKind | None = opening
-        """Its first event, until that is emitted."""
+        """The kind of the process's first event; None once that event has been emitted."""
         self.is_server = is_server
         self.addresses: dict[str, None] = {}
         self.is_located = False
@@ -66,13 +69,13 @@ class _Process:
 
 
 class Lifecycle:
-    """Emits the events of servers only: processes that were given by their id, listen on TCP or carry Raft.
+    """Emits events only for servers: processes that were specified by PID, listen on TCP or carry Raft.
 
-    LXD and Incus run helper processes under their own name, whose start and exit are no restart of the server.
+    LXD and Incus run helper processes under their own name. A helper's start or exit is not a server restart.
     """
 
     def __init__(self, emit: Callable[[ProcessEvent], None], clock_ns: Callable[[int], int], file: int) -> None:
-        """`clock_ns` converts the monotonic times that all methods take into times since the epoch."""
+        """`clock_ns` converts monotonic times, which all methods take, to times since the epoch."""
         self._emit = emit
         self._clock_ns = clock_ns
         self._file = file
@@ -80,7 +83,7 @@ class Lifecycle:
 
     @property
     def processes(self) -> list[int]:
-        """The ids of those that have not exited."""
+        """The PIDs of the processes that have not exited."""
         return list(self._processes)
 
     def attach(self, pid: int, time_ns: int, sockets: Iterable[Ends], *, is_server: bool) -> None:
@@ -98,7 +101,7 @@ class Lifecycle:
         self._announce(process, time_ns)
 
     def feed(self, event: SocketEvent) -> None:
-        """Take an event of a TCP socket."""
+        """Process an event on a TCP socket."""
         process, kind = self._process(event.process), event.kind
         attempt = process.attempts.pop(event.socket, None) if kind != Kind.LOCAL else None
         if kind == Kind.LOCAL and (address := socket_address(event.data)) is not None:
@@ -120,7 +123,7 @@ class Lifecycle:
             self._event(process, "exited", time_ns)
 
     def forget_attempts(self) -> None:
-        """Events were lost, so an attempt may have succeeded unseen."""
+        """Forget pending connection attempts after events were lost, since they may have succeeded unobserved."""
         for process in self._processes.values():
             process.attempts.clear()
 
@@ -146,7 +149,7 @@ class Lifecycle:
             self._event(process, "connect_failed", time_ns, peer, error)
 
     def _announce(self, process: _Process, time_ns: int) -> None:
-        """Emit a server's first event once it has an address, and `attached` again if it had no routable one."""
+        """Emit a server's first event once it has an address, and `attached` when it first gains a routable one."""
         hosts = process.hosts
         if hosts and process.opening is not None:
             self._open(process, time_ns)

@@ -1,4 +1,4 @@
-"""Live capture of processes alone, without the packets on any interface."""
+"""Live capture from traced processes only, without capturing packets on any interface."""
 
 from __future__ import annotations
 
@@ -30,7 +30,7 @@ def open_processes(given: Sequence[str], *, ring_size: int = RING_SIZE, clients:
     """Start tracing processes, given by PID or by name. A name also matches processes that start later.
 
     The name `auto` stands for LXD, Incus, k8s-dqlite, k8sd, Juju, MicroCeph, MicroOVN and MicroCloud. `ring_size` is in
-    bytes. `clients` also captures dqlite's clients, including their SQL and its values.
+    bytes. `clients` also captures the traffic of dqlite's clients, including their SQL statements and values.
 
     Raises UnavailableError if tracing is not permitted or not supported, and CaptureError for an unknown PID.
     """
@@ -40,7 +40,7 @@ def open_processes(given: Sequence[str], *, ring_size: int = RING_SIZE, clients:
 class ProcessCapture(Capturing):
     """The plaintext traffic of processes, as synthesized packets.
 
-    It ends when all processes have exited, unless one was given by name.
+    The capture ends when all processes have exited, unless a process was specified by name.
     """
 
     def __init__(self, given: Sequence[str], ring_size: int, clients: bool) -> None:

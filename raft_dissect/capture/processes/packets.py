@@ -1,6 +1,6 @@
-"""Synthesizes TCP packets from a process's reads and writes, between the addresses of the real connection.
+"""Synthesizes TCP packets from a process's reads and writes, using the addresses of the real connection.
 
-They have no checksums, like packets captured at their sender. Data is not acknowledged, since no ACK was observed.
+Like packets captured at their sender, they have no checksums. Data is not acknowledged, since no ACK was observed.
 """
 
 from __future__ import annotations
@@ -27,13 +27,13 @@ _NUMBER, _TTL = 6, 64
 _WINDOW = 65535
 _ETHERTYPES = {4: b"\x08\x00", 6: b"\x86\xdd"}
 _AROUND_ETHERTYPE = {LINK_ETHERNET: (bytes(12), b""), LINK_COOKED: (b"", bytes(6) + b"\xff\xfe" + bytes(10))}
-"""The rest of each link-layer header, without addresses; the hardware type of SLL2 is ARPHRD_NONE."""
+"""The link-layer header bytes before and after the ethertype. Addresses are zero; SLL2 uses ARPHRD_NONE."""
 _MAX_HOSTS = 1024
 _OLDEST_NS = 5_000_000_000
-"""How much older than the newest packet another one may be stamped.
+"""The maximum age of a packet's timestamp, relative to the newest packet.
 
-A packet that waited for its connection to be identified keeps its own time, but is moved up to this age: a larger step
-back would look like a change of the clock.
+A packet that was buffered until its connection was identified keeps its original time, but is clamped to this age. A
+larger jump back in time would look like a clock change.
 """
 
 
@@ -49,7 +49,7 @@ class OnWire(NamedTuple):
     is_end: bool
     """Whether the record ends at `offset`, as for received data; otherwise it starts there."""
     back: int
-    """Encrypted bytes that it had transferred in the other direction."""
+    """Encrypted bytes that the process had transferred in the other direction."""
 
 
 class Packets:
@@ -69,7 +69,7 @@ class Packets:
         self._size = 0
         self.count = 0
         self.newest_ns = 0
-        """The latest packet time since the last change of the clock."""
+        """The latest packet time since the last clock change."""
 
     def put(
         self,
@@ -93,7 +93,7 @@ class Packets:
         self.add_ip(interface, time_ns, packet, missing)
 
     def put_event(self, event: ProcessEvent) -> None:
-        """Add a process event after the packets so far."""
+        """Add a process event after the packets that were added so far."""
         self._events.append((self.count, event))
 
     @property
@@ -124,7 +124,7 @@ class Packets:
         self.count += 1
 
     def take(self, frame: int, link_type: int, file: int = 0) -> Iterator[PacketBlock | ProcessEvent]:
-        """Yield everything since the last call, after frame number `frame`; valid until the next packet is put."""
+        """Yield the items added since the last call, numbered after `frame`. They are valid until the next `put`."""
         block = PacketBlock(self._columns, 0, self.count, b"".join(self._pieces), link_type, frame + 1, file)
         events, self._events = self._events, []
         self._pieces.clear()

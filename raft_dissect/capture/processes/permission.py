@@ -1,4 +1,4 @@
-"""Builds the errors for hosts on which processes cannot be traced, with what to do instead."""
+"""Builds the errors for hosts on which processes cannot be traced, and suggests alternatives."""
 
 from __future__ import annotations
 
@@ -29,9 +29,10 @@ class ProcessesUnavailableError(UnavailableError):
 
 
 def check_system(name: str) -> None:
-    """Raise UnavailableError if this system cannot trace processes with any permissions.
+    """Raise UnavailableError if this system cannot trace processes, regardless of permissions.
 
-    The kernel's version is not checked, because distributions backport BPF features. Loading the program probes them.
+    The kernel version is not checked, because distributions backport BPF features. Missing features are detected when
+    the program is loaded.
     """
     if not sys.platform.startswith("linux"):
         raise ProcessesUnavailableError(name, "--process requires Linux")
@@ -43,7 +44,7 @@ def check_system(name: str) -> None:
 
 
 def refused(name: str, error: OSError) -> UnavailableError:
-    """Return the user's error for an OSError from the kernel."""
+    """Convert an OSError from the kernel into an error for the user."""
     if _LOCKDOWN.exists() and "[confidentiality]" in _LOCKDOWN.read_text():
         return ProcessesUnavailableError(name, "kernel lockdown (confidentiality) forbids tracing processes")
     if isinstance(error, MissingFeatureError):

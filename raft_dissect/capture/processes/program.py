@@ -21,14 +21,14 @@ from raft_dissect.util.installation import package_file
 
 _BUILT = "capture/processes/program.json"
 _TRACEPOINTS = {"exec": "sched_process_exec", "exit": "sched_process_exit", "call": "sys_exit"}
-"""The tracepoint of each part, in the order of attachment: the last one depends on the others."""
+"""The tracepoint for each part of the program, in attachment order. The last part depends on the others."""
 _MAX_PROCESSES, _MAX_SOCKETS = 4096, 65536
 _UNIX, _INET = 1, 2
 _SOCKET = struct.Struct("=QQ16xI4x")
 _DESCRIPTOR = struct.Struct("=II")
 _EVENT = struct.Struct("=QQQIIIIII")
 _BATCH_BYTES = 512 << 10
-"""Bytes of events that are read in one step. A stop takes effect between steps."""
+"""Bytes of events read per batch. A stop takes effect between batches."""
 _LOST, _FIRST_LOST, _LAST_LOST, _SKIPPED = _LOSSES = range(4)
 """The fields of `struct losses` in program.c."""
 
@@ -53,11 +53,11 @@ class SocketEvent(NamedTuple):
     time_ns: int
     """On the monotonic clock."""
     socket: int
-    """A unique number."""
+    """A number that uniquely identifies the socket."""
     offset: int
-    """Bytes that the process had read or written before, since the socket was opened or found.
+    """Bytes that the process had read or written before this call, since the socket was opened or discovered.
 
-    For REMOTE, BROKEN and CHECKED it is the errno, or 0.
+    For REMOTE, BROKEN and CHECKED events, this field holds the errno, or 0.
     """
     kind: int
     process: int
@@ -84,7 +84,7 @@ class ExistingSocket(NamedTuple):
 
 class Program:
     def __init__(self, names: list[str], ring_size: int) -> None:
-        """Load the program, which traces every process that starts with one of `names`. Raises OSError."""
+        """Load the program, which traces every new process whose name is in `names`. Raises OSError."""
         with suppress(OSError, ValueError):  # before Linux 5.11, maps count as locked memory
             setrlimit(RLIMIT_MEMLOCK, (RLIM_INFINITY, RLIM_INFINITY))
         self.ring = Ring(ring_size)
@@ -131,7 +131,7 @@ class Program:
         return [_event(raw) for raw in self.ring.events(_BATCH_BYTES)]
 
     def mute(self, socket: int, *, except_close: bool = False) -> None:
-        """Stop the events of a socket; with `except_close`, only its reads and writes."""
+        """Stop reporting events for a socket. With `except_close`, only its reads and writes are suppressed."""
         self._muted[socket % _MAX_SOCKETS] = socket << 1 | except_close
 
     @property
@@ -150,7 +150,7 @@ class Program:
         return first_ns, self._lost[_LAST_LOST]
 
     def discard(self) -> int:
-        """Empty the ring, and return the number of events that it had."""
+        """Empty the ring, and return the number of events that it held."""
         return sum(1 for _ in self.ring.events(sys.maxsize))
 
     def stop(self) -> None:
@@ -188,7 +188,7 @@ def _event(raw: memoryview) -> SocketEvent:
 
 
 def _linked(part: dict[str, Any], maps: dict[str, int]) -> bytes:
-    """Return a part's instructions, with this run's map descriptors filled in."""
+    """Return the instructions of one part of the program, with this run's map descriptors filled in."""
     code = bytearray(base64.b64decode(part["code"]))
     for index, name in part["maps"]:
         at = index * 8

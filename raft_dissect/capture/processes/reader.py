@@ -120,7 +120,7 @@ class ProcessReader:
 
     @property
     def is_losing(self) -> bool:
-        """Whether system calls were dropped around the position of the reader."""
+        """Whether system calls were dropped near the reader's current position in the ring."""
         return self._program.lost > self._reported or self._event_ns < self._losing_until_ns
 
     @property
@@ -129,7 +129,7 @@ class ProcessReader:
         return self._program.ring.filled > _FILLING
 
     def explain_silence(self) -> str | None:
-        """Why the processes may have yielded no traffic so far, and what to try; None if they have yielded some."""
+        """Explain why the processes may have yielded no traffic so far, and what to try; None if there is traffic."""
         if self._conversations.has_begun:
             return None
         if not (self._followed or self._has_seen_process):
@@ -179,7 +179,8 @@ class ProcessReader:
     ) -> Iterator[CaptureProblem]:
         """After `stop`, discard the unread events and yield all remaining reports.
 
-        `unused` packets from `unused_ns` on were read but never yielded, and are discarded as well.
+        `unused` is the number of packets, starting at `unused_ns`, that were read but never yielded. They count as
+        discarded too.
         """
         self._count_drops()
         self._discarded = self._program.discard() + unused
@@ -203,7 +204,7 @@ class ProcessReader:
         self._drops.add(dropped(self._file, count, self._clock_ns(first_ns), self._clock_ns(last_ns), detail))
 
     def _reap(self) -> None:
-        """End the processes whose exit event was lost. Only an empty ring proves that."""
+        """Mark processes as exited if their exit event was lost, which is certain only when the ring is empty."""
         lost = self._program.lost
         gone = [pid for pid in {*self._followed, *self._lifecycle.processes, *self._interfaces} if not is_running(pid)]
         if not self._program.ring.filled:
@@ -246,7 +247,7 @@ class ProcessReader:
         return number
 
     def _set_clock(self) -> None:
-        """Measure the offset of the wall clock from the monotonic clock, which the kernel uses for event times."""
+        """Measure the offset between the wall clock and the monotonic clock, which the kernel uses for event times."""
         before = time.monotonic_ns()
         ahead = time.time_ns() - before
         is_exact = time.monotonic_ns() - before < _CLOCK_ERROR_NS  # otherwise it was preempted in between

@@ -2,12 +2,14 @@
 
 Source: the kernel's Documentation/bpf/ringbuf.rst.
 
-The kernel writes a record's header with the busy bit, publishes the producer position with a release, writes the data,
-and clears the busy bit with a full barrier. It reuses space once it has acquired a consumer position beyond it.
+The kernel writes a record's header with the busy bit set, publishes the producer position with a store-release, writes
+the data, and clears the busy bit with a full barrier. It reuses space only after a load-acquire shows that the consumer
+position is past that space.
 
-Invariant: a header is loaded only after the producer position that covers it, data only after a header without the busy
-bit, and the consumer position is stored only after the data was read. A memory barrier separates each step from the
-next. Positions and headers are accessed as items of a typed memoryview, which makes each a single aligned access.
+Invariant: a header is loaded only after the producer position that covers it, data is loaded only after a header with
+the busy bit clear, and the consumer position is stored only after the data has been read. A memory barrier separates
+each step from the next. Positions and headers are accessed as items of a typed memoryview, so each is a single aligned
+access.
 """
 
 from __future__ import annotations

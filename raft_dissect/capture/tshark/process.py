@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 
 _PROGRAM = "tshark"
 _OLDEST = "3.0"
-"""The first version that reads secrets from a pcapng file."""
+"""The oldest tshark version that can read TLS secrets from a pcapng file."""
 _SCRIPT = "capture/tshark/answers.lua"
 _GREETING = "raft_dissect"
 _MARKER_ANSWER = "M"
@@ -29,7 +29,7 @@ _NOWHERE = "/nonexistent"
 _PADDING = 0x80000BAD
 """A block type for local use, which readers skip."""
 _PAD = bytes(32 * 1024)
-"""More than tshark buffers from a pipe before it starts to dissect."""
+"""Padding that exceeds the amount of data that tshark buffers from a pipe before it starts to dissect."""
 _BYTE_ORDER_MAGIC = 0x1A2B3C4D
 _IPV4 = 228
 _MARKER = struct.pack(">BBHHHBBHIII", 0x45, 0, 24, 0, 0, 64, 253, 0, 0, 0, 0)
@@ -118,7 +118,7 @@ class TsharkProcess:
             file.close()
 
     def _greet(self) -> None:
-        """Wait for the script's greeting."""
+        """Wait for the script's initial output, which shows that it is running."""
         try:
             while not self._take([], _GREETING, 0):
                 self._exchange()
@@ -127,7 +127,7 @@ class TsharkProcess:
             raise
 
     def _take(self, answers: list[Answer], last: str, number: int) -> bool:
-        """Parse answers up to the one of kind `last` for packet `number`, and return whether that has arrived."""
+        """Parse answers until the `last` answer for packet `number`, and return whether that answer has arrived."""
         place = 0
         found = False
         while not found:
@@ -186,7 +186,7 @@ class TsharkProcess:
 
 
 def _start(program: str, question: str, preferences: Sequence[str], errors: IO[bytes]) -> subprocess.Popen[bytes]:
-    """Start tshark with an empty configuration, and not as root, for whom Wireshark 4.4 runs no script."""
+    """Start tshark with an empty configuration and as a non-root user, since Wireshark 4.4 runs no scripts as root."""
     # The script is passed as an open copy: the original may be in a zipapp, or in a folder that only root can enter.
     with tempfile.TemporaryFile() as script:
         script.write(package_file(_SCRIPT))

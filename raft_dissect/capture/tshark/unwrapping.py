@@ -1,4 +1,4 @@
-"""Convert packets with link types or tunnels that only Wireshark knows into plain TCP/IP packets."""
+"""Convert packets whose link types or tunnels only Wireshark can decode into plain TCP/IP packets."""
 
 from __future__ import annotations
 
@@ -26,7 +26,7 @@ _TCP_HEADER = 20
 
 
 class Unwrapping:
-    """Asks tshark for the TCP segment in each packet in which our own decoder finds none."""
+    """Uses tshark to extract the TCP segment from packets in which the built-in decoder finds none."""
 
     def __init__(self) -> None:
         """Raises TsharkError if tshark cannot be run."""
@@ -65,7 +65,7 @@ class Unwrapping:
         )
 
     def _queue(self, packet: Packet) -> int | None:
-        """Queue a packet for tshark if our decoder cannot read it, and return its number there."""
+        """Queue a packet for tshark if the built-in decoder cannot read it, and return tshark's number for it."""
         if not isinstance(decode_segment(packet), str):
             return None
         return self._tshark.packet(packet.data, packet.original_length, packet.link_type)

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
     from raft_dissect.util.percentiles import Cumulated
 
 OUTCOMES = ("done", "failed", "locked", "interrupted", "unanswered")
-"""`locked` counts the statements that failed because another client held the write lock."""
+"""The outcomes of a statement. `locked` means that it failed because another client held the write lock."""
 KINDS = ("change", "query", "other")
 PARTS = ("execution", "followers", "leader")
 

@@ -35,7 +35,7 @@ _AMOUNTS: dict[str, Callable[[Any], int]] = {"snapshot_sent": lambda snapshot: s
 class EventCounts:
     def __init__(self) -> None:
         self._counts: Counter[Key] = Counter()
-        """By each cluster's permanent number, which survives merges."""
+        """The counts, keyed by each cluster's permanent number, which survives merges."""
         self._new: Counter[Key] = Counter()
         """The counts since the last call of `present`, by current cluster number."""
 
@@ -46,7 +46,7 @@ class EventCounts:
             self._new[event.kind, event.cluster, labels] += amount
 
     def present(self, clusters: Sequence[ClusterState]) -> Counter[Key]:
-        """Return a copy of the counts, by the numbers of the current clusters."""
+        """Return a copy of the counts, keyed by current cluster number."""
         kept = {cluster.number: min(cluster.parts) for cluster in clusters}
         for (kind, number, labels), times in self._new.items():
             self._counts[kind, kept.get(number, number), labels] += times

@@ -1,4 +1,4 @@
-"""The HTTP server for the metrics. It needs the optional prometheus-client, so only `view.py` imports it, lazily."""
+"""The HTTP server for the metrics. It needs the optional prometheus-client, so `view.py` imports it lazily."""
 
 from __future__ import annotations
 
@@ -83,7 +83,7 @@ class _Handler(MetricsHandler):
 
 
 class _Server(ThreadingHTTPServer):
-    """Serves each connection in its own thread, and joins all of them when it is closed."""
+    """Serves each connection in its own thread, and joins all threads when the server is closed."""
 
     daemon_threads = False  # so that closing waits for them
     request_queue_size = _MOST_CONNECTIONS
@@ -137,11 +137,11 @@ class MetricsEndpoint:
         self._thread = Thread(target=self._server.serve_forever, args=(_POLL_SECONDS,), name="metrics", daemon=True)
 
     def start(self) -> None:
-        """Start serving; until then connections wait in the listen queue."""
+        """Start serving. Connections made earlier wait in the listen queue."""
         self._thread.start()
 
     def check(self) -> None:
-        """Raise, in the calling thread, the exception that made a scrape fail."""
+        """If a scrape has failed, re-raise its exception in the calling thread."""
         if self._snapshots.error is not None:
             raise self._snapshots.error
 

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     Committed = Mapping[tuple[int, str], Cumulated]
 
 GONE_NS = 600_000_000_000
-"""A server outside the current configuration loses its series after this long without any traffic."""
+"""The series of a server that is not in the current configuration are removed after this long without traffic."""
 MOST_SERVERS = 100
-"""The maximum number of servers per cluster that have series."""
+"""The maximum number of servers per cluster for which series are exported."""
 MOST_CLUSTERS = 32
 
 K = TypeVar("K", bound="Hashable")
@@ -30,9 +30,9 @@ class RecorderState(NamedTuple):
     """The metrics that only the `record` command has."""
 
     incidents: Mapping[str, int]
-    """By the kind of their trigger."""
+    """The number of incidents, by kind of trigger."""
     folded: Mapping[str, int]
-    """Findings that repeated a recent incident, by kind."""
+    """The number of findings that repeated a recent incident, by kind."""
     ring_bytes: int
     ring_seconds: float
     is_writing: bool
@@ -51,12 +51,12 @@ class Beat(NamedTuple):
     is_over: bool
     """Whether the capture has ended."""
     clients: ClientsKnown | None = None
-    """None unless clients are captured."""
+    """None unless client traffic is captured."""
     recorder: RecorderState | None = None
 
 
 class Known:
-    """The state for one scrape: a `Beat`, limited to the clusters and servers that have series."""
+    """The state for one scrape: a `Beat`, limited to the clusters and servers for which series are exported."""
 
     def __init__(self, beat: Beat, now_ns: int | None, rules_off: Collection[str]) -> None:
         """`now_ns` is the current time in nanoseconds since the epoch; None uses the capture time."""
@@ -71,11 +71,11 @@ class Known:
         self.servers = {cluster.number: len(cluster.servers) for cluster in clusters}
         """The total number of servers, by cluster number."""
         self.clusters = tuple(_shown(cluster, beat_ns, begun_ns) for cluster in clusters)
-        """The clusters, reduced to the servers that have series."""
+        """The clusters, limited to the servers for which series are exported."""
 
 
 def _shown(cluster: ClusterState, now_ns: int, begun_ns: int) -> ClusterState:
-    """Return a cluster without its departed servers, and without the least important ones beyond the limit."""
+    """Return a cluster without its departed servers. If too many remain, omit the least important ones."""
 
     def alive_ns(server: ServerState) -> int:
         return max(server.seen_ns or 0, server.heard_ns or 0, begun_ns)
@@ -102,7 +102,7 @@ class Waits:
         self._known: dict[Hashable, tuple[list[Histogram], Cumulated]] = {}
 
     def cumulated(self, histograms: Iterable[tuple[K, Histogram]]) -> dict[K, Cumulated]:
-        """Return the sum of each key's histograms. A server has several if it was known under other names before."""
+        """Return the sum of each key's histograms. A server has several histograms if its name has changed."""
         found: defaultdict[K, list[Histogram]] = defaultdict(list)
         for key, histogram in histograms:
             found[key].append(histogram)

@@ -1,4 +1,4 @@
-"""The table that defines all metrics. Both the endpoint and the reference are generated from it."""
+"""The table that defines all metrics. Both the endpoint and the reference documentation are generated from it."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ class HistogramMetric(NamedTuple):
     help: str
     labels: Labels
     read: Callable[[Known], Iterable[Series]]
-    """Returns the label values and the counts of each series, in nanoseconds."""
+    """Returns the label values of each series and its histogram of durations in nanoseconds."""
     type: Literal["histogram"] = "histogram"
 
 
@@ -73,12 +73,12 @@ def _single(value: Callable[[Known], float | None]) -> Callable[[Known], Iterato
 
 
 def _of_recorder(samples: Callable[[RecorderState], Iterable[Sample]]) -> Callable[[Known], Iterable[Sample]]:
-    """A metric that has series only under `record`."""
+    """A metric that is exported only by the `record` command."""
     return lambda known: () if known.recorder is None else samples(known.recorder)
 
 
 def _by_finding(counts: Mapping[str, int]) -> Iterator[Sample]:
-    """Every kind has a series from the start, so that `increase()` sees its first occurrence."""
+    """Export a series for every kind from the start, so that `increase()` detects the first occurrence."""
     return (((name,), counts.get(name, 0)) for name, kind in FINDING_KINDS.items() if not kind.of_capture)
 
 
@@ -99,7 +99,7 @@ def _conditions(known: Known) -> Iterator[tuple[ClusterState, Condition]]:
 
 
 def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[Known], Iterator[Sample]]:
-    """Return a reader with a series for each cluster whose state is known."""
+    """Return a reader that yields a series for each cluster whose state is known."""
 
     def read(known: Known) -> Iterator[Sample]:
         for cluster, condition in _conditions(known):
@@ -111,7 +111,7 @@ def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[Known], Ite
 
 
 def _has_leader(known: Known) -> Iterator[Sample]:
-    """An unknown value has no series, because 0 would report an outage."""
+    """Yield whether each cluster has a leader. Omit the series if that is unknown, because 0 would signal an outage."""
     for cluster, condition in _conditions(known):
         if condition.leader is not None or condition.state == "no_leader":
             yield (label_of(cluster),), condition.leader is not None
@@ -165,9 +165,10 @@ def _of_servers(value: Callable[[ServerState, Known], float | None]) -> Callable
 
 
 def _counted(kind: str, *begin: Labels) -> Callable[[Known], Iterator[Sample]]:
-    """Return a reader that counts events. The series `begin` start at 0, so that `increase()` sees the first event.
+    """Return a reader that counts events.
 
-    An estimated cluster has no series, because these events are not visible in it.
+    The series whose labels are in `begin` start at 0, so that `increase()` detects the first event. An estimated
+    cluster has no series, because these events are not visible in encrypted traffic.
     """
 
     def read(known: Known) -> Iterator[Sample]:
@@ -235,7 +236,7 @@ def _events(known: Known) -> Iterator[Sample]:
 
 
 def _findings(known: Known) -> Iterator[Sample]:
-    """Disabled rules have no series, because 0 would claim that they hold."""
+    """Count the audit findings. Disabled rules have no series, because 0 would imply that they were checked."""
     found: dict[Labels, int] = {}
     for rule in RULES:
         if rule.id not in known.rules_off:
@@ -248,7 +249,7 @@ def _findings(known: Known) -> Iterator[Sample]:
 
 
 def _of_sources(value: Callable[[SourceStatistics], int]) -> Callable[[Known], Iterable[Sample]]:
-    """Return a reader with a series for each source. Sources with the same name are added up."""
+    """Return a reader that yields a series for each source. Sources with the same name are summed."""
 
     def read(known: Known) -> Iterable[Sample]:
         found: Counter[Labels] = Counter()
@@ -280,7 +281,7 @@ def _shown_pairs(cluster: ClusterState) -> set[tuple[str, str]]:
 
 
 def label_of(cluster: ClusterState) -> str:
-    """Return a cluster's label: its number from 1, as in the text output."""
+    """Return a cluster's label: its 1-based number, as in the text output."""
     return str(cluster.number + 1)
 
 

@@ -22,13 +22,13 @@ if TYPE_CHECKING:
 
 
 class MetricsError(Exception):
-    """Metrics cannot be served; `str()` is one line for the user."""
+    """Metrics cannot be served; `str()` is a one-line message for the user."""
 
 
 class MetricsView(View):
-    """Serves the state at the loop's last tick, until it is closed. It is a context manager.
+    """A context manager that serves the state of the loop's latest tick until it is closed.
 
-    Scrapes run in other threads, and read only immutable copies of the analysis's state.
+    Scrapes run in other threads, and read only immutable copies of the analysis state.
     """
 
     wants_statements = True
@@ -43,7 +43,7 @@ class MetricsView(View):
     ) -> None:
         """`clock` returns the current time in nanoseconds since the epoch; by default the capture time is used.
 
-        `rules_off` are the disabled audit rules. With `start` false it only binds the address, and serves after
+        `rules_off` are the disabled audit rules. If `start` is false, the address is bound but serving begins only with
         `start()`. Raises MetricsError if the address cannot be bound, or prometheus-client is not installed.
         """
         try:
@@ -54,7 +54,7 @@ class MetricsView(View):
             line = f"requires the prometheus-client package: {install_command('prometheus-client>=0.20')}"
             raise MetricsError(line) from error
         self.recorder: Callable[[], RecorderState | None] = lambda: None
-        """`record` replaces it to add its own metrics."""
+        """The `record` command replaces this attribute to add its own metrics."""
         self._clock = clock
         self._rules_off = frozenset(rules_off)
         self._counts = EventCounts()

@@ -1,4 +1,4 @@
-"""The full-screen view of `live`. Only this package needs Textual, and imports it when the view starts."""
+"""The full-screen view of `live`. Only this package needs Textual, which is imported when the view starts."""
 
 from raft_dissect.live.screen.needs import what_is_missing
 from raft_dissect.live.screen.run import ViewEnd, run_screen

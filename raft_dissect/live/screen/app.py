@@ -1,4 +1,4 @@
-"""The Textual application: draws the latest picture five times a second, and handles the keys."""
+"""The Textual application: draws the latest `Picture` five times a second, and handles key presses."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ if TYPE_CHECKING:
     from raft_dissect.live.screen.view import ScreenView
 
 _SECONDS = 0.2
-"""Redraw interval: slow enough to read, and to send over a slow connection."""
+"""The redraw interval: long enough to keep the screen readable, and to suit a slow connection."""
 _SIGNALS = (signal.SIGTERM, signal.SIGHUP, signal.SIGINT)
 _FOOT = "{}  f filter  {}  s SQL  ? keys"
 _RUNNING, _ENDED = "q quit  p pause  Tab Up Down Enter select", "the capture has ended: q quits"
@@ -108,7 +108,7 @@ class ScreenApp(App[None]):
         self._filter = DisplayFilter()
         self._filter_text = ""
         self._filter_error = ""
-        """The error in the filter that was last entered."""
+        """The error message for the most recently entered filter."""
         self.ended_by: int | None = None
         """The signal that ended the app, if any."""
 
@@ -118,7 +118,7 @@ class ScreenApp(App[None]):
         return self._exception
 
     def _fatal_error(self) -> None:
-        """Exit without Textual's traceback, which shows local variables and with them captured data."""
+        """Exit without Textual's traceback, which shows local variables and could thus expose captured data."""
         self.panic()
 
     def compose(self) -> ComposeResult:
@@ -279,7 +279,7 @@ class ScreenApp(App[None]):
     # Keys
 
     def on_descendant_focus(self) -> None:
-        """Redraw the focus marks."""
+        """Redraw the focus markers."""
         self._draw()
 
     def action_pause(self) -> None:

@@ -24,11 +24,11 @@ _MAX_SERVERS = 100
 _SHOWN = 100
 """Maximum number of statement groups in a picture."""
 _REFRESH_NS = 1_000_000_000
-"""Interval at which the groups are sorted again."""
+"""The interval at which the groups are re-sorted."""
 
 
 class ClusterLookup:
-    """Finds the cluster of a server that clients connect to: clients and peers use the same address."""
+    """Maps the server that a client connects to onto its cluster; clients and peers use the same server address."""
 
     def __init__(self) -> None:
         self._clusters: dict[Endpoint, int] = {}
@@ -70,7 +70,7 @@ class ClientHistory:
     def pictures(
         self, now_ns: int, clusters: Sequence[ClusterPicture], lookup: ClusterLookup, *, is_over: bool
     ) -> Mapping[int | None, ClientsPicture]:
-        """Return the totals by cluster key, at most a second old. The key None has the servers of unknown clusters."""
+        """Return the totals by cluster key, at most a second old. The key None covers servers of unknown clusters."""
         if is_over or not 0 <= now_ns - self._made_ns < _REFRESH_NS:
             self._made_ns = now_ns
             servers: dict[int | None, list[Endpoint]] = {None: [], **{cluster.key: [] for cluster in clusters}}

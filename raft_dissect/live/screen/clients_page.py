@@ -40,7 +40,7 @@ _FOOT = " Esc back  Enter full text  r reset counts  {}p pause  Up Down scroll"
 
 
 class ClientsPage(Screen[None]):
-    """Follows the cluster and the pause state of the main screen. Esc closes it."""
+    """Shows the same cluster as the main screen, and pauses when the main screen does. Esc closes the page."""
 
     CSS = "ClientsPage Panel { height: auto; } ClientsPage VerticalScroll { height: 1fr; }"
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -103,7 +103,7 @@ class ClientsPage(Screen[None]):
 def client_lines(
     clients: ClientsPicture, now_ns: int, clock: Clock, width: int, height: int | None, of: str = "", others: int = 0
 ) -> Iterator[Text]:
-    """Yield statements and locks in `height` lines; without a height, all of them with their full text.
+    """Yield the statements and locks in `height` lines. Without a height, yield all of them with their full text.
 
     `of` is the label of the cluster. `others` counts the statements sent to servers of unknown clusters.
     """

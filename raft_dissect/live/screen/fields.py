@@ -1,4 +1,4 @@
-"""Lists the fields of a message with their offset, size, value and meaning, from the wire table."""
+"""Lists the fields of a message with their offset, size, value and meaning, based on the wire format table."""
 
 from __future__ import annotations
 
@@ -18,12 +18,12 @@ _MAX_ITEMS = 64
 
 
 class FieldLine(NamedTuple):
-    """One field; a line without a name is a remark."""
+    """One field, or a remark if the name is empty."""
 
     offset: int | None
     """Offset from the start of the message."""
     size: int
-    """In bytes."""
+    """The size in bytes."""
     name: str
     value: str
     meaning: str

@@ -10,10 +10,10 @@ if TYPE_CHECKING:
 
 
 class DisplayFilter(NamedTuple):
-    """A line must match every non-empty field."""
+    """A parsed display filter. A line must match every non-empty field."""
 
     words: tuple[str, ...] = ()
-    """In lower case; the line must contain all of them."""
+    """Lower-case words, all of which the line must contain."""
     servers: tuple[str, ...] = ()
     """Server names; the sender or the receiver must be one of them."""
     terms: tuple[int, ...] = ()
@@ -34,7 +34,7 @@ class DisplayFilter(NamedTuple):
         )
 
     def event(self, event: EventLine) -> bool:
-        """Whether an event matches, judged by its text."""
+        """Whether an event matches, based on its text."""
         line = f"{event.kind} {event.text}"
         return (
             all(word in line.lower() for word in self.words)
@@ -45,12 +45,12 @@ class DisplayFilter(NamedTuple):
 
 
 def _names(server: str, line: str) -> bool:
-    """Whether a sentence mentions a server."""
+    """Whether an event's text mentions a server."""
     return re.search(rf"(\bserver |\s|^){re.escape(server)}(?![\w.])", line) is not None
 
 
 def parse_filter(text: str) -> DisplayFilter:
-    """Parse words and terms such as `server=2 term=5 type=RequestVote`. Raises ValueError with a user message."""
+    """Parse a filter such as `server=2 term=5 type=RequestVote`. Raises ValueError with a message for the user."""
     found: dict[str, list[str]] = {"server": [], "term": [], "type": []}
     words = []
     for word in text.split():

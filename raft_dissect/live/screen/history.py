@@ -46,12 +46,12 @@ class Rate:
         self._samples.append((now_ns, count))
 
     def per_second(self) -> float | None:
-        """Return the mean rate of the last seconds; None before the second sample."""
+        """Return the mean rate over the last few seconds; None before the second sample."""
         recent = list(self._samples)[-_MEAN - 1 :]
         return _growth(recent[0], recent[-1]) if len(recent) > 1 else None
 
     def trend(self) -> tuple[float, ...]:
-        """Return the rate in each of the last seconds."""
+        """Return the rate for each recent second."""
         return tuple(_growth(before, after) for before, after in pairwise(self._samples))
 
 
@@ -71,7 +71,7 @@ class History:
         self._acks: dict[ServerName, tuple[float, float]] = {}
         self._commits: tuple[float, float] | None = None
         self._leader_seen_ns = 0
-        """The time of the latest leader's last message."""
+        """The time of the last message from the most recent leader."""
 
     def picture(
         self, state: ClusterState, condition: Condition | None, now_ns: int, *, estimated: bool
@@ -107,7 +107,7 @@ class History:
         )
 
     def _rename(self, servers: Sequence[ServerState]) -> None:
-        """Replace the hosts of past leaders by their ids, where those have become known."""
+        """Replace the host addresses of past leaders with their server ids, where the ids have become known."""
         names = {server.name for server in servers}
         for number, leader_span in enumerate(self._leader_spans):
             if isinstance(leader_span.leader, str) and leader_span.leader not in names:
@@ -175,7 +175,7 @@ class Histories:
         self._latest: dict[int, History] = {}
 
     def of(self, states: Sequence[ClusterState]) -> list[History]:
-        """Return the history of each cluster. When clusters are merged, the history of the first one continues."""
+        """Return the history of each cluster. A merged cluster continues the history of its first part."""
         keys = [min(state.parts) for state in states]
         self._latest = {key: self._latest.get(key) or self._make(key) for key in keys}
         return [self._latest[key] for key in keys]

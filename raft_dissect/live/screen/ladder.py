@@ -1,4 +1,4 @@
-"""The latest messages as a ladder: one column per server and an arrow per message."""
+"""The latest messages as a ladder diagram, with one column per server and one arrow per message."""
 
 from __future__ import annotations
 
@@ -34,7 +34,7 @@ class Rung(NamedTuple):
 def selected(
     picture: Picture, cluster: ClusterPicture | None, display_filter: DisplayFilter, steady: bool
 ) -> list[Rung]:
-    """Return a cluster's messages that match the filter, oldest first; idle heartbeats only with `steady`."""
+    """Return a cluster's messages that match the filter, oldest first. `steady` includes idle heartbeats."""
     found: list[Rung] = []
     last = None
     for sample in () if cluster is None else cluster.samples:
@@ -62,7 +62,7 @@ class LadderLines:
         self._drawing = drawing if fits else None
         """None if the columns do not fit; each line then names its sender and receiver."""
         self._longest = 0
-        """Maximum length of those names."""
+        """Maximum length of the sender and receiver names."""
         if rows and not fits:
             longest = max(len(row.name) for row in rows)
             self._longest = longest if 2 * longest + len(_BETWEEN) <= max(self._room, _PAIR) else _LONGEST

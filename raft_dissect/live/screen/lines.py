@@ -20,7 +20,7 @@ if TYPE_CHECKING:
     from raft_dissect.report.times import Clock
 
 _LATE = 1.0
-"""A delay of the analysis is shown from this many seconds on."""
+"""The analysis lag is shown once it reaches this many seconds."""
 _MAX_LINES = 2
 """Maximum number of lines of one notice."""
 _WIDE = 104
@@ -31,7 +31,7 @@ _HEAD = ("server", "state", "role", "term", "last index", "commit", "lag", "seen
 _RIGHT = frozenset((3, 4, 5, 6, 7))
 _STYLES = {"leader": "bold green", "candidate": "bold yellow", "unknown": "dim"}
 _ABSENCES = {"down": "down", "gone": "gone", "hung": "hung", "cut_off": "cut off", "unresponsive": "silent"}
-"""Short enough for the column of states."""
+"""Labels for the kinds of server outage, short enough for the state column."""
 _ESTIMATED_HEAD = ("server", "state", "role", "seen", "address")
 _MAX_FINDINGS = 2
 
@@ -106,7 +106,7 @@ def _leader(cluster: ClusterPicture, label: str, now_ns: int) -> Text:
 
 
 def _members(cluster: ClusterPicture) -> Iterator[str]:
-    """Yield the number of voters up and the fault tolerance; nothing unless the capture shows all voters."""
+    """Yield the number of voters that are up, and the fault tolerance, provided that the capture shows all voters."""
     condition = cluster.condition
     if condition is None or condition.members is None or condition.state == "unknown" or condition.members.unseen:
         return
@@ -144,7 +144,7 @@ def trend(cluster: ClusterPicture | None, style: Style, width: int) -> str:
 
 
 def tls_hint(picture: Picture, width: int) -> list[Text]:
-    """Return a hint about the TLS that may hide Raft traffic, if there is any."""
+    """Return a hint if there is TLS traffic that may contain Raft."""
     detail = wrapped(about_tls(picture.tls_ports), width, "", "") if picture.tls_ports else []
     return [Text(line, style="yellow") for line in detail]
 
@@ -187,7 +187,7 @@ def _last_seen(row: ServerRow, now_ns: int) -> str:
 
 
 def _row(row: ServerRow, now_ns: int, is_configured: bool, wide: bool) -> list[str]:
-    """Return a server's cells. `is_configured` is true if any configuration is known, even one without it."""
+    """Return a server's cells. `is_configured` means that a configuration is known; it may omit the server."""
     no_role = "none" if is_configured and row.id_known else "?"
     cells = [
         label_of(row),
@@ -210,7 +210,7 @@ def _number(value: int | None) -> str:
 
 
 def unknowns(cluster: ClusterPicture | None) -> str:
-    """Return a notice of what is still unknown about a cluster, and why; empty if everything is known."""
+    """Return a notice that explains what is still unknown about a cluster and why; empty if everything is known."""
     if cluster is None:
         return ""
     if cluster.estimated:
@@ -231,7 +231,7 @@ def unknowns(cluster: ClusterPicture | None) -> str:
 
 
 def problems(picture: Picture, cluster: ClusterPicture | None) -> str:
-    """Return a notice of capture problems, audit findings, and other clusters that have no leader."""
+    """Return a notice about capture problems, audit findings, and other clusters that have no leader."""
     parts = [
         f"cluster {other.number + 1} has no leader"
         for other in picture.clusters
@@ -266,7 +266,7 @@ def progress(message: IncomingMessage, ends: Ends | None, cluster: ClusterPictur
 
 
 def notices(lines: Sequence[tuple[str, str]], width: int) -> list[Text]:
-    """Wrap styled sentences to at most two lines each."""
+    """Wrap styled notices to at most two lines each."""
     found = []
     for sentence, style in lines:
         parts = wrapped(sentence, width, "", "  ") if sentence else []

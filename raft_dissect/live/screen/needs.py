@@ -1,4 +1,4 @@
-"""Checks the terminal for the full-screen view, and opens the keyboard if standard input is a capture."""
+"""Checks that the terminal supports the full-screen view, and reads keys from /dev/tty if a capture is piped in."""
 
 from __future__ import annotations
 
@@ -20,7 +20,7 @@ _DUMB = ("", "dumb", "unknown")
 
 
 def what_is_missing(environment: Mapping[str, str] = os.environ) -> str | None:
-    """Return one sentence about a missing requirement of the full-screen view; None if all are met."""
+    """Return a message that describes an unmet requirement of the full-screen view; None if all are met."""
     if not _has_textual():
         return f"--screen requires the textual package: {install_command('textual>=8')}"
     if not (sys.stdout.isatty() and sys.stderr.isatty()):

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 
 
 class Panel(Widget):
-    """A block of lines that is redrawn only when they change, which saves bandwidth on a slow connection."""
+    """A block of lines that is redrawn only when it changes, which saves bandwidth on a slow connection."""
 
     DEFAULT_CSS = "Panel { height: auto; width: 100%; }"
 
@@ -47,7 +47,7 @@ class Panel(Widget):
 
 
 class List(Panel, can_focus=True):
-    """A list that follows its latest lines until one is selected, and then keeps that line visible."""
+    """A list that scrolls to its latest lines until the user selects a line, and then keeps that line visible."""
 
     DEFAULT_CSS = "List { height: 1fr; }"
     BINDINGS: ClassVar[list[BindingType]] = [
@@ -104,7 +104,7 @@ class List(Panel, can_focus=True):
         self.draw()
 
     def _position(self) -> int | None:
-        """Return the position of the selected line, or of the next one if it has been evicted."""
+        """Return the position of the selected line, or of the next line if the selected one has been evicted."""
         if self.selected is None or not self.serials:
             return None
         for position, serial in enumerate(self.serials):

@@ -38,7 +38,7 @@ class ServerRow(NamedTuple):
     ack_seconds: tuple[float, float] | None
     """The p50 and p99 of its response time to the current leader."""
     absence: AbsenceKind | None = None
-    """The kind of its absence; None without evidence that it is missing."""
+    """The kind of outage, such as down or hung; None if there is no evidence of an outage."""
 
     @property
     def id_known(self) -> bool:
@@ -49,7 +49,7 @@ class LeaderSpan(NamedTuple):
     """A period with one leader, or with none."""
 
     begin_ns: int
-    """The span lasts until the next one begins."""
+    """The start of the span, which lasts until the next span begins."""
     leader: ServerName | None
     """None if no leader is known."""
     term: int | None
@@ -59,13 +59,13 @@ class LeaderSpan(NamedTuple):
 
 class Rates(NamedTuple):
     messages: float | None
-    """Per second, averaged over five seconds like the other rates; None during the first second."""
+    """Messages per second, averaged over five seconds like the other rates; None during the first second."""
     entries: float | None
     """Growth of the commit index per second; None while it is unknown."""
     trend: tuple[float, ...]
-    """Messages per second, one number for each of the last seconds, oldest first."""
+    """The message count for each recent second, oldest first."""
     commit_seconds: tuple[float, float] | None
-    """The p50 and p99 of the commit latency's lower bound, measured from when the leader first sent an entry."""
+    """The p50 and p99 of a lower bound on commit latency, measured from when the leader first sent an entry."""
 
 
 class ClusterPicture(NamedTuple):
@@ -74,12 +74,12 @@ class ClusterPicture(NamedTuple):
     parts: frozenset[int]
     """Its key, and the keys of the clusters that were merged into it."""
     number: int
-    """Its index in order of appearance, from 0, as used in events."""
+    """Its 0-based index in order of appearance, as used in events."""
     leader: ServerName | None
     term: int | None
     servers: tuple[ServerRow, ...]
     leader_spans: tuple[LeaderSpan, ...]
-    """In order of time; the last one is current."""
+    """In chronological order; the last span is the current one."""
     rates: Rates
     samples: tuple[SampledMessage, ...] = ()
     """The latest sampled messages, oldest first."""
@@ -105,13 +105,13 @@ class EventLine(NamedTuple):
     text: str
     colour: str | None
     place: Place
-    """The packet of the last repetition, which all fields except `serial` describe."""
+    """The packet of the last repetition. All fields except `serial` describe the last repetition."""
     times: int = 1
     """Number of consecutive repetitions."""
 
     @property
     def full_text(self) -> str:
-        """The text, after the number of repetitions if there are any."""
+        """The text, prefixed with the number of repetitions if there are any."""
         return self.text if self.times == 1 else f"{self.times:,}x {self.text}"
 
 
@@ -158,9 +158,9 @@ class IncomingMessage(NamedTuple):
     stream: int
     received: int
     size: int
-    """Size of the payload in bytes; `received` counts those transferred so far."""
+    """Size of the payload in bytes; `received` counts the bytes transferred so far."""
     rate: float | None
-    """Mean bytes per second; None after only one packet."""
+    """Mean bytes per second; None if only one packet has been seen."""
 
 
 class ClientsPicture(NamedTuple):
@@ -176,15 +176,15 @@ class ClientsPicture(NamedTuple):
     kinds: int = 0
     """The total number of groups."""
     changes: int = 0
-    """The number of writes whose time could be broken down."""
+    """The number of writes whose latency could be broken down into phases."""
     waits: Waits = Waits(0.0, 0.0, 0.0)
-    """The summed breakdown of those writes."""
+    """The total time that those writes spent in each phase."""
     conflicts: tuple[Conflict, ...] = ()
     """The lock holders that blocked other writers, latest first."""
     gaps: int = 0
-    """The number of capture gaps that may have hit these clients."""
+    """The number of capture gaps that may have affected these clients."""
     lock_wait_seconds: float = 0.0
-    """The part of `waits.execution` in which changes were queued behind other writers."""
+    """The part of `waits.execution` that writes spent queued behind other writers."""
 
 
 class Picture(NamedTuple):
@@ -199,19 +199,19 @@ class Picture(NamedTuple):
     messages: int = 0
     gaps: int = 0
     findings: int = 0
-    """The number of audit findings with the verdict violation or suspect."""
+    """The number of audit findings whose verdict is `violation` or `suspect`."""
     problem_ns: int = 0
     """The time of the last drop, gap or audit finding, in nanoseconds since the epoch."""
     late_seconds: float = 0.0
     events: tuple[EventLine, ...] = ()
     """The latest events, oldest first."""
     ends: Mapping[int, Ends] = {}
-    """By stream number, for the streams of the displayed and the incoming messages."""
+    """The ends of each stream that has a displayed or incoming message, by stream number."""
     incoming: tuple[IncomingMessage, ...] = ()
     sampled: tuple[int, int] = (0, 0)
-    """The sampled and the total number of messages in the last second; zeros if all were sampled."""
+    """The number of sampled messages and of all messages in the last second; both 0 if all were sampled."""
     tls_ports: Sequence[int] = ()
     """The ports that carry TLS, as long as no Raft has been found."""
     ended: bool = False
     clients: Mapping[int | None, ClientsPicture] = {}
-    """By cluster key; None for the servers of unknown clusters."""
+    """By cluster key; the key None covers servers of unknown clusters."""

@@ -45,9 +45,9 @@ class _Runner:
 def run_screen(view: ScreenView, run: Callable[[], LiveState], stop: Callable[[], None]) -> ViewEnd:
     """Display a view until the user quits. `run` is the loop that feeds it, and `stop` ends that loop's capture.
 
-    Call this in the main thread, after `what_is_missing`; `run` is called in another thread. The view stays open when
-    the capture ends by itself. An exception in the loop or the view is raised here, after the terminal has been
-    restored.
+    Call this function in the main thread, after `what_is_missing`; `run` is called in another thread. The view stays
+    open when the capture ends by itself. An exception in the loop or the view is re-raised here, after the terminal has
+    been restored.
     """
     from raft_dissect.live.screen.app import ScreenApp  # imported lazily: Textual is slow to load
 

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 PER_BEAT = 40
 """Maximum number of messages sampled per tick."""
 _RETAINED = 300
-"""Messages retained per cluster, separately for idle heartbeats and for the rest."""
+"""Maximum messages retained per cluster. The limit applies separately to idle heartbeats and to other messages."""
 _STREAMS = 4096
 """Maximum number of streams whose last message is remembered."""
 
@@ -54,7 +54,7 @@ class Sampler:
         self._before = (0, 0)
         self._second = 0
         self.sampled = (0, 0)
-        """The sampled and the total number of messages in the last second; zeros if all were sampled."""
+        """The number of sampled messages and of all messages in the last second; both 0 if all were sampled."""
 
     def take(self, batch: MessageBatch) -> list[tuple[Stream, SampledMessage]]:
         """Sample the messages of a batch, within the budget of the current tick."""
@@ -70,7 +70,7 @@ class Sampler:
         return found
 
     def beat(self, now_ns: int) -> None:
-        """Renew the budget at a tick."""
+        """Reset the sampling budget at each tick."""
         self._left = PER_BEAT
         if now_ns // SECOND_NS != self._second:
             sampled, messages = self._before

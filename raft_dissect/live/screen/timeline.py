@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 SPANS = (10, 30, 60, 120, 300, 600)
 """The selectable lengths of the timeline, in seconds."""
 _LONGEST = 120
-"""The maximum length unless the user selects one."""
+"""The maximum length of the timeline, unless the user selects a length."""
 _COLOURS = ("black on green", "black on cyan", "black on yellow", "black on magenta", "white on blue")
 
 
@@ -27,7 +27,7 @@ def span(cluster: ClusterPicture, now_ns: int) -> int:
 
 
 def timeline(cluster: ClusterPicture, now_ns: int, seconds: int, width: int) -> Text:
-    """Return the timeline. Each cell shows the leader at its end, and a segment is labelled if there is room."""
+    """Return the timeline. Each cell shows the leader at the end of its interval; segments are labelled if they fit."""
     cell_ns = seconds * SECOND_NS // width
     times = [now_ns - cell_ns * (width - 1 - cell) for cell in range(width)]
     text = Text(end="")

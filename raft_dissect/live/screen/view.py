@@ -1,4 +1,4 @@
-"""The `View` behind the full screen: it retains recent events and messages, and builds the `Picture` to draw."""
+"""The `View` for full-screen mode: it retains recent events and messages, and builds the `Picture` to draw."""
 
 from __future__ import annotations
 
@@ -46,7 +46,7 @@ _NUMBERED = re.compile(r" at index \d+| \(frame [\d:]+\)")
 class ScreenView(View):
     """Builds a `Picture` at each tick. Any thread may read `picture` at any time.
 
-    Its memory and its work per tick are bounded, whatever the message rate.
+    Its memory use and its work per tick are bounded, regardless of the message rate.
     """
 
     wants_messages = True
@@ -55,7 +55,7 @@ class ScreenView(View):
     def __init__(
         self, clock: Clock | None = None, several: bool = False, given: Mapping[str, str] | None = None
     ) -> None:
-        """`clock` has the time zone. With `several` files, a frame number is prefixed with its file's number.
+        """`clock` provides the time zone. If `several` is true, frame numbers are prefixed with the file number.
 
         `given` are the user's names for servers, by id, host or address.
         """
@@ -99,7 +99,7 @@ class ScreenView(View):
                     self._new_ends[stream.number] = where
 
     def happened(self, events: Sequence[ClusterEvent]) -> None:
-        """Queue events until the next tick, which resolves their clusters."""
+        """Queue events until the next tick, when they are assigned to clusters."""
         self._add_events(item for event in events for item in self._text.folding.take(event))
 
     def _add_events(self, found: Iterable[ClusterEvent | Repetitions]) -> None:

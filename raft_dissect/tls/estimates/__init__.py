@@ -1,4 +1,4 @@
-"""Estimates about Raft servers from only the sizes and times of TLS records."""
+"""Estimates about Raft servers, based only on the sizes and timing of TLS records."""
 
 from raft_dissect.tls.estimates.facts import SealedFacts
 

@@ -1,7 +1,7 @@
-"""Identify servers that send from an address on which none listens, as with NAT or a multihomed host.
+"""Identify servers whose source address differs from their listening address, as with NAT or a multihomed host.
 
-Requests and responses use separate connections. So such a server appears twice: as a listener that never sends, and as
-a sender that receives no connections. The two are joined only if no other pairing is possible.
+Requests and responses use separate connections, so such a server appears twice: as a listener that never sends, and as
+a sender that receives no connections. The two are merged only if no other pairing is possible.
 """
 
 from __future__ import annotations
@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from raft_dissect.tls.estimates.links import EncryptedLink
 
 _MAX_UNPAIRED = 100
-"""More links without a reverse link are not those of a cluster, and pairing them would take quadratic time."""
+"""Maximum number of unpaired links to pair. A real cluster has fewer, and pairing takes quadratic time."""
 
 
 def attributed(links: Collection[EncryptedLink], routes: Mapping[str, Collection[str]]) -> list[EncryptedLink]:
-    """Return the links with each `sender` replaced by the host at which it listens.
+    """Return the links with each `sender` replaced by the host address on which that server listens.
 
-    `routes` has the client hosts of each listening address. A source that may belong to several listeners stays the
-    sender, and they become the link's `candidates`.
+    `routes` maps each listening address to its client hosts. If a source could belong to several listeners, `sender` is
+    left unchanged, and those listeners become the link's `candidates`.
     """
     senders, receivers = {link.sender for link in links}, {link.receiver.host for link in links}
     listeners = receivers - senders
@@ -44,7 +44,7 @@ def attributed(links: Collection[EncryptedLink], routes: Mapping[str, Collection
 
 
 def _pairs(links: Sequence[EncryptedLink], sources: set[str], listeners: set[str]) -> Iterator[tuple[str, str]]:
-    """Yield each source with a listener if joining the two makes one link the responses to another."""
+    """Yield each (source, listener) pair that, if merged, makes one link carry the responses to another link."""
     for asking, answering in product(links, repeat=2):
         is_exchange = asking.runs and answering.responses.last_ns and asking.receiver.port == answering.receiver.port
         if (

@@ -27,11 +27,11 @@ _MIN_INTERVALS = 10
 _SAME = 1.15
 """Intervals within this factor count as equal."""
 _MIN_COVER = 0.4
-"""Minimum share of a leader's time that an interval must cover to count as its heartbeat."""
+"""An interval counts as the heartbeat interval only if it covers at least this fraction of the leader's time."""
 _UNKNOWN_INTERVAL_NS = SECOND_NS // 2
 """dqlite's default heartbeat interval, used if continuous writes leave no heartbeats to measure."""
 _SILENT_INTERVALS = 6
-"""Missed heartbeats that make a silence: dqlite's election timeout is six heartbeat intervals."""
+"""The number of missed heartbeats that counts as a silence. dqlite's election timeout is six heartbeat intervals."""
 _MIN_BURST = 16 * 1024
 _BURST_MARGIN_NS = 100_000_000
 
@@ -66,7 +66,7 @@ def estimate(links: Sequence[EncryptedLink], first_ns: int, last_ns: int, droppe
 
 
 def _addresses(links: Sequence[EncryptedLink]) -> dict[str, Endpoint]:
-    """Return each host's listening address. One without incoming connections is assumed to use its peers' port."""
+    """Return each host's listening address. A host with no incoming connections is assumed to use its peers' port."""
     assumed = {link.sender: Endpoint(link.sender, link.receiver.port) for link in links}
     return assumed | {link.receiver.host: link.receiver for link in links}
 
@@ -83,7 +83,7 @@ def _peer(address: Endpoint, links: Sequence[EncryptedLink]) -> SealedPeer:
 
 
 def heartbeat(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
-    """Return the interval in nanoseconds that covers most of the time between a leader's requests, and its count."""
+    """Return the request interval that covers most of a leader's time, in nanoseconds, and how often it occurred."""
     intervals = sorted(interval for link in links if link.leading() for interval in link.intervals)
     best, total, begin, end, low = 0, 0, 0, 0, 0
     for high, interval in enumerate(intervals, 1):
@@ -99,7 +99,7 @@ def heartbeat(links: Iterable[EncryptedLink]) -> tuple[int | None, int]:
 
 
 def leaders(links: Sequence[EncryptedLink], interval_ns: int | None) -> tuple[SealedLeader, ...]:
-    """Return the leaderships. A server's runs are merged unless a silence or another leader lies between them."""
+    """Return the leadership periods. A server's runs are merged unless a silence or another leader separates them."""
     addresses, silent_ns = _addresses(links), _silent_ns(interval_ns)
     runs = sorted(((run, link.sender) for link in links for run in link.leading()), key=lambda item: item[0].first)
     found: list[SealedLeader] = []
@@ -130,7 +130,7 @@ def _bursts(links: Sequence[EncryptedLink], addresses: Mapping[str, Endpoint]) -
 
 
 def _coincides(burst: Burst, others: Timeline) -> bool:
-    """Whether another follower was sent a burst at the same time, as with log entries."""
+    """Whether another follower received a burst at the same time, as happens when log entries are replicated."""
     following = others.first_from(burst.first.time_ns - _BURST_MARGIN_NS)
     return following is not None and following.time_ns <= burst.last.time_ns + _BURST_MARGIN_NS
 

@@ -20,7 +20,7 @@ class SealedPeer(NamedTuple):
     connections: int
     """Number of connections that it opened to other servers."""
     short_connections: int
-    """Number of those that were abandoned or closed after a few records."""
+    """Number of its connections that were abandoned or closed after a few records."""
     first: Place
     last: Place
     """The first and the last record that it sent."""
@@ -48,11 +48,11 @@ class SealedBurst(NamedTuple):
     records: int
     bytes: int
     looks_like: str
-    """`appends` if other servers were sent a burst at the same time; otherwise `snapshot`, which may be a catch-up."""
+    """`appends` if other servers got a burst at the same time; else `snapshot`, which may also be a log catch-up."""
 
 
 class SealedSilence(NamedTuple):
-    """A period in which one server sent nothing, or, if `server` is None, in which no server did."""
+    """A period in which `server` sent nothing. If `server` is None, all servers were silent."""
 
     server: Endpoint | None
     first: Place
@@ -78,7 +78,7 @@ class SealedFacts(NamedTuple):
     heartbeat_seconds: float | None
     """The leader's heartbeat interval; None if there is too little data."""
     heartbeats: int
-    """Number of intervals on which that estimate is based."""
+    """Number of intervals on which the heartbeat estimate is based."""
     leaders: tuple[SealedLeader, ...]
     bursts: tuple[SealedBurst, ...]
     silences: tuple[SealedSilence, ...]

@@ -17,25 +17,25 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import ObservedConnection, TlsRecord
 
 MAX_KEPT = 10_000
-"""Runs of requests, and bursts, that are kept for one link; the oldest are dropped."""
+"""Maximum number of request runs, and of bursts, kept per link; the oldest are dropped."""
 _MAX_INTERVALS = 1000
 _MAX_LISTED = 1000
 _MIN_MESSAGE, _PAUSE_NS = MIN_MESSAGE, PAUSE_NS  # C constants in the compiled build
 _IN_USE = 6
-"""Records after which a connection does not count as short."""
+"""A connection that has carried this many records no longer counts as short."""
 _MIN_INTERVAL_NS = 1_000_000
 _MIN_REQUESTS = 3
 _MIN_RUN_NS = 900_000_000
 _MAX_MEAN_NS = 800_000_000
-"""A leader sends more often than this on average. A candidate waits at least an election timeout, 1 s by default."""
+"""A leader's mean request interval is below this. A candidate waits at least an election timeout, 1 s by default."""
 _BURST_PAUSE_NS = 100_000_000
 _MIN_BURST = 8 * 1024
 _MIN_CUT = 1200
-"""Bytes; no TLS implementation cuts a long message into shorter records."""
+"""Minimum fragment size in bytes: no TLS implementation splits a long message into shorter records."""
 
 
 class Run:
-    """Requests without a pause between them."""
+    """A sequence of requests without a long pause."""
 
     __slots__ = ("_first_ns", "_last_ns", "answered", "first", "last", "turns")
 
@@ -43,24 +43,24 @@ class Run:
         self.first = self.last = place
         self._first_ns = self._last_ns = place.time_ns
         self.turns = 0
-        """Requests that followed a pause; the records of a bulk transfer are not counted."""
+        """The number of requests that followed a short pause; the records of a bulk transfer are not counted."""
         self.answered = 0
 
     def is_leading(self) -> bool:
-        """Whether only a leader sends like this."""
+        """Whether the run has a sending pattern that only a leader produces."""
         span_ns, requests = self._last_ns - self._first_ns, max(self.turns, self.answered)
         return requests >= _MIN_REQUESTS and _MIN_RUN_NS <= span_ns <= (requests - 1) * _MAX_MEAN_NS
 
 
 class Burst(NamedTuple):
-    """Many bytes in a short time."""
+    """A large amount of data sent in a short time."""
 
     first: Place
     last: Place
     records: int
     bytes: int
     is_one_message: bool
-    """Whether most of it is in large records of one size, as when one long message is cut."""
+    """Whether the burst consists mostly of large records of equal size, as when one long message is fragmented."""
 
 
 class EncryptedLink:
@@ -96,20 +96,20 @@ class EncryptedLink:
     )
 
     def __init__(self, sender: str, receiver: Endpoint, first: Place, leading_ns: dict[str, int]) -> None:
-        """`leading_ns` is shared by all links, which record in it when each host last sent a request as leader."""
+        """`leading_ns` is shared by all links, and records when each host last sent a request as leader."""
         self.sender, self.receiver = sender, receiver
         self.source = sender
-        """The host that its connections come from; `aliases.py` may replace `sender` by the one that listens."""
+        """The source host of its connections. `aliases.py` may change `sender` to the listening host."""
         self.candidates: tuple[str, ...] = ()
-        """The listening hosts that the source may belong to, if there are several ways to pair them."""
+        """The listening hosts that the source may belong to, if the pairing is ambiguous."""
         self.reverse: EncryptedLink | None = None
-        """The link on which its records are answered, or whose records it answers."""
+        """The link in the opposite direction, which carries the matching responses or requests."""
         self.connections = Connections()
         self.latest: deque[ObservedConnection] = deque(maxlen=_MAX_LISTED)
         """The connections that are listed in the results."""
         self.opened = 0
         self.proven = 0
-        """Connections that carried more than a few records."""
+        """The number of connections that carried more than a few records."""
         self.records = self.bytes = 0
         self.first = self.last = first
         self.last_turn_ns = self._last_ns = first.time_ns
@@ -130,7 +130,7 @@ class EncryptedLink:
         """The number of records of each size in the current burst."""
 
     def __copy__(self) -> EncryptedLink:
-        """Return a shallow copy; `copy` cannot make one of a compiled class by itself."""
+        """Return a shallow copy. The `copy` module cannot copy a compiled class without this method."""
         other = EncryptedLink.__new__(EncryptedLink)
         for name in self.__slots__:
             setattr(other, name, getattr(self, name))
@@ -223,7 +223,7 @@ def feed_links(
 ) -> None:
     """Add each record to the link of its connection, or pass it to `unknown`, which may add to `links`.
 
-    Beside its link, each connection has the number of records that the link had before it.
+    `links` maps each connection to its link, and to the link's record count at the time the connection was added.
     """
     for record in records:
         known = links.get(record.connection)

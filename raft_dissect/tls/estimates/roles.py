@@ -1,7 +1,8 @@
-"""Which TLS connections carry Raft, and whether a record is a leader's request or a follower's response.
+"""Decides which TLS connections carry Raft, and whether a record is a leader's request or a follower's response.
 
 A C-Raft server writes only on connections that it opened, and never reads from them. Every message is a multiple of 8
-bytes long. SQL clients, leader probes and the products' APIs share the port, but their servers respond.
+bytes long. SQL clients, leader probes and the products' APIs use the same port, but on those connections the server
+responds.
 """
 
 from __future__ import annotations
@@ -12,19 +13,19 @@ if TYPE_CHECKING:
     from raft_dissect.values.observations import TlsRecord
 
 MIN_MESSAGE = 48
-"""Bytes of the smallest record that holds a Raft message. Shorter ones are alerts, pings and client headers."""
+"""The size of the smallest record that holds a Raft message. Shorter records are alerts, pings and client headers."""
 _MAX_RESPONSE = 72
 """A response has at most 48 bytes, and TLS adds at most 24. A heartbeat has 56 or 64 bytes, plus at least 16."""
 _MAX_HEARTBEAT = 88
 _LARGE = 1000
-"""Bytes from which a record holds log entries, or a part of a longer message."""
+"""A record of at least this many bytes holds log entries, or part of a longer message."""
 _TLS_1_3_OVERHEAD = 17
-"""The AEAD overheads of TLS 1.2, 16 and 24 bytes, are multiples of 8."""
+"""The overhead of a TLS 1.3 record. The AEAD overheads of TLS 1.2, 16 and 24 bytes, are multiples of 8 instead."""
 _RESPONSES = (40, 48)
 _PROOF = 3
-"""Unanswered records of the right sizes after which a connection is taken for Raft."""
+"""A connection is classified as Raft after this many unanswered records of plausible sizes."""
 _PROOF_NS = 30_000_000
-"""They must span this time: a client may write several records at once before it waits for the response."""
+"""Minimum time that those records must span, since a client may write several records before awaiting a response."""
 _MAX_HELD = 64
 
 
@@ -33,7 +34,11 @@ def _is_aligned(size: int) -> bool:
 
 
 def is_response(size: int, previous: bool | None) -> bool:
-    """Whether a record holds responses. Several in one record can look like a request, so `previous` decides then."""
+    """Whether a record holds responses.
+
+    A record with several responses can look like a request. In that case `previous`, the result for the preceding
+    record, decides.
+    """
     if size <= _MAX_RESPONSE:
         return True
     if size <= _MAX_HEARTBEAT or size >= _LARGE:
@@ -50,10 +55,10 @@ class Candidate:
 
     def __init__(self) -> None:
         self.records: list[TlsRecord] = []
-        """The client's records since the last response, or since its last record that cannot be Raft."""
+        """The client's records since the last response, or since the client's last record that cannot be Raft."""
 
     def take(self, record: TlsRecord) -> None:
-        """Take the next record of either side."""
+        """Process the next record from either side."""
         if record.size < MIN_MESSAGE and record.by_client:
             return
         if not record.by_client:
@@ -68,13 +73,15 @@ class Candidate:
 
     @property
     def is_long_enough(self) -> bool:
-        """Whether `is_raft` can be true at all; this is much cheaper."""
+        """Whether there are enough records for `is_raft` to be true. This check is much cheaper than `is_raft`."""
         return len(self.records) >= _PROOF
 
     def is_raft(self, *, sender_leads: bool, is_answered: bool) -> bool:
-        """Whether it carries Raft. An upload looks like log entries, which count only where a leader is expected.
+        """Whether the connection carries Raft.
 
-        `is_answered` is true if the receiver sends responses that match the requests of no other connection.
+        An upload looks like log entries, so large records count as evidence only if the sender is expected to be a
+        leader. `is_answered` means that the receiver is sending responses to the sender, and that no other connection
+        carries the matching requests.
         """
         proof = [
             record.place.time_ns

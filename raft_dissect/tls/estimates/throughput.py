@@ -31,7 +31,7 @@ class _Second:
 
 
 class Throughput:
-    """The last ten minutes in which anything was sent, second by second."""
+    """Per-second byte counts for the latest 600 seconds that had traffic."""
 
     __slots__ = ("_seconds",)
 
@@ -46,7 +46,7 @@ class Throughput:
         seconds[-1].bytes += size
 
     def back_from(self, end_ns: int, step: int) -> Iterator[Usage]:
-        """Yield the usage in each `step` of whole seconds before a time, the latest first and without end."""
+        """Yield the usage in each interval of `step` whole seconds before `end_ns`, going back in time indefinitely."""
         until = end_ns // SECOND_NS
         seconds = (second for second in reversed(self._seconds) if second.number < end_ns // SECOND_NS)
         second = next(seconds, None)

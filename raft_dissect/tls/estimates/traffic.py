@@ -17,10 +17,10 @@ if TYPE_CHECKING:
 
 _T = TypeVar("_T")
 MAX_CONNECTIONS = 10_000
-"""TLS connections that are followed at a time; beyond that, finished and then the oldest ones are dropped."""
+"""Maximum TLS connections tracked at once. Above the limit, finished connections are dropped first, then the oldest."""
 _SATURATED_NS = 6_000_000_000
 MAX_LINKS = 10_000
-"""Pairs of hosts with encrypted Raft traffic; the records of further pairs are counted as dropped."""
+"""Maximum pairs of hosts with encrypted Raft traffic. The records of further pairs are counted as dropped."""
 
 
 class EncryptedTraffic:
@@ -32,14 +32,14 @@ class EncryptedTraffic:
         self.dropped = 0
         """Records that were ignored because there were too many links."""
         self._raft: dict[ObservedConnection, tuple[EncryptedLink, int]] = {}
-        """The link of each Raft connection, and how many records the link had before it."""
+        """The link of each Raft connection, and the link's record count when the connection was added."""
         self._candidates: dict[ObservedConnection, Candidate] = {}
         self._routes: Mapping[str, Collection[str]] = {}
         self._leading_ns: dict[str, int] = {}
         """When each host last sent a request that was part of a leader's run."""
 
     def feed(self, records: Iterable[TlsRecord]) -> None:
-        """Take records in the order of the capture."""
+        """Process records in capture order."""
         feed_links(records, self._raft, self._classify)
 
     def _classify(self, record: TlsRecord) -> None:
@@ -78,7 +78,11 @@ class EncryptedTraffic:
         return link
 
     def _has_proof(self, candidate: Candidate, pair: tuple[str, str], now_ns: int) -> bool:
-        """A leader has one connection to each follower: large records beside one that is in use are something else."""
+        """Whether a candidate connection carries Raft.
+
+        A leader has only one connection to each follower. If that connection is in use, large records on a second
+        connection are not evidence of Raft.
+        """
         link, reverse = self.links.get(pair), self.links.get(pair[::-1])
         is_free = link is None or now_ns - link.last.time_ns > PAUSE_NS
         return candidate.is_raft(
@@ -87,7 +91,7 @@ class EncryptedTraffic:
         )
 
     def saturated(self) -> list[ObservedConnection]:
-        """Return the open connections, of Raft or not, on which the client has had a backlog for a long time."""
+        """Return the open connections, Raft or otherwise, on which the client has had a backlog for a long time."""
         return [
             connection
             for connection in (*self._raft, *self._candidates)
@@ -101,13 +105,14 @@ class EncryptedTraffic:
         return connection in self._raft
 
     def attributed(self) -> list[EncryptedLink]:
-        """Return the links, each from the host at which its sender listens."""
+        """Return the links, with each sender identified by its listening host."""
         return attributed(self.links.values(), self._routes)
 
     def groups(self) -> list[list[EncryptedLink]]:
-        """Return the links of each cluster: hosts that are connected by Raft, in at least one case in both directions.
+        """Return the links of each cluster.
 
-        One direction alone could be any application that streams records of the right sizes.
+        A cluster is a set of hosts connected by Raft links, of which at least one pair has links in both directions.
+        Traffic in one direction alone could come from any application that streams records of plausible sizes.
         """
         roots: dict[str, str] = {}
 
