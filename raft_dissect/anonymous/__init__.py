@@ -1,8 +1,8 @@
 """Anonymized captures, built from an allow-list.
 
-No module here edits a copy of its input. Each one builds its layer from the fields that it knows to be harmless, and
-every other byte of the output is zero or a constant filler. A field that a protocol gains later is therefore dropped
-until it is listed.
+The modules in this package never edit a copy of their input. Each one builds its protocol layer from the fields that
+are known to be harmless, and every other byte of the output is zero or a constant filler. A field that is later added
+to a protocol is therefore dropped until it is added to the allow-list.
 """
 
 from raft_dissect.anonymous.rewriting import Anonymizer

@@ -37,7 +37,10 @@ _NUMBERS = {
     "statement": _LARGE,
     "weight": _LARGE,
 }
-"""The integer fields that are kept, with their plausible values. `last_insert_id` is a row id, and so a value."""
+"""The integer fields that are kept, with their plausible values.
+
+`last_insert_id` is omitted, because it is a row id and therefore private.
+"""
 _WITH_ADDRESSES = ("ADD", "SERVER", "SERVERS")
 _WITH_SERVER_IDS = (*_WITH_ADDRESSES, "PROMOTE_OR_ASSIGN", "REMOVE", "TRANSFER")
 _IDENTIFIERS = ("filename", "columns")
@@ -49,7 +52,7 @@ def length(message: ClientMessage) -> int:
 
 
 def whole(message: ClientMessage, identifiers: Identifiers) -> Part | None:
-    """Rebuild a message; None if it is truncated or does not decode to its last byte."""
+    """Rebuild a message; None if it is truncated or cannot be decoded completely."""
     try:
         if message.missing or _is_legacy_leader(message):
             return None
@@ -95,7 +98,7 @@ def _encoded(message: ClientMessage, fields: dict[str, Any], identifiers: Identi
 
 
 class _Fields:
-    """Replaces the fields of one message by ones of the same encoded size."""
+    """Replaces the fields of one message with substitutes of the same encoded size."""
 
     def __init__(self, message: ClientMessage, identifiers: Identifiers, names: Names | None) -> None:
         self._has_server_ids = message.name in _WITH_SERVER_IDS
@@ -127,7 +130,10 @@ class _Fields:
 
 
 def _blank(value: float | str | bytes | None) -> float | str | bytes | None:
-    """A constant of the same type. Texts and blobs fill their padding, which hides their exact length."""
+    """Return a constant of the same type.
+
+    Text and blob values are extended into their padding to hide their exact length.
+    """
     if isinstance(value, str):
         return "x" * (len(value.encode("utf-8", _ERRORS)) | _WORD - 1)
     if isinstance(value, bytes):

@@ -26,7 +26,7 @@ class Datagrams:
     def __init__(self) -> None:
         self._fragments = Fragments(Counter(), [])
         self._numbers: dict[tuple[int, bytes], int] = {}
-        """Datagram number by frame and fragment key. One frame can hold nested fragments."""
+        """Datagram numbers, keyed by frame and fragment key. One frame can hold nested fragments."""
         self._wholes: dict[int, Packet] = {}
         """The headers of the complete datagrams."""
         self._contradictory: set[int] = set()
@@ -36,7 +36,7 @@ class Datagrams:
     def take(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> Packet | None:
         """Return the packet that a fragment completes, if any.
 
-        Only its headers, as `rewrite` returns them, are kept.
+        Only the headers of that packet are stored, in the form that `rewrite` returns.
         """
         datagram = self._fragments.add(fragment, packet)
         if datagram is None:

@@ -1,4 +1,4 @@
-"""ICMP and neighbour discovery: type, code, the MTU, and the addresses and ports that a message is about."""
+"""Rebuild ICMP and neighbour discovery messages, keeping the type, code, MTU, and the quoted addresses and ports."""
 
 from __future__ import annotations
 
@@ -13,18 +13,18 @@ if TYPE_CHECKING:
 
 _HEADER = 8
 _ERRORS, _ERRORS_V6 = (3, 5, 11, 12), (1, 2, 3, 4)
-"""Types that quote the packet that caused them."""
+"""The ICMP error types, which quote the packet that caused the error."""
 _FRAGMENTATION_NEEDED, _TOO_BIG = b"\x03\x04", 2
 _SOLICITATION, _ADVERTISEMENT = 135, 136
 _ADVERTISEMENT_FLAGS = 0xE0
 _TARGET_END = 24
 _LINK_ADDRESS_OPTIONS = (b"\x01\x01", b"\x02\x01")
 _QUOTED = {ip.TCP: 8, ip.UDP: ip.UDP_WITHOUT_CHECKSUM}
-"""Bytes kept of a quoted transport header: the ports, and the sequence number or the length."""
+"""Number of bytes kept of a quoted transport header: the ports, plus the TCP sequence number or the UDP length."""
 
 
 def icmpv4(message: bytes, names: Names) -> bytes:
-    """Rebuild an ICMP message. The second word holds a gateway's address in a redirect, so only an MTU is kept."""
+    """Rebuild an ICMP message. The second word is kept only if it is an MTU: in a redirect, it is a gateway address."""
     if len(message) < _HEADER:
         return b""
     body = bytes(2) + (message[6:8] if message.startswith(_FRAGMENTATION_NEEDED) else bytes(2))

@@ -6,7 +6,7 @@ import re
 from secrets import token_bytes
 
 _LETTERS = b"bcdfghjklmnpqrstvwz"
-"""Without vowels no pseudonym is a keyword of SQL, and without x none begins a blob literal."""
+"""The alphabet for pseudonyms. It omits vowels, to avoid SQL keywords, and x, which can begin a blob literal."""
 _TO_LETTERS = bytes(_LETTERS[byte % len(_LETTERS)] for byte in range(256))
 _ATTEMPTS = 100
 _BUILT_IN = re.compile(rb"sqlite_(?:schema|master|sequence|stat[1-4])")

@@ -1,4 +1,4 @@
-"""The fixed IP headers, as packets carry them and as ICMP errors quote them."""
+"""Rebuild the fixed IP headers, both in packets and where ICMP errors quote them."""
 
 from __future__ import annotations
 
@@ -12,7 +12,10 @@ if TYPE_CHECKING:
 ICMP, TCP, UDP, ICMPV6 = 1, 6, 17, 58
 IPV4_HEADER, IPV6_HEADER = 20, 40
 UDP_WITHOUT_CHECKSUM = 6
-"""Size of the ports and the length. The checksum after them depends on the payload and the addresses."""
+"""Size of the port and length fields of a UDP header.
+
+The checksum that follows is excluded, because it depends on the payload and the addresses.
+"""
 
 
 def sized(data: bytes, size: int) -> bytes:

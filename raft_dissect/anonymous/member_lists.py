@@ -1,4 +1,4 @@
-"""Finds `Cluster` responses by their content, as the diagnosis does: the capture may lack their requests."""
+"""Recognize `Cluster` responses by their content, as the diagnosis does, because their requests may not be captured."""
 
 from __future__ import annotations
 

@@ -29,7 +29,7 @@ _NUMBERS = frozenset(
 )
 """The integer fields of headers that are kept."""
 _FEATURES = 0xFF
-"""Releases define one feature bit so far, in a field of up to 8 bytes."""
+"""The feature field has up to 8 bytes, but current releases define only one feature bit."""
 _ENTRY_PADDING = slice(9, 12)
 _ADDRESS_AT = 24
 """Offset of the address in either kind of handshake."""
@@ -47,7 +47,7 @@ def handshake(original: wire.Handshake, names: Names) -> bytes:
 
 
 def broken_handshake(part: str, length: int) -> bytes:
-    """Build a handshake with a wrong `protocol` or `address`, and no byte of the original; messages can follow it."""
+    """Build a handshake with an invalid `protocol` or `address`, using no original bytes. Messages can follow it."""
     size = length - _ADDRESS_AT
     return struct.pack("<3Q", table.RAFT_PROTOCOL if part == "address" else 0, 0, size) + _TEXT * size
 
@@ -82,7 +82,7 @@ def _snapshot_tail(data: bytes) -> bytes:
 
 
 def _field(field: table.Field, data: bytes) -> bytes:
-    """Rebuild as many bytes of a fixed-size field as were captured."""
+    """Rebuild the captured part of a fixed-size field."""
     if field.kind == "unused":
         return padding(data)
     value = int.from_bytes(data, "little")
@@ -108,7 +108,7 @@ def _entries(data: bytes) -> bytes:
 
 
 def configuration(data: bytes, names: Names) -> bytes:
-    """Rebuild a configuration with ids, roles and the pseudonyms of its addresses; empty if it does not decode."""
+    """Rebuild a configuration with its ids, its roles and pseudonymous addresses; empty if it cannot be decoded."""
     try:
         servers = wire.decode_configuration(data)
     except wire.MalformedError:
@@ -124,8 +124,9 @@ def configuration(data: bytes, names: Names) -> bytes:
 def padding(memory: bytes) -> bytes:
     """Replace uninitialized memory with a constant marker.
 
-    The marker has the same number of non-zero bytes, and looks like text or a pointer if the memory did. The audit
-    reports only that, and uses it to identify releases. Neither the values nor the positions of the bytes survive.
+    The marker has the same number of non-zero bytes, and looks like text or a pointer if the original did. The audit
+    reports only these properties, and uses them to identify releases. Neither the values nor the positions of the
+    original bytes are preserved.
     """
     used = len(memory) - memory.count(0)
     if not used:

@@ -40,11 +40,11 @@ class Openings:
         """Whether a TLS record was confirmed by its content or its boundary. A header alone could be any data."""
 
     def start(self, position: int) -> None:  # noqa: ARG002 - a Sink
-        """The SYN was captured."""
+        """Record that the SYN was captured."""
         self.has_start = True
 
     def midway(self) -> None:
-        """The SYN was not captured."""
+        """Record that the capture starts mid-stream, without the SYN."""
 
     def data(self, chunk: Chunk) -> None:
         """Process the next bytes."""
@@ -56,7 +56,7 @@ class Openings:
         self._follow_records(chunk)
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:  # noqa: ARG002 - a Sink
-        """Bytes are missing."""
+        """Record a gap in the stream."""
         self._first = None
         if self._next is not None and self._next < position + size:
             self._next, self._partial = None, b""
@@ -106,7 +106,7 @@ class Openings:
 
 
 def _plain_start(kind: int, length: int, content: bytes) -> bytes:
-    """Keep an unencrypted alert, and the type and length of a hello: they show why a handshake failed."""
+    """Keep an unencrypted alert, and the type and length of a TLS hello, because they show why a handshake failed."""
     if kind == records.ALERT and length == _ALERT_LENGTH and content and content[0] in _ALERT_LEVELS:
         return content[:_ALERT_LENGTH]
     is_hello = kind == records.HANDSHAKE and len(content) == _HELLO_HEAD and content[0] in _HELLOS
@@ -114,7 +114,7 @@ def _plain_start(kind: int, length: int, content: bytes) -> bytes:
 
 
 def http_head(head: bytes) -> bytes:
-    """Keep the method or the status code, and the length."""
+    """Rebuild an HTTP header of the same length, keeping only the method or the status code."""
     start = _HTTP_START.match(head)
     assert start is not None  # `wire.recognise` accepts no other HTTP headers
     version = b"" if head.startswith(b"HTTP/") else b" HTTP/1.1"

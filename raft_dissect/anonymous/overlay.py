@@ -9,7 +9,10 @@ from itertools import pairwise
 
 
 class Overlay:
-    """Accepts pieces in any order. Every copy of a segment is read from it, so retransmissions stay consistent."""
+    """Accepts pieces in any order.
+
+    Segment payloads are always read from the overlay, so retransmissions stay consistent.
+    """
 
     __slots__ = ("_data", "_offsets", "_runs", "_sizes", "_starts")
 
@@ -44,7 +47,10 @@ class Overlay:
         return bytes(out)
 
     def _sort(self) -> None:
-        """Merge the ascending runs. `sorted` would take 80 bytes for each of millions of pieces."""
+        """Sort the pieces by merging their ascending runs.
+
+        `sorted` would need 80 bytes per piece, for millions of pieces.
+        """
         runs = (range(*bounds) for bounds in pairwise([0, *self._runs, len(self._starts)]))
         order, end = array("I"), -1
         for piece in merge(*runs, key=self._starts.__getitem__):

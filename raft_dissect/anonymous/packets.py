@@ -27,21 +27,21 @@ _ARP_FOR_IPV4 = b"\x08\x00\x06\x04\x00"
 """Protocol type, both address lengths, and the high byte of the operation."""
 _ARP_LENGTH = 28
 _FAMILIES = {number.to_bytes(4, order) for number in (2, 10, 24, 28, 30) for order in ("little", "big")}
-"""AF_INET and the values of AF_INET6, in a BSD loopback header."""
+"""The values of AF_INET and AF_INET6 in a BSD loopback header. AF_INET6 varies by operating system."""
 _IPV6_GROUP_MAC = b"\x33\x33"
 _IPV6_EXTENSIONS = (0, 43, 60)
 _IPV6_FRAGMENT, _GRE = 44, 47
 _GRE_OPTIONAL = 0xB0
-"""Flags of checksum, key and sequence number, each of which adds 4 bytes."""
+"""The GRE flags for the checksum, the key and the sequence number. Each of these optional fields adds 4 bytes."""
 _VXLAN_PORTS, _GENEVE_PORT = (4789, 8472), 6081
 _VXLAN_VALID = 0x08
 _MAX_HEADERS = 32
 _MAX_LINK_PADDING = 26
-"""Maximum padding after an IP header without payload, in a minimum-size Ethernet frame."""
+"""The padding in a minimum-size Ethernet frame that holds only an IP header, which is the most that can occur."""
 
 
 def rewrite(packet: Packet, names: Names, payloads: Payloads) -> bytes:
-    """Return the anonymized bytes of a packet, as many as were captured."""
+    """Return the anonymized bytes of a packet, with the same captured length as the original."""
     return ip.sized(_Layers(packet, names, payloads).link(), len(packet.data))
 
 
@@ -83,7 +83,10 @@ class _Layers:
         return self._names.mac(ip.sized(self._data[at : at + 6], 6))
 
     def _cooked_address(self, length: int, at: int) -> bytes:
-        """Rebuild the link address of a cooked header. Only a MAC is kept: tunnel devices put an IP address here."""
+        """Rebuild the link address of a Linux cooked header.
+
+        Only MAC addresses are kept, because tunnel devices put an IP address in this field.
+        """
         return ip.sized(self._mac(at) if length == 6 else b"", 8)
 
     def _ethernet(self, at: int) -> bytes:
@@ -163,7 +166,7 @@ class _Layers:
         return header + extensions + self._transport(protocol, start, header[8:])
 
     def _enter(self, at: int, length: int) -> None:
-        """Restrict the view to an IP packet; its length is 0 under segmentation offload."""
+        """Restrict the data to the current IP packet, unless `length` is 0, as it is with segmentation offload."""
         self._valid_headers += 1
         if length:
             self._data = self._data[: at + length]
@@ -173,7 +176,10 @@ class _Layers:
         return self._payloads(fragment, self._packet) if isinstance(fragment, Fragment) else b""
 
     def _transport(self, protocol: int, at: int, hosts: bytes) -> bytes:
-        """Rebuild the transport layer. `hosts` are the source and destination pseudonyms, which checksums cover."""
+        """Rebuild the transport layer.
+
+        `hosts` holds the source and destination pseudonyms, which the checksum needs.
+        """
         if protocol == ip.TCP:
             segment = decode_segment(self._packet)
             if not isinstance(segment, Segment) or segment.tcp != at:
@@ -205,7 +211,10 @@ class _Layers:
         return self._tunnel(header, self._number(at + 2), at)
 
     def _tunnel(self, header: bytes, ethertype: int, at: int) -> bytes:
-        """Rebuild a tunnel. A port number is no proof: without a valid inner ARP or IP header, this is user data."""
+        """Rebuild a tunnel.
+
+        The port number alone is not enough: without a valid inner ARP or IP header, this is user data.
+        """
         before, start = self._valid_headers, at + len(header)
         inner = self._ethernet(start) if ethertype == _BRIDGED else self._network(ethertype, start)
         return header + inner if self._valid_headers > before else b""

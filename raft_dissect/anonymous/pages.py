@@ -1,8 +1,9 @@
 """Skeletons of the SQLite pages in dqlite's commands, from which the report can still count writes by table.
 
-A skeleton is a new page of the same type, with no rows, no row ids and no byte of the original. It keeps the links to
-other pages that the sampled commands write, whose numbers those commands show anyway. Only descendants of page 1 are
-read as the schema. For each table and index in it, only the type, pseudonyms and root page are written.
+A skeleton is a new page of the same type that contains no rows, no row ids and no bytes of the original. It keeps only
+the links to pages that the sampled commands write, because those commands reveal the page numbers anyway. Only
+descendants of page 1 are treated as the schema. For each table and index in the schema, the skeleton holds only the
+type, the pseudonyms and the root page.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _PAGE_NUMBERS = 1 << 32
 _COMMAND_PADDING = slice(2, 8)
 _NAME_AT = 8
 _FILE_HEADER = struct.Struct(">16s2s6s4xI68x")
-"""Magic, page size, constants of the format, and page count. Not the user version nor the application id."""
+"""The magic string, page size, format constants and page count. The user version and application id are omitted."""
 _MAGIC, _FORMAT = b"SQLite format 3\0", bytes([2, 2, 0, 64, 32, 32])
 _PAGE_HEADER = struct.Struct(">B2xHHx")
 _LINK = 4
@@ -36,7 +37,7 @@ _BLANK_CELLS = {
     btree.INTERIOR_TABLE: _NO_LINK + b"\0",
     btree.INTERIOR_INDEX: _NO_LINK + b"\x01" + _EMPTY_RECORD,
 }
-"""By page type, a cell with row id 0 and a record without columns, as far as it has either."""
+"""A blank cell for each page type, with row id 0 and an empty record where the page type has these fields."""
 _ROOT_COLUMN = 3
 _FILLER = ord(".")
 
@@ -61,7 +62,10 @@ class Commands:
             self._by_database.setdefault(name, {}).setdefault(tag, command)
 
     def skeletons(self) -> dict[bytes, bytes]:
-        """Return the rebuilt commands by tag. Each embeds part of its tag, so different commands stay different."""
+        """Return the rebuilt commands, keyed by tag.
+
+        Each embeds part of its tag, so distinct commands remain distinct.
+        """
         skeletons = {}
         for name, commands in self._by_database.items():
             database = _Database({n for command in commands.values() for n in command.page_numbers}, self._identifiers)
@@ -85,7 +89,7 @@ class Commands:
 
 
 class _Cell(NamedTuple):
-    """A cell of a skeleton: `head`, then `free` bytes that nothing reads, then `tail`."""
+    """A cell of a skeleton: `head`, then `free` unused bytes, then `tail`."""
 
     head: bytes
     free: int = 0
@@ -100,7 +104,7 @@ class _Database:
         self._last: dict[int, tuple[bytes, bytes]] = {}  # the latest version of each page, and its skeleton
 
     def skeletons(self, command: Command) -> tuple[bytes, ...]:
-        """Return the skeletons of a command's pages; commands must come in the order of the log."""
+        """Return the skeletons of a command's pages. Commands must be passed in log order."""
         pages = list(zip(command.page_numbers, command.pages, strict=True))
         trees = self._trees.put(dict(pages))
         return tuple(self._skeleton(number, page, trees.get(number)) for number, page in pages)
@@ -120,7 +124,10 @@ class _Database:
         return (number if number in self._written else 0).to_bytes(_LINK, "big")
 
     def _other(self, page: bytes) -> tuple[bytearray, list[int]]:
-        """Like `_btree`, for any other page. An overflow page starts with the number of the next one."""
+        """Like `_btree`, for pages that are not b-tree pages.
+
+        An overflow page starts with the number of the next page.
+        """
         out = bytearray(self._link(int.from_bytes(page[:_LINK], "big")).ljust(len(page), b"\0"))
         return out, list(range(_FILE_HEADER.size + _PAGE_HEADER.size, len(page)))
 
@@ -190,7 +197,7 @@ def _laid_out(prefix: bytes, kind: int, right: bytes, cells: list[_Cell], size: 
 
 
 def _fill(out: bytearray, free: list[int], before: bytes, changed: int) -> None:
-    """Set unused bytes so that the skeleton differs from its last version in as many bytes as the original did."""
+    """Set unused bytes so that the skeleton changes by as many bytes as the original page did."""
     for at in free:
         out[at] = before[at] if before[at] == _FILLER else 0
     unchanged = [at for at in free if out[at] == before[at]]

@@ -1,4 +1,4 @@
-"""Replace the data of entries and snapshots with tags, or with page skeletons where the report samples it."""
+"""Replace entry and snapshot data with tags, or with page skeletons for the entries that the report samples."""
 
 from __future__ import annotations
 
@@ -23,17 +23,17 @@ if TYPE_CHECKING:
 
 _TAG = 8
 _NO_COMMAND = 0x80
-"""Set in the first byte of a tag, so that it is never read as the format of a dqlite command."""
+"""A bit that is set in the first byte of every tag, so that the byte is never a valid dqlite command format."""
 _NOTE = struct.Struct(f"<qqQ{_TAG}s")
 """Stream number, position, size and tag of one entry or snapshot."""
 _BLOCK_BYTES = 1 << 16
 
 
 class Payloads:
-    """Replaces data by a tag: a hash of its log index and its CRC, under a random key that is never stored.
+    """Replaces data with a tag: a hash of the data's log index and CRC, keyed with a random key that is never stored.
 
-    Copies of an entry get the same tag and different data gets another, so the audit still finds diverging logs. A tag
-    cannot be checked against a guess, and equal data at different indexes is not recognisable.
+    Copies of an entry get the same tag, and different data gets different tags, so the audit still detects diverging
+    logs. A tag cannot be used to confirm a guess at the data, and equal data at different indexes gets unrelated tags.
     """
 
     def __init__(self, identifiers: Identifiers) -> None:
@@ -59,7 +59,10 @@ class Payloads:
             at += entry.size
 
     def pieces(self) -> Iterator[tuple[int, int, bytes]]:
-        """Yield stream number, position and replacement of all other data; call it once, after the last message."""
+        """Yield (stream number, position, replacement) for all data except configurations.
+
+        Call this method once, after the last message.
+        """
         skeletons = self._commands.skeletons()
         self._end_block()
         while self._blocks:

@@ -1,8 +1,8 @@
 """Pseudonyms for addresses and host names.
 
-They are random, and the mapping is never stored. Because servers advertise addresses as text, a pseudonym has the text
-length of its original. Pseudonyms keep their order and their common prefixes, so that reports list servers alike and
-hosts of one network stay in one.
+Pseudonyms are random, and the mapping is never stored. Because servers advertise addresses as text, each pseudonym has
+the same text length as its original. Pseudonyms preserve order and common prefixes, so that reports list servers in the
+same order, and hosts that share a network still share one.
 """
 
 from __future__ import annotations
@@ -29,9 +29,9 @@ _COMMON_HOSTS = frozenset(
     socket.inet_pton(socket.AF_INET6 if ":" in host else socket.AF_INET, host)
     for host in ("0.0.0.0", "127.0.0.1", "255.255.255.255", "224.0.0.1", "::", "::1", "ff02::1", "ff02::2", "ff02::16")
 )
-"""Addresses that are the same in every network, and the only ones that are kept."""
+"""Addresses that are the same in every network. These are the only addresses that are left unchanged."""
 _COMMON_NAMES = (b"", b"localhost", b"1")
-"""Names that are kept for the same reason. The first server of LXD advertises `1`."""
+"""Names that identify no particular network, and are left unchanged. The first server of LXD advertises `1`."""
 _COMMON_MACS = (bytes(6), b"\xff" * 6)
 _GROUP_BIT, _LOCAL_BIT = 1, 2
 _OCTETS = (range(10), range(10, 100), range(100, 256))
@@ -43,7 +43,10 @@ _FIRST_OCTETS = (
     range(224, 240),
     [*range(100, 127), *range(128, 224), *range(240, 256)],
 )
-"""An octet is replaced within its class: the same number of digits, and loopback and multicast stay what they are."""
+"""The classes within which the first octet of an IPv4 address is replaced.
+
+The replacement has the same number of digits, and loopback and multicast addresses keep their type.
+"""
 _LETTERS, _DIGITS = b"bcdfghjklmnpqrstvwz", string.digits.encode()
 _SEPARATORS = b".-:[]"
 _MAX_PORT = 65535
@@ -51,7 +54,7 @@ _ATTEMPTS = 20
 
 
 class Names(Protocol):
-    """Maps addresses. It is implemented by `Seen` in the first pass, and by `Pseudonyms` in the second."""
+    """The interface for mapping addresses. `Seen` implements it in the first pass, and `Pseudonyms` in the second."""
 
     def host(self, address: bytes) -> bytes:
         """Map an IPv4 or IPv6 address."""
@@ -60,7 +63,7 @@ class Names(Protocol):
         """Map a hardware address."""
 
     def advertised(self, address: bytes) -> bytes:
-        """Map the text that a server advertises, usually host:port, to one of the same length."""
+        """Map a server's advertised address, usually host:port, to a string of the same length."""
 
 
 class Seen:
@@ -150,7 +153,7 @@ def _is_ipv6_group(address: bytes) -> bool:
 
 
 def _host_pseudonyms(hosts: Collection[bytes]) -> dict[bytes, bytes]:
-    """Draw pseudonyms until none is a real address of the capture. The first attempt nearly always succeeds."""
+    """Generate pseudonyms, retrying if any equals a real address in the capture. A retry is rarely needed."""
     ipv4 = [host for host in hosts if len(host) == _IPV4]
     ipv6 = {host.hex().encode(): host for host in hosts if len(host) > _IPV4 and not _is_ipv6_group(host)}
     for _ in range(_ATTEMPTS):
@@ -195,7 +198,10 @@ def _octet_class(value: int, prefix: bytes) -> Sequence[int]:
 
 
 def _nibble_class(value: int, prefix: bytes) -> Sequence[int]:
-    """Zeros decide the text length of an IPv6 address, so they stay. Link-local addresses stay link-local."""
+    """Return the values that can replace a nibble of an IPv6 address.
+
+    Zeros are preserved, because they determine the length of the text form. Link-local addresses stay link-local.
+    """
     if value == ord("0") or prefix + bytes([value]) in (b"f", b"fe", b"fe8"):
         return [value]
     return {b"": b"123456789abcde", b"f": b"123456789abcd", b"fe": b"12345679abcdef"}.get(prefix, b"123456789abcdef")
@@ -207,7 +213,10 @@ def _shape(name: bytes) -> bytes:
 
 
 def _renamed(shape: bytes, names: Sequence[bytes]) -> Iterable[tuple[bytes, bytes]]:
-    """Pair names with random names of the same shape, preserving order. They repeat only if the shape has too few."""
+    """Map names to random names of the same shape, preserving their order.
+
+    Pseudonyms are reused only if the shape allows too few distinct names.
+    """
     alphabets = [{ord("0"): _DIGITS, ord("a"): _LETTERS}.get(byte, bytes([byte])) for byte in shape]
     drawn = {bytes(map(_RANDOM.choice, alphabets)) for _ in range(4 * len(names) + 100)}
     unused = drawn.difference(names, _COMMON_NAMES)

@@ -1,4 +1,4 @@
-"""Anonymizes a capture in two passes, because streams and the set of addresses are complete only at its end."""
+"""Anonymize a capture in two passes, because the streams and the set of addresses are not complete until it ends."""
 
 from __future__ import annotations
 
@@ -73,7 +73,7 @@ class Anonymizer:
                 yield _process_event(item, names) if isinstance(item, ProcessEvent) else TimePassed(item.time_ns)
 
     def _headers(self, packet: Packet) -> bytes:
-        """Collect the addresses of a packet; return its headers with those addresses, and zeros for its payload."""
+        """Collect the addresses in a packet, and return the packet with its original addresses and a zeroed payload."""
         return rewrite(packet, self._seen, lambda _part, _packet: b"")
 
 

@@ -1,4 +1,4 @@
-"""SQL text, rebuilt from its tokens: keywords and operators stay, names get pseudonyms, the rest is a filler."""
+"""Rebuild SQL from its tokens: keywords and operators are kept, names get pseudonyms, and all else becomes filler."""
 
 from __future__ import annotations
 
@@ -15,13 +15,13 @@ _FUNCTIONS = frozenset(
     LOWER MAX MIN NULLIF PRINTF QUOTE RANDOM RANDOMBLOB ROUND STRFTIME SUBSTR SUM TIME TOTAL TRIM TYPEOF UNIXEPOCH UPPER
     ZEROBLOB""".split()
 )
-"""Built-in functions; without a parenthesis these are names like any other."""
+"""Built-in functions. Unless a parenthesis follows, these words are treated as ordinary names."""
 _QUOTES = b'"`['
 _PARAMETERS = b"?:@$#"
 
 
 def statement(text: bytes, identifiers: Identifiers) -> bytes:
-    """Return SQL of the same length and structure; comments become blanks."""
+    """Return anonymized SQL of the same length and structure. Comments are replaced with spaces."""
     out = bytearray(b" " * len(text))
     for kind, start, end in tokenize(text.decode("latin-1")):
         token = text[start:end]

@@ -1,4 +1,4 @@
-"""The first pass over the TCP streams of a capture, which builds the anonymized content of each."""
+"""The first pass over a capture, which builds the anonymized content of each TCP stream."""
 
 from __future__ import annotations
 
@@ -35,11 +35,11 @@ if TYPE_CHECKING:
 _NO_STREAM = -1
 _MAX_HANDSHAKE = 8192
 _MAX_PENDING = 32 * 1024 * 1024
-"""Maximum bytes buffered behind gaps, over all streams. Beyond it, the gaps are skipped."""
+"""Maximum bytes buffered behind gaps, across all streams. Beyond this limit, the gaps are skipped."""
 
 
 class Streams:
-    """Consumes every packet once. After `close` and `name`, it provides the new payload of each segment."""
+    """Consumes every packet once. After `close` and `name` have been called, it provides each segment's new payload."""
 
     def __init__(self, seen: Names) -> None:
         """`seen` collects the addresses inside messages."""
@@ -89,12 +89,12 @@ class Streams:
         return dict(self._engine.statistics.streams)
 
     def name(self, names: Names) -> None:
-        """Write the parts that hold addresses."""
+        """Write the parts of the streams that contain addresses, now that their pseudonyms are known."""
         for stream, position, build in self._with_addresses:
             self._put(stream, position, build(names))
 
     def payload(self, frame: int, size: int) -> bytes:
-        """Return the first bytes of the segment that a packet completes; frames count from 1."""
+        """Return the first `size` anonymized bytes of the segment that `frame` completes. Frame numbers start at 1."""
         overlay = self._overlays.get(self._streams[frame - 1])
         return bytes(size) if overlay is None else overlay.read(self._starts[frame - 1], size)
 
@@ -181,9 +181,10 @@ class Streams:
             self._unverified.append((stream, start, end, clients.beginning(message, self._identifiers)))
 
     def _put_unverified(self) -> None:
-        """Write the client messages that do not decode, but only if they start and end on segment boundaries.
+        """Write the client messages that cannot be decoded, but only if they start and end on segment boundaries.
 
-        After a gap, an integer in a row can look like a message header, and would leak as its length.
+        After a gap, an integer in a row can look like a message header, and its value would then leak as the message
+        length.
         """
         unmatched = {(stream, at) for stream, start, end, _ in self._unverified for at in (start, end)}
         for boundaries in (self._starts, self._ends):

@@ -19,7 +19,7 @@ _OPTION_LENGTHS = {2: (4,), 3: (3,), 4: (2,), 5: (10, 18, 26, 34), 8: (10,)}
 def segment(original: Segment, hosts: bytes, payload: bytes) -> bytes:
     """Rebuild a segment around an anonymized payload; `hosts` are the pseudonyms of source and destination.
 
-    The checksum stays absent if it was absent, and wrong if it was wrong.
+    If the original checksum was absent or wrong, the new checksum is also absent or wrong.
     """
     covered = tcp_header(original)
     header = sized(covered.header, (covered.header[12] >> 4) * 4)
@@ -32,7 +32,10 @@ def segment(original: Segment, hosts: bytes, payload: bytes) -> bytes:
 
 
 def _options(data: bytes) -> bytes:
-    """Unknown options become NOPs: zeros would end the list, and hide the timestamps after them."""
+    """Rebuild the TCP options.
+
+    Unknown options become NOPs, because zeros would end the list and hide later timestamps.
+    """
     out = bytearray()
     while (at := len(out)) < len(data) and data[at] != _END:
         if data[at] == _NOP:

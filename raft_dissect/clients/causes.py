@@ -1,4 +1,4 @@
-"""Explain slow and failed statements by the Raft entries that they became and by the holders of the write lock."""
+"""Explain slow and failed statements in terms of their Raft entries and of the clients that held the write lock."""
 
 from __future__ import annotations
 
@@ -43,7 +43,7 @@ class Causes:
         return statement if write is None else statement._replace(write=write)
 
     def _outside_rolled_back(self, statement: Statement) -> Statement:
-        """Return the statement without its transaction, if an earlier error turns out to have rolled that back."""
+        """Detach the statement from its transaction if an earlier error turns out to have caused a rollback."""
         transaction = statement.transaction
         if transaction is None or transaction.failed is None or statement.begun <= transaction.failed:
             return statement
@@ -55,14 +55,14 @@ class Causes:
         return statement._replace(transaction=None)
 
     def _commits_by_itself(self, statement: Statement, transaction: Transaction) -> bool:
-        """Whether a write became a Raft entry of its own, which is impossible inside a transaction."""
+        """Whether a write produced its own Raft entry, which is impossible inside a transaction."""
         if transaction.end in ("committed", "rolled_back") or statement.outcome != "done":
             return False  # the server has accepted a COMMIT or ROLLBACK, so the transaction was still open
         return statement.understood is not None and statement.understood.writes and self._writes.has_entry(statement)
 
 
 def _most_entries(statement: Statement) -> int:
-    """Return the most entries that a statement can produce: one per write, or one if it commits a transaction."""
+    """Return the maximum number of entries that a statement can produce: one per write, or one for a commit."""
     transaction, sql = statement.transaction, statement.understood
     if statement.outcome != "done" or statement.request.type == _PREPARE:
         return 0

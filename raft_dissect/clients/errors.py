@@ -1,7 +1,7 @@
-"""Redact the values that error messages of SQLite and dqlite quote.
+"""Redact private values from the error messages of SQLite and dqlite.
 
 A message can contain any value, quoted or not: RAISE() supplies the whole text, and a failed CHECK is named after its
-expression. So only messages on an allow-list are shown, and their variable parts are checked.
+expression. Therefore only messages on an allow-list are shown, and their variable parts are checked.
 """
 
 from __future__ import annotations
@@ -13,7 +13,7 @@ from raft_dissect.clients.sql import TokenKind, tokenize
 from raft_dissect.wire.client_table import CONSTRAINT_TRIGGER, FAILURES, primary_code
 
 MAX_MESSAGE = 1000
-"""Maximum characters examined, half from each end. The middle of a longer message is always quoted input."""
+"""Maximum characters examined, half from each end. The middle of a longer message is always user input."""
 
 _MEANINGS = {
     1: "SQL logic error",
@@ -42,7 +42,7 @@ _MEANINGS = {
     100: "another row available",
     101: "no more rows available",
 }
-"""SQLite's primary result codes (sqlite.org/rescode.html), which are also its messages when it has no details."""
+"""The descriptions of SQLite's primary result codes (sqlite.org/rescode.html), which are also its default messages."""
 
 _OF_DQLITE = """a configuration change is already in progress
 a database for this connection is already open
@@ -171,16 +171,20 @@ unrecognized token: "{value}"
 unsupported encoding: {value}
 view {name} already exists
 wrong number of arguments to function {name}()"""
-"""SQLite's messages with variable parts. A `count` or a name from the `schema` is shown, and a `value` never. A `name`
-comes from the statement, where it may have been a string, so it is shown only if the normal form shows it too."""
+"""Templates of the SQLite messages that have variable parts.
+
+A `count` or a name from the `schema` is always shown, and a `value` is never shown. A `name` comes from the statement,
+where it may have been meant as a string, so it is shown only if it also appears in the statement's normal form.
+"""
 _PART = re.compile(r"\{(\w+)\}")
 _SCHEMA_NAMES = re.compile(r"[\w$]+(?:(?:\.|, )[\w$]+)*")
 
 
 def without_values(code: int, message: str, normal: str | None) -> str:
-    """Return an error message with `?` for whatever may be a value, or the meaning of its code if it is unknown.
+    """Return an error message with each possible value replaced by `?`.
 
-    `normal` is the normal form of the statement that failed, or None if the capture does not have it.
+    An unrecognized message is replaced by the description of its code. `normal` is the normal form of the statement
+    that failed, or None if the statement was not captured.
     """
     if message in _FIXED:
         return message
@@ -197,7 +201,10 @@ def without_values(code: int, message: str, normal: str | None) -> str:
 
 
 def masked(message: bytes) -> bytes:
-    """Return a message of the same length with `x` for every variable byte, or for all of an unknown message."""
+    """Return a message of the same length, with its variable parts masked by `x`.
+
+    Unrecognized messages are fully masked.
+    """
     text = message.decode("latin-1")
     if text in _FIXED:
         return message

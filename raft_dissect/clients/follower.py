@@ -34,15 +34,18 @@ _UNKNOWN: tuple[str | None, Sql | None] = None, None
 MAX_PREPARED = 10_000
 """Maximum prepared statements per connection whose text is kept. Real clients have dozens."""
 MAX_PREPARED_TEXT = 16 << 20
-"""Maximum total characters of those texts. Beyond either limit, a statement's text is unknown."""
+"""Maximum total characters of prepared SQL per connection.
+
+Beyond either limit, a statement's text is treated as unknown.
+"""
 
 
 class Clients:
     """Tracks the client connections of a capture.
 
-    `feed` consumes the stream engine's client events, and returns each statement once its outcome is known. Only open
-    connections, prepared statements and transactions take memory. The first `keep_rows` rows of each query are kept;
-    the default is none, because rows are private data.
+    `feed` consumes the stream engine's client events, and returns each statement once its outcome is known. Memory is
+    used only for open connections, prepared statements and transactions. The first `keep_rows` rows of each query are
+    kept; the default is none, because rows are private data.
     """
 
     def __init__(self, keep_rows: int = 0) -> None:
@@ -169,7 +172,11 @@ def _fields(message: ClientMessage) -> dict[str, Any]:
 
 
 def _rows_of(response: ClientMessage) -> int:
-    """Count the rows of a response. dqlite ends a response after a large row, so a truncated one has one more."""
+    """Count the rows of a response.
+
+    dqlite ends a response after a large row, so a response that was truncated at `MAX_BODY` has one row more than its
+    complete rows.
+    """
     if response.missing:
         return whole_rows_in(response.body) + (len(response.body) >= MAX_BODY)
     try:

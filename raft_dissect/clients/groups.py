@@ -1,6 +1,7 @@
 """Aggregate the statements that differ only in their values.
 
-The time and the replicated bytes of a COMMIT are divided among the writes of its transaction, which caused them.
+The time and the replicated bytes of a COMMIT are divided among the writes in its transaction, because those writes
+caused the cost.
 """
 
 from __future__ import annotations
@@ -18,13 +19,13 @@ if TYPE_CHECKING:
 _MAX_GROUPS = 100_000
 """Default maximum number of groups."""
 _MAX_CHANGES = 1000
-"""Maximum writes per transaction among which its COMMIT is divided."""
+"""Maximum number of writes per transaction that share the cost of its COMMIT."""
 MAX_GROUP_TEXT = 32 << 20
-"""Maximum total characters of all groups' SQL. Beyond it, the groups that took least time are merged."""
+"""Maximum total characters of SQL in all groups. Beyond this limit, the groups with the least total time are merged."""
 MAX_ERRORS = 5
 """Maximum distinct error messages counted per group."""
 _MAX_OPEN = 1000
-"""Maximum open write transactions that are tracked. The end of one on a lost connection is never seen."""
+"""Maximum open write transactions that are tracked. A transaction on a lost connection is never seen to end."""
 
 
 class Group:
@@ -63,7 +64,7 @@ class Group:
         self.slowest: Place | None = None
         """The request of the slowest statement."""
         self.is_rest = False
-        """Whether other groups were merged into this one because there were too many."""
+        """Whether this is the overflow group, into which other groups are merged when there are too many."""
 
     def add(self, statement: Statement) -> None:
         self.count += 1
@@ -102,7 +103,7 @@ class Groups:
     """Aggregates statements by their normal form."""
 
     def __init__(self, most: int = _MAX_GROUPS) -> None:
-        """At `most` groups, the half that took least time is merged into one group without SQL."""
+        """Once there are `most` groups, the half with the least total time is merged into one group without SQL."""
         self._most = most
         self._groups: dict[str | None, Group] = {}
         self._text_size = 0
@@ -111,7 +112,7 @@ class Groups:
         self.writes = 0
         """Number of writes with a known latency breakdown."""
         self.waits = Waits(0.0, 0.0, 0.0)
-        """The sum of their latency breakdowns."""
+        """The sum of the latency breakdowns of those writes."""
         self.lock_wait_seconds = 0.0
         """The part of `waits.execution` that was spent queued behind other writers."""
         self.longest: Transaction | None = None
@@ -158,7 +159,7 @@ class Groups:
         return group
 
     def _make_room(self) -> None:
-        """Merge the groups that took least time, to make room for new ones that may take more."""
+        """Merge the groups with the least total time, to make room for new groups that may be more expensive."""
         groups = self.by_time()
         sizes = accumulate(len(group.sql or "") for group in groups[: self._most // 2])
         n_kept = sum(size <= MAX_GROUP_TEXT // 2 for size in sizes)

@@ -15,11 +15,11 @@ if TYPE_CHECKING:
 _MAX_TRACKED = 1000
 """Maximum recent writes, transactions and distinct lock holders that are tracked."""
 MAX_HOLDER_TEXT = 2000
-"""Maximum characters kept of a holder's statement. No output shows more."""
+"""Maximum characters kept of a lock holder's statement. No output format shows more than this."""
 _MIN_WAIT_NS = 10_000_000
-"""Faster statements are not examined for a lock wait."""
+"""Statements that complete faster than this are not checked for lock waits."""
 _REORDER_NS = 2_000_000
-"""How long after releasing the lock the server may take to respond to its holder."""
+"""Maximum delay between the release of the lock and the server's response to the client that held it."""
 
 
 class Conflict(NamedTuple):
@@ -50,7 +50,10 @@ class Conflicts:
         """Number of statements that found a database locked."""
 
     def add(self, statement: Statement) -> None:
-        """Count the statement if it was blocked. At the limit, the holder that blocked the fewest is evicted."""
+        """Count the statement if it was blocked.
+
+        If too many lock holders are tracked, the one that blocked the fewest statements is evicted.
+        """
         is_busy = statement.failure is not None and statement.failure.is_busy
         if statement.ended is not None and (is_busy or statement.locked_by is not None):
             self._add(Conflict(statement.locked_by, statement.database, statement.ended, 1))
@@ -77,14 +80,14 @@ class Conflicts:
 
 
 class Locks:
-    """Tracks which connection held the write lock when."""
+    """Tracks which connection held the write lock at each point in time."""
 
     def __init__(self) -> None:
         self._changes: deque[Holder] = deque(maxlen=_MAX_TRACKED)
         self._transactions: deque[tuple[Transaction, Holder]] = deque(maxlen=_MAX_TRACKED)
 
     def note(self, statement: Statement) -> None:
-        """Record a statement. Statements must come in response order."""
+        """Record a statement. Statements must be passed in response order."""
         understood, transaction = statement.understood, statement.transaction
         if statement.ended is None or understood is None or (transaction is None and not understood.writes):
             return
@@ -100,10 +103,10 @@ class Locks:
         return min(self._holders(statement), key=lambda holder: holder.since, default=None)
 
     def with_wait(self, statement: Statement) -> Statement:
-        """Return the statement with `locked_by` and `unblocked`, if it spent most of its time behind other writers.
+        """Return the statement, with `locked_by` and `unblocked` set if it spent most of its time waiting for the lock.
 
-        The protocol does not show a wait. It is inferred when a statement needs the write lock, and proceeds only after
-        another connection has released it.
+        The protocol does not report lock waits. A wait is inferred when a statement needs the write lock and proceeds
+        only after another connection has released the lock.
         """
         begun, ended = statement.begun, statement.ended
         if ended is None or ended.time_ns - begun.time_ns < _MIN_WAIT_NS or not _needs_lock(statement):
@@ -142,7 +145,7 @@ class Locks:
 
 
 def _needs_lock(statement: Statement) -> bool:
-    """Whether a statement had to acquire the write lock: it is the first write of its transaction, or has none."""
+    """Whether a statement had to acquire the write lock, as an autocommit write or a transaction's first write does."""
     transaction, sql = statement.transaction, statement.understood
     if transaction is not None:
         return transaction.wrote == statement.request.place

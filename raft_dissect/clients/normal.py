@@ -1,6 +1,7 @@
 """Normalize SQL by removing its values, and classify its statements.
 
-This takes linear time. Clients repeat their SQL, verbatim or with other literals, so recent results are cached.
+Normalization takes linear time. Clients repeat their SQL, verbatim or with different literals, so recent results are
+cached.
 """
 
 from __future__ import annotations
@@ -11,13 +12,19 @@ from functools import lru_cache
 from raft_dissect.clients.sql import Sql, TokenKind, mask_literals, tokenize
 
 MAX_NORMAL = 100_000
-"""Maximum characters of a normal form. A longer one is truncated with `...`; a list of values counts as one."""
+"""Maximum characters of a normal form.
+
+A longer one is truncated with `...`. A list of values counts as a single value.
+"""
 MAX_STATEMENTS = 100_000
-"""Maximum statements per text whose kinds are recorded. Each further statement replaces the last one."""
+"""Maximum statements per SQL text whose kinds are recorded. Each further statement replaces the last recorded one."""
 _MAX_CACHED = 4096
 """Maximum characters of a text whose result is cached."""
 _REPEATED = re.compile(r"(, ?(?:(?:0|''|\?)(?=,)|\([-0'?, xXNUL]+\)))\1{2,1000}")
-"""Equal items or rows of a list, after masking. The repeat is bounded because each iteration takes memory."""
+"""Matches list items or rows that are equal after masking.
+
+Repetition is bounded, because each iteration uses memory.
+"""
 
 _CHANGES = frozenset(("INSERT", "UPDATE", "DELETE", "REPLACE"))
 _SCHEMA = frozenset(("CREATE", "DROP", "ALTER", "REINDEX", "ANALYZE", "VACUUM"))
@@ -29,7 +36,7 @@ _ROWS = ("(?)", f"(?{_MORE})")
 
 
 def understand(text: str) -> Sql:
-    """Analyze a text of one or several statements, which may be truncated or invalid."""
+    """Analyze SQL text that contains one or more statements, and that may be truncated or invalid."""
     return _cached_by_text(text) if len(text) <= _MAX_CACHED else _by_shape(text)
 
 
@@ -63,7 +70,7 @@ def _alters(words: tuple[str, ...]) -> bool:
 
 
 class _NormalForm:
-    """Joins tokens, and folds lists of values as they arrive."""
+    """Builds a normal form from tokens, collapsing lists of values as they arrive."""
 
     def __init__(self) -> None:
         self._tokens: list[str] = []
@@ -91,7 +98,7 @@ class _NormalForm:
         return text if len(text) <= MAX_NORMAL else f"{text[: MAX_NORMAL - 3]}..."
 
     def _folds(self, token: str) -> bool:
-        """Replace the comma before a further value or row by `, ...`, and return whether that was done."""
+        """If `token` is another value or row in a list, collapse it into `, ...`. Return whether it was collapsed."""
         items = ("?",) if token == "?" else _ROWS
         if token not in items:
             return False
@@ -104,7 +111,7 @@ class _NormalForm:
         return True
 
     def _open_row(self) -> list[str] | None:
-        """The last tokens, if they are a parenthesis with nothing but values after it."""
+        """Return the trailing tokens if they are an opening parenthesis followed only by values."""
         return next((row for row in (["(", "?"], ["(", "?", _MORE]) if self._tokens[-len(row) :] == row), None)
 
     def _ends_with(self, *choices: frozenset[str] | tuple[str, ...]) -> bool:
@@ -112,7 +119,7 @@ class _NormalForm:
         return len(last) == len(choices) and all(token in choice for token, choice in zip(last, choices, strict=True))
 
     def _remove(self, count: int) -> str:
-        """Remove the last tokens, and return the blank before them."""
+        """Remove the last `count` tokens, and return the whitespace that preceded them."""
         blank = self._blanks[-count]
         del self._tokens[-count:], self._blanks[-count:]
         return blank

@@ -27,13 +27,16 @@ def sql_of(body: bytes) -> Sql | None:
 
 
 def failure_of(refusal: Refusal) -> Failure:
-    """Return the error of a statement, whose `text` has no values."""
+    """Return the `Failure` for a refused statement. Its `text` property is redacted."""
     sql = sql_of(refusal.request.body)
     return Failure(refusal.code, refusal.message, None if sql is None else sql.normal)
 
 
 def statement_of(refusal: Refusal) -> Statement:
-    """Return a refusal as a failed statement. Its request is a synthetic EXEC_SQL with the start of the text."""
+    """Convert a `Refusal` to a failed statement.
+
+    The statement's request is a synthetic EXEC_SQL that contains the start of the SQL text.
+    """
     stream, place, body = refusal.request
     holder = None
     if refusal.holder is not None:

@@ -11,16 +11,16 @@ if TYPE_CHECKING:
 
 T = TypeVar("T")
 MAX_WAITING = 100_000
-"""Maximum buffered items. Beyond it, the oldest are released early."""
+"""Maximum buffered items. Beyond this limit, the oldest are released early."""
 MAX_WAITING_BYTES = 8 << 20
-"""Maximum buffered bytes. Beyond it, all items are released early."""
+"""Maximum buffered bytes. Beyond this limit, all items are released early."""
 _place, _size = itemgetter(0), itemgetter(2)
 
 
 class InOrder(Generic[T]):
-    """Releases items sorted by place. Items with the same place keep their order.
+    """Releases items sorted by packet position. Items with the same position keep their order.
 
-    Items are sorted on release. They are nearly sorted already, so that is cheaper than a heap.
+    Items are sorted on release, which is cheaper than a heap because they are nearly sorted already.
     """
 
     def __init__(self, wait_ns: int) -> None:
@@ -34,7 +34,10 @@ class InOrder(Generic[T]):
         self._bytes += size
 
     def until(self, now_ns: int | None) -> list[T]:
-        """Remove and return the items that are at least `wait_ns` older than `now_ns`; all if it is None."""
+        """Remove and return the items that are at least `wait_ns` older than `now_ns`.
+
+        If `now_ns` is None, all items are returned.
+        """
         waiting = self._waiting
         waiting.sort(key=_place)
         n_ready = len(waiting)

@@ -1,7 +1,7 @@
-"""The SQL tokenizer: splits a text as SQLite does, and decides which tokens may be private.
+"""The SQL tokenizer, which splits text as SQLite does and decides which tokens may be private.
 
-It takes linear time and constant memory. It knows no schema, so a token is a name only where SQLite's grammar cannot
-read it as a value. In doubt, it is a value.
+It runs in linear time and constant memory. The schema is unknown, so a token counts as a name only where SQLite's
+grammar cannot read it as a value. An ambiguous token is treated as a value.
 """
 
 from __future__ import annotations
@@ -19,20 +19,23 @@ class TokenKind(Enum):
     """The class of a token."""
 
     KEYWORD = "keyword"
-    """One of `KEYWORDS`, in any case."""
+    """One of `KEYWORDS`, compared case-insensitively."""
     NAME = "name"
     """An identifier, with its quotes if it has any: a table, column, function, type, PRAGMA and so on."""
     OPERATOR = "operator"
     """An operator or punctuation."""
     VALUE = "value"
-    """Possibly private: a literal, a parameter, a doubtful double-quoted string, an argument of a PRAGMA or virtual
-    table, or all the rest of a text whose quoting is broken."""
+    """A token that may be private.
+
+    This covers literals, parameters, double-quoted tokens that may be strings, arguments of a PRAGMA or virtual table,
+    and the remainder of a text with broken quoting.
+    """
     COMMENT = "comment"
-    """Possibly private."""
+    """A comment, which may be private."""
 
 
 class Token(NamedTuple):
-    """A token, which is `text[start:end]`."""
+    """A token, located at `text[start:end]`."""
 
     kind: TokenKind
     start: int
@@ -40,21 +43,24 @@ class Token(NamedTuple):
 
     @property
     def is_private(self) -> bool:
-        """Whether it may hold a value, and must be hidden."""
+        """Whether the token may contain a value, and must therefore be hidden."""
         return self.kind is TokenKind.VALUE or self.kind is TokenKind.COMMENT
 
 
 class Sql(NamedTuple):
-    """An SQL text without its values, as `normal.understand` builds it from the tokens."""
+    """SQL text with its values removed, as built by `normal.understand`."""
 
     normal: str
     """The text with `?` for each value, `...` for the rest of a list of values, and single spaces between tokens."""
     statements: tuple[tuple[str, ...], ...]
-    """The first three tokens of each statement, in capitals: enough to know its effect on a transaction."""
+    """The first three tokens of each statement, in upper case.
+
+    They determine the statement's effect on a transaction.
+    """
     changes_rows: bool
-    """Whether it inserts, updates or deletes."""
+    """Whether the SQL inserts, updates or deletes rows."""
     writes: bool
-    """Whether it needs the write lock: it changes rows, the schema or the database header."""
+    """Whether the SQL needs the write lock, because it changes rows, the schema or the database header."""
 
 
 def _words(text: str) -> frozenset[str]:
@@ -75,8 +81,10 @@ KEYWORDS = _words(
 """SQLite's keywords, as `sqlite3_keyword_name()` lists them."""
 
 _LETTER = r"[^\x00-\x23\x25-\x2f\x3a-\x40\x5b-\x5e\x60\x7b-\x7f\xab\u2018-\u201f]"
-"""A character of an identifier: alphanumeric, `_`, `$` or not ASCII. Typographic quotes are left out, although SQLite
-accepts them, because they enclose what was meant as a string."""
+"""A character of an identifier: alphanumeric, `_`, `$` or non-ASCII.
+
+Typographic quotes are excluded even though SQLite accepts them, because they enclose text that was meant as a string.
+"""
 _LETTER_OR_COLON = _LETTER.replace(r"\x3a", r"\x3b")
 # Only single characters are repeated: a repeated group takes memory for each iteration, and Python 3.10 has no
 # possessive quantifiers. `_token_end` therefore continues a token after a doubled quote.
@@ -105,7 +113,7 @@ _MASKED = re.compile(
     )""",
     re.VERBOSE | re.DOTALL | re.ASCII,
 )
-"""Matches plain literals and comments, and quoted names, so that their content is skipped.
+"""Matches plain literals and comments. It also matches quoted names, so that their content is skipped.
 
 Matching on the first character makes the search fast.
 """
@@ -124,16 +132,16 @@ _AFTER_ASSIGNMENTS = _words("FROM LIMIT ON ORDER RETURNING WHERE")
 _AFTER_DEFAULT = _words("CURRENT_DATE CURRENT_TIME CURRENT_TIMESTAMP DEFERRABLE NOT NULL ON VALUES")
 _AFTER_ALIAS = frozenset(("", ",", ")", ";", "FROM"))
 _NAME, _STRING, _OTHER = "name", "string", "other"
-"""Symbols for tokens other than keywords and operators, whose symbol is their upper-case text."""
+"""Grammar symbols for tokens other than keywords and operators. Keywords and operators use their upper-case text."""
 
 
 def tokenize(text: str) -> Iterator[Token]:
-    """Yield the tokens of any text, in order. Only ASCII white space lies between them.
+    """Yield the tokens of any text, in order. Only ASCII whitespace is skipped between tokens.
 
     To get offsets in bytes, pass the bytes decoded as Latin-1.
 
-    Where quoting is broken, as in `'O'Brien'`, the content of strings looks like SQL. The rest of the text is then one
-    `VALUE`, as it is after a character or number that SQLite rejects.
+    Where quoting is broken, as in `'O'Brien'`, the content of strings looks like SQL. The rest of the text is then
+    returned as a single `VALUE` token. The same happens after a character or number that SQLite rejects.
     """
     context = _Context(text)
     has_open_quote = any(found.lastindex for found in _QUOTING.finditer(text))
@@ -157,7 +165,7 @@ def tokenize(text: str) -> Iterator[Token]:
 def mask_literals(text: str) -> str:
     """Replace plain literals and comments with constants, keeping the token kinds and all public tokens.
 
-    This is much faster than `tokenize`, and produces a cache key. It does not remove everything that is private.
+    This is much faster than `tokenize`. The result is meant as a cache key, and may still contain private data.
     """
     masked, position = StringIO(), 0  # `re.sub` would hold a list of all pieces
     for found in _MASKED.finditer(text):
@@ -169,7 +177,7 @@ def mask_literals(text: str) -> str:
 
 
 def _token_end(found: re.Match[str]) -> int:
-    """The offset after a token. Inside quotes, a doubled quote is an escaped one."""
+    """Return the offset after a token. Inside quotes, a doubled quote character is an escaped quote."""
     text, end = found.string, found.end()
     quote = text[end - 1]
     if quote in "'\"`" and found.lastgroup != "comment":
@@ -202,7 +210,10 @@ class _Context:
     def _begin_statement(self) -> None:
         self._verb = ""
         self._depth = 0
-        """Number of open parentheses. The depths below are -1 outside their clauses."""
+        """Number of open parentheses.
+
+        Each of the clause depths below is -1 while the tokenizer is outside that clause.
+        """
         self._columns_depth = self._assignments_depth = self._rows_depth = self._raise_depth = -1
         self._expects_columns = self._is_virtual = self._in_arguments = False
 
@@ -213,7 +224,7 @@ class _Context:
         return self._last == ";" or (self._last == _STRING and self._peek(end) not in _AFTER_ALIAS)
 
     def classify(self, form: str, symbol: str, end: int) -> TokenKind:
-        """The kind of the next token, which ends at offset `end`."""
+        """Return the kind of the next token, which ends at offset `end`."""
         if symbol in (_STRING, _OTHER):
             return TokenKind.VALUE
         if self._is_argument(symbol):
@@ -293,7 +304,10 @@ class _Context:
         return self._depth == self._rows_depth and self._last != "." and self._peek(end) not in ("(", ".")
 
     def _must_be_name(self, end: int) -> bool:
-        """Whether a double-quoted token is in a position that allows no expression. Elsewhere it may be a string."""
+        """Whether a double-quoted token is in a position where no expression is allowed.
+
+        Elsewhere it may be a string.
+        """
         last, following = self._last, self._peek(end)
         if self._may_be_string(end) or (last, self._before_last) == ("FROM", "DISTINCT"):
             return False

@@ -26,7 +26,7 @@ class Failure(NamedTuple):
     message: str
     """The server's message, verbatim. It may contain private values."""
     normal: str | None = None
-    """The statement's normal form, if known. Names that appear in it may also be shown in the message."""
+    """The statement's normal form, if known. Names that appear in the normal form are safe to show in the message."""
 
     @property
     def is_busy(self) -> bool:
@@ -45,7 +45,10 @@ TransactionEnd = Literal["committed", "rolled_back", "leadership_lost", "connect
 
 
 class Transaction:
-    """An explicit transaction, from BEGIN or the outermost SAVEPOINT to its end. Autocommit statements have none."""
+    """An explicit transaction, from BEGIN or the outermost SAVEPOINT to its end.
+
+    Autocommit statements do not have one.
+    """
 
     __slots__ = (
         "begun",
@@ -65,7 +68,7 @@ class Transaction:
         self.number = number
         """1-based number of the transaction within the capture."""
         self.stream = stream
-        """From the client to the server."""
+        """The client-to-server stream."""
         self.database = database
         self.begun = begun
         """The request that began the transaction; None if it was not captured."""
@@ -75,17 +78,20 @@ class Transaction:
         """The response that ended the transaction; None while it is open."""
         self.end: TransactionEnd | None = None
         self.failed: Place | None = None
-        """The last error after which SQLite may have rolled back. Only later statements show whether it did."""
+        """The last error that may have caused an automatic rollback. Only later statements reveal whether it did."""
         self.statements = 0
         """Number of statements, including those that began and ended the transaction."""
         self.is_unread = False
-        """Whether it contains a statement whose text was not captured, and which may have written."""
+        """Whether the transaction contains a statement whose text was not captured, and which may have been a write."""
         self.savepoint: str | None = None
-        """The name of the savepoint that began the transaction, if any. Releasing it commits."""
+        """The name of the savepoint that began the transaction, if any.
+
+        Releasing this savepoint commits the transaction.
+        """
 
     @property
     def seconds(self) -> float | None:
-        """How long the transaction was open; None if it still is, or if it began before the capture."""
+        """How long the transaction was open; None if it is still open, or if it began before the capture."""
         if self.begun is None or self.ended is None:
             return None
         return (self.ended.time_ns - self.begun.time_ns) / 1e9
@@ -95,19 +101,19 @@ class Holder(NamedTuple):
     """The holder of the write lock that a statement waited for or failed to get."""
 
     stream: Stream
-    """From the holder to the server."""
+    """The stream from the lock holder to the server."""
     since: Place
-    """The request with which the holder began to write, or the end of its own wait for the lock."""
+    """The request with which the holder began to write or, if the holder itself had to wait, the end of that wait."""
     until: Place | None
     """The response that released the lock; None if no release has been seen."""
     transaction: Transaction | None
-    """None for an autocommit statement."""
+    """The holder's transaction; None for an autocommit statement."""
     sql: str | None
     """The normal form of the holder's first write."""
     database: str | None
     """The database name; None if the holder had opened it before the capture."""
     is_certain: bool = False
-    """Whether holder and blocked client are known to use the same database. Each database has its own lock."""
+    """Whether the holder and the blocked client are known to use the same database. Each database has its own lock."""
 
     def seconds(self, until: Place) -> float:
         """Return how long the lock had been held at `until`, in seconds."""
@@ -123,18 +129,18 @@ class Write(NamedTuple):
     sent: Place
     """The first packet that carries the first entry to a follower."""
     stored: Place | None
-    """The acknowledgement of the last entry that the leader waited for; None if it was not captured."""
+    """The follower acknowledgement of the last entry that let the leader commit; None if it was not captured."""
 
 
 class Waits(NamedTuple):
     """The latency of a write, broken down into phases, in seconds."""
 
     execution: float
-    """Time until the leader sent the entry: SQLite execution, and queueing behind earlier statements."""
+    """Time until the leader sent the entry, spent executing in SQLite and queueing behind earlier statements."""
     followers: float
-    """Time until a quorum had stored the entry: the network and the followers' disks."""
+    """Further time until a quorum had stored the entry, spent on the network and on the followers' disks."""
     leader: float
-    """Time until the client got the response: the leader's own disk, if it is slower than the followers."""
+    """Further time until the client got the response, spent on the leader's disk if it is slower than the followers."""
 
     @property
     def longest(self) -> str:
@@ -174,13 +180,16 @@ class Statement(NamedTuple):
     write: Write | None = None
     """The replicated entries, if they were captured. In a transaction, they belong to the COMMIT."""
     locked_by: Holder | None = None
-    """The holder of the write lock, if the statement failed or waited for it; the longest holder if several."""
+    """The lock holder that made the statement fail or wait.
+
+    If there were several, the one that held the lock longest.
+    """
     unblocked: Place | None = None
     """The response that released the lock, if the statement waited. dqlite 1.18.2 and later can queue writers."""
 
     @property
     def stream(self) -> Stream:
-        """From the client to the server."""
+        """The client-to-server stream."""
         return self.request.stream
 
     @property
@@ -190,7 +199,10 @@ class Statement(NamedTuple):
 
     @property
     def parts(self) -> tuple[tuple[str, ...], ...]:
-        """The items of `understood.statements` that the request executes. Only EXEC_SQL runs more than the first."""
+        """The items of `understood.statements` that the request executes.
+
+        Only EXEC_SQL executes more than the first item.
+        """
         if self.understood is None or self.request.type == _PREPARE:
             return ()
         return self.understood.statements if self.request.type == _EXEC_SQL else self.understood.statements[:1]

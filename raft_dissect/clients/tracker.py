@@ -25,8 +25,9 @@ class StatementTracker:
     """Consumes the output of a `Dissection` with `clients=True`, and yields statements with their causes.
 
     The first `keep_rows` rows of each query are kept. Streams are processed with different delays, so a statement is
-    yielded 4 s of capture time after its request. One that took more than 2 s may come later, out of order. With
-    `at_once`, for interactive use, statements are yielded immediately, and some of their causes may be missing.
+    yielded 4 s of capture time after its request. A statement that took more than 2 s may be yielded later, out of
+    order. With `at_once`, for interactive use, statements are yielded immediately, and some of their causes may be
+    missing.
     """
 
     def __init__(self, keep_rows: int = 0, *, at_once: bool = False) -> None:
@@ -39,7 +40,10 @@ class StatementTracker:
     def feed(
         self, batch: MessageBatch, events: Iterable[ClientEvent], now_ns: int | None
     ) -> Iterator[Statement | ClientGap]:
-        """Process a batch and the events that `take_clients` returned after it. `now_ns` is the capture time."""
+        """Process a batch and the events that `take_clients` returned after it.
+
+        `now_ns` is the current capture time.
+        """
         self._causes.note(batch)
         self._take(events)
         yield from self._until(None if self._at_once else now_ns)
@@ -65,7 +69,7 @@ class StatementTracker:
 
 
 def _size(statement: Statement) -> int:
-    """Return the size in bytes of the parts of a statement that can be large."""
+    """Return the total size in bytes of a statement's potentially large fields."""
     size = len(statement.request.body) + (len(statement.failure.message) if statement.failure is not None else 0)
     for row in statement.first_rows:
         size += sum(len(value) for _, value in row if isinstance(value, (str, bytes)))

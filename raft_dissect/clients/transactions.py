@@ -22,8 +22,8 @@ _NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT = 7, 9, 10, 13, 19
 _MAY_ROLL_BACK = frozenset((_NOMEM, _INTERRUPT, _IOERR, _FULL, _CONSTRAINT))
 """Errors after which SQLite may roll back automatically (sqlite.org/lang_transaction.html).
 
-A constraint violation does so if the schema has ON CONFLICT ROLLBACK or RAISE(ROLLBACK), which the statement does not
-show.
+A constraint violation causes a rollback if the schema has ON CONFLICT ROLLBACK or RAISE(ROLLBACK), which cannot be seen
+from the statement.
 """
 _CONFLICTS = frozenset((_CONSTRAINT, 275, 1299, 1555, 2067, 2579))
 """Codes to which OR ROLLBACK applies: CHECK, NOT NULL, PRIMARY KEY, UNIQUE and ROWID."""
@@ -37,10 +37,10 @@ class TransactionTracker:
     __slots__ = ("_numbers", "open")
 
     def __init__(self, numbers: Iterator[int]) -> None:
-        """`numbers` is shared by all connections of a capture."""
+        """`numbers` supplies the transaction numbers, and is shared by all connections of a capture."""
         self._numbers = numbers
         self.open: Transaction | None = None
-        """The transaction that the next statement continues, unless it begins another."""
+        """The open transaction. The next statement belongs to it, unless that statement begins a new one."""
 
     def follow(self, statement: Statement) -> Transaction | None:
         """Apply the next statement, and return the transaction that it began, continued or ended."""
@@ -71,7 +71,10 @@ class TransactionTracker:
         return transaction
 
     def _fail(self, statement: Statement, failure: Failure, statements: Sequence[Words]) -> Transaction | None:
-        """Apply a failed request. The error does not identify the statement, so assume the first that can fail."""
+        """Apply a failed request.
+
+        The error does not say which statement failed, so assume the first one that can fail.
+        """
         if failure.code in (NOT_LEADER, LEADERSHIP_LOST):
             return self._end("leadership_lost", statement.ended)
         if failure.message in _NONE_IS_OPEN:
@@ -116,7 +119,7 @@ class TransactionTracker:
         return transaction
 
     def _forget(self) -> None:
-        """Drop a transaction that the server has shown to be over: it was rolled back, or its end was missed."""
+        """Drop a transaction that is no longer open on the server: it was rolled back, or its end was not captured."""
         if self.open is not None and self.open.failed is not None:
             self._end("rolled_back", self.open.failed)
         self.open = None
@@ -130,7 +133,7 @@ def _succeeds(words: Words, failure: Failure) -> bool:
 
 
 def _rolls_back(statement: Statement, failure: Failure, statements: Sequence[Words]) -> bool:
-    """Whether an error has certainly rolled back the transaction."""
+    """Whether an error is certain to have rolled back the transaction."""
     if failure.code == _INTERRUPT:
         return statement.understood is not None and statement.understood.writes
     candidates = [words for words in statements if words[0] not in _CONTROL]

@@ -1,8 +1,8 @@
-"""Match client writes to their Raft entries, and find when a quorum had stored them.
+"""Match client writes to their Raft entries, and find the time at which a quorum had stored them.
 
-A leader executes writes one at a time, and responds once each is committed. So the next write to be answered belongs to
-the first unclaimed entry sent after its request. Entries of clients outside the capture are skipped, because they were
-sent before the request.
+A leader executes writes one at a time, and responds to each once it is committed. The next write to be answered
+therefore corresponds to the first unclaimed entry that was sent after its request. Entries from clients that are not in
+the capture are skipped, because they were sent before that request.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _MAX_ENTRIES = 10_000
 """Maximum entries kept per leader until a statement claims them."""
 _RESPONSE_NS = 2_000_000
-"""A leader responds to the client within this time of the acknowledgement that it was waiting for."""
+"""Maximum time between the acknowledgement that a leader was waiting for and its response to the client."""
 
 
 class _Entry:
@@ -77,7 +77,7 @@ class _Leader:
                 insort(entry.stored, place)  # the followers' streams are processed with different delays
 
     def claim(self, begun_ns: int, ended_ns: int, most: int) -> list[_Entry]:
-        """Remove and return up to `most` entries of a write that was requested and answered at these times."""
+        """Remove and return up to `most` entries for a write that ran from `begun_ns` to `ended_ns`."""
         unclaimed = self.unclaimed
         while unclaimed and unclaimed[0].sent.time_ns < begun_ns:
             unclaimed.popleft()
@@ -90,10 +90,10 @@ class _Leader:
         return found
 
     def decided(self, entry: _Entry, ended_ns: int) -> Place | None:
-        """Return the acknowledgement that the response waited for: the last one that came just before it.
+        """Return the acknowledgement that the leader was waiting for: the last one shortly before its response.
 
-        If there is none, the leader was slower than its followers. The acknowledgement that completed a quorum with the
-        leader is returned instead.
+        If no acknowledgement came shortly before the response, the leader was slower than its followers. In that case,
+        return the acknowledgement that completed a quorum, counting the leader.
         """
         before = [place for place in entry.stored if place.time_ns <= ended_ns]
         if not before:
@@ -170,6 +170,6 @@ class Writes:
 
 
 def _name(stream: Stream) -> str:
-    """The address that the sender of a stream advertises, or else its host."""
+    """Return the advertised address of a stream's sender, or its host if the address is unknown."""
     handshake = stream.handshake
     return handshake.address if handshake is not None and handshake.address else stream.source.host

@@ -24,7 +24,7 @@ class Content(NamedTuple):
     last_index: int
     """Index of the last entry that is known to be committed."""
     place: Place
-    """The message that showed it to be committed."""
+    """The packet of the message that showed `last_index` to be committed."""
     missing: tuple[int, int] | None
     """The last range of committed indexes that was not fully captured and that no later snapshot covers, or None."""
     databases: tuple[Database, ...]
@@ -34,7 +34,7 @@ class ContentBuilder:
     """Follows the log of each cluster. The batches must come from a `Dissection` created with `reading`."""
 
     def __init__(self, is_over: Callable[[int], bool] | None = None) -> None:
-        """Commits are ignored at times (nanoseconds since the epoch) for which `is_over` returns true."""
+        """Ignore commits whose timestamp (nanoseconds since the epoch) makes `is_over` return true."""
         payloads = Payloads()
         self.reading: dict[str, Any] = {
             "keep_payload": True,

@@ -32,7 +32,7 @@ class Database(NamedTuple):
     is_deleted: bool = False
     """Whether `PRAGMA delete_database` deleted the database, or a later snapshot lacks it."""
     is_invalid: bool = False
-    """Whether its first page is known, but has no valid SQLite header."""
+    """Whether the first page was captured, but has no valid SQLite header."""
 
     @property
     def is_whole(self) -> bool:
@@ -87,7 +87,7 @@ class Databases:
         """Return the databases that were written or restored at index `since` or later, sorted by name.
 
         Older pages are excluded, because missing entries may have overwritten them. Pages from before a snapshot are
-        also excluded, because the snapshot has every page that still existed.
+        also excluded, because the snapshot contains every page that still existed.
         """
         found = []
         for name, pages in sorted(self._databases.items()):
@@ -112,7 +112,7 @@ class Databases:
 
 
 class _Pages:
-    """The pages of one database, each with the index of the entry that wrote it last."""
+    """The pages of one database, each with the index of the last entry that wrote it."""
 
     __slots__ = ("_indexes", "_pages")
 
@@ -126,14 +126,17 @@ class _Pages:
                 self._pages[number], self._indexes[number] = page, index
 
     def replace(self, index: int, pages: dict[int, bytes]) -> None:
-        """Replace the pages with those of a snapshot, keeping only pages that later entries wrote."""
+        """Replace the pages with those of a snapshot, but keep the pages that were written by later entries."""
         later = {number: at for number, at in self._indexes.items() if at > index}
         pages.update((number, self._pages[number]) for number in later)
         self._pages, self._indexes = pages, dict.fromkeys(pages, index)
         self._indexes.update(later)
 
     def since(self, index: int) -> dict[int, bytes]:
-        """Return the pages last written at `index` or later. If that is all of them, the result is not a copy."""
+        """Return the pages last written at `index` or later.
+
+        If all pages qualify, they are returned without copying.
+        """
         if min(self._indexes.values(), default=index) >= index:
             return self._pages
         return {number: page for number, page in self._pages.items() if self._indexes[number] >= index}

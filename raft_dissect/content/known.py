@@ -1,4 +1,4 @@
-"""Well-known tables of dqlite applications: their names, and signatures to recognize some by their rows."""
+"""Well-known tables of dqlite applications: their names, and row signatures that identify some of them."""
 
 from __future__ import annotations
 
@@ -26,8 +26,11 @@ projects_config replicators schema schemas secrets storage_buckets storage_bucke
 storage_buckets_keys storage_pools storage_pools_config storage_pools_nodes storage_volumes storage_volumes_backups
 storage_volumes_config storage_volumes_snapshots_config warnings"""
 PUBLIC_TABLES = frozenset(_NAMES.split())
-"""Tables with AUTOINCREMENT in kine, LXD, Incus and microcluster. These names are public, so showing one reveals
-nothing even if it was read from a page that only resembles sqlite_sequence."""
+"""Tables with AUTOINCREMENT in kine, LXD, Incus and microcluster.
+
+These names are public, so showing one reveals nothing, even if it was read from a page that only resembles
+sqlite_sequence.
+"""
 
 
 class _Known(NamedTuple):

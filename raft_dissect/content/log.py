@@ -1,4 +1,4 @@
-"""Reconstruct the committed log of one cluster from AppendEntries and snapshots, in any order."""
+"""Reconstruct the committed log of one cluster from AppendEntries and snapshots, which may arrive in any order."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 _COMMAND = 1
 _NEEDED = frozenset(("term", "prev_log_index", "prev_log_term", "leader_commit"))
 _RECREATED_NS = 3_000_000_000
-"""A connection to an empty server that opens this long after the last commit may belong to a re-created cluster."""
+"""If a connection to an empty server opens this long after the last commit, the cluster may have been re-created."""
 
 
 class _Entry(NamedTuple):
@@ -31,16 +31,16 @@ class _Entry(NamedTuple):
 class ReplicatedLog:
     """Follows the log across leader changes, and applies the committed entries.
 
-    Entries are buffered until they are known to be committed. Only those in the latest leader's log are kept, because
-    any others will be overwritten.
+    Entries are buffered until they are known to be committed. Only entries in the latest leader's log are kept, because
+    all others will be overwritten.
     """
 
     def __init__(self, machine: Databases, payloads: Payloads, is_over: Callable[[int], bool] | None = None) -> None:
-        """Commits are ignored at times (nanoseconds since the epoch) for which `is_over` returns true."""
+        """Ignore commits whose timestamp (nanoseconds since the epoch) makes `is_over` return true."""
         self.commit = 0
         """The highest index that is known to be committed."""
         self.committed: Place | None = None
-        """The message that showed it to be committed."""
+        """The packet of the message that showed `commit` to be committed."""
         self._machine = machine
         self._payloads = payloads
         self._is_over = is_over
@@ -57,8 +57,8 @@ class ReplicatedLog:
     def is_succeeded_by(self, message: Message) -> bool:
         """Whether a message belongs to a re-created cluster, whose log starts over.
 
-        Its leader connects to an empty server with a commit index below one that was known long before. If it is the
-        old cluster after all, starting over loses nothing, because that server is sent the whole log.
+        In a re-created cluster, the leader connects to an empty server, and its commit index is lower than one that was
+        seen long before. A false positive is harmless, because the leader sends the whole log to an empty server.
         """
         if message.type != table.APPEND_ENTRIES or self.committed is None or not message.entries:
             return False
@@ -109,7 +109,10 @@ class ReplicatedLog:
             self.commit, self.committed = commit, place
 
     def _follow(self, term: int, index: int, previous_term: int) -> None:
-        """Switch to a new leader. Keep the buffered entries up to `index` only if that entry's term matches."""
+        """Switch to a new leader.
+
+        Keep the buffered entries up to `index` only if the entry there has `previous_term`.
+        """
         self._leader = term
         previous = self._waiting.get(index)
         matches = previous is not None and previous.term == previous_term

@@ -18,12 +18,15 @@ if TYPE_CHECKING:
     from raft_dissect.wire.btree import Cell
 
 MAX_SEQUENCES = 200
-"""Maximum rows of a candidate sqlite_sequence page, which has one row per table."""
+"""Maximum rows in a page that may belong to sqlite_sequence, which has one row per table."""
 MAX_SEQUENCE_PAGES = 8
-"""Maximum candidate sqlite_sequence pages per entry. With more, they belong to an ordinary table."""
+"""Maximum possible sqlite_sequence pages per entry.
+
+If an entry has more, they are taken to be from an ordinary table.
+"""
 _SEQUENCES = Tree("sqlite_sequence")
 _MIN_VOTES = 2
-"""Number of entries that must agree on a name. A single one can be misled by a row id that two tables share."""
+"""Number of entries that must agree on a name. One entry is not enough, because two tables can share a row id."""
 
 
 class Names:
@@ -55,7 +58,10 @@ class Names:
 
     @property
     def likely(self) -> str | None:
-        """The only table that any evidence suggests, or None. For an index, this is its table."""
+        """The name of the table, if all evidence points to a single one; otherwise None.
+
+        For an index, the indexed table.
+        """
         tables = {name.table for name in self._counted} | self._looks_like
         return tables.pop() if len(tables) == 1 else None
 
@@ -63,8 +69,9 @@ class Names:
 class Sequences:
     """Follows sqlite_sequence, which holds the last row id of each table with AUTOINCREMENT.
 
-    Without the schema, any table with a text and an integer column looks the same, and its texts are private values. So
-    a text counts as a name only if it is in `PUBLIC_TABLES`, the schema confirms the page, or values may be shown.
+    Without the schema, any table with a text column and an integer column looks like sqlite_sequence, and its text
+    values may be private. A text value is therefore used as a name only if it is in `PUBLIC_TABLES`, if the schema
+    confirms that the page belongs to sqlite_sequence, or if private values may be shown.
     """
 
     def __init__(self, trees: Trees, *, with_values: bool) -> None:
@@ -73,7 +80,10 @@ class Sequences:
         self._last: dict[str, int] = {}
 
     def names(self, btrees: Mapping[int, Btree]) -> Iterator[tuple[int, Tree]]:
-        """Yield (page, tree) for the pages that an entry identifies: a table's new row id equals its new sequence."""
+        """Yield (page, tree) for each page of an entry that can be attributed to a table.
+
+        A page is attributed to a table if its new row id equals the table's new sequence value.
+        """
         candidates = [page for page, tree in btrees.items() if self._may_be_sequences(page, tree)]
         if len(candidates) > MAX_SEQUENCE_PAGES:
             return

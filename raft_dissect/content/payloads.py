@@ -1,6 +1,7 @@
-"""Split snapshots and large entries into pages as they arrive, so that no large payload is buffered whole.
+"""Split snapshots and large entries into pages as they arrive, so that no large payload is buffered in full.
 
-A reader is a generator: it yields how many bytes it needs next, receives them by `send`, and returns its result.
+A reader is a generator: it yields the number of bytes that it needs next, receives them through `send`, and finally
+returns its result.
 """
 
 from __future__ import annotations
@@ -21,11 +22,11 @@ if TYPE_CHECKING:
     Reader = Generator[int, bytes, T]
 
 MAX_BUFFERED = 1 << 20
-"""Maximum size in bytes of a payload or entry that is buffered whole. Larger ones are streamed."""
+"""Maximum size in bytes of a payload or entry that is buffered in full. Larger ones are streamed."""
 MAX_NAME = 1 << 16
-"""Maximum size in bytes of a database name. A snapshot or large entry with a longer one counts as missing."""
+"""Maximum size in bytes of a database name. A snapshot or large entry with a longer name is treated as missing."""
 MAX_DATABASES = 100_000
-"""Maximum databases per snapshot. A snapshot with more counts as missing."""
+"""Maximum databases per snapshot. A snapshot with more databases is treated as missing."""
 _WORD = 8
 _SKIPPED = 1 << 16
 """Chunk size in bytes for skipping data."""
@@ -38,7 +39,7 @@ class SnapshotFile(NamedTuple):
     pages: dict[int, bytes]
     """The pages by number, with the committed pages of the WAL applied."""
     is_valid: bool
-    """Whether its main file is empty or begins with SQLite's header."""
+    """Whether the main database file is empty or begins with the SQLite header."""
 
 
 class PagePool:
@@ -51,7 +52,7 @@ class PagePool:
         self._pages: dict[str, dict[int, bytes]] = {}
 
     def share(self, name: str, number: int, page: bytes) -> bytes:
-        """Return the page, or an equal one that is in memory already."""
+        """Return an equal page that is already in memory, or else the page itself."""
         pages = self._pages.setdefault(name, {})
         if pages.get(number) != page:
             pages[number] = page
@@ -213,7 +214,7 @@ def _pages(name: str, numbers: Sequence[int], size: int, pool: PagePool) -> Read
 
 
 def _name() -> Reader[tuple[str, int]]:
-    """Read a padded text, and return it with its padded size."""
+    """Read a padded string, and return it together with its size including the padding."""
     text = bytearray((yield _WORD))
     while 0 not in text[-_WORD:]:
         if len(text) > MAX_NAME:

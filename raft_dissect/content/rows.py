@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.wire.btree import Cell
 
 _LONGEST = 200
-"""Maximum characters of a text that identifies a row."""
+"""Maximum length in characters of a text value that is used to identify a row."""
 
 
 def changed_rows(before: Mapping[int, Btree], after: Mapping[int, Btree], encoding: str = "utf-8") -> set[str]:

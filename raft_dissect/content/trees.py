@@ -1,4 +1,4 @@
-"""Map the pages of a database to their tables and indexes, as far as the captured pages allow."""
+"""Map the pages of a database to their tables and indexes, to the extent that the captured pages permit."""
 
 from __future__ import annotations
 
@@ -19,7 +19,7 @@ _SCHEMA_COLUMNS = 5
 
 
 class Tree(NamedTuple):
-    """A table, or an index of it."""
+    """A table, or one of its indexes."""
 
     table: str
     index_name: str | None = None
@@ -27,15 +27,18 @@ class Tree(NamedTuple):
 
 
 class Trees:
-    """Tracks the parent of each page, and the root pages that the schema names.
+    """Tracks the parent of each page, and the root pages that are listed in the schema.
 
-    SQLite reuses freed pages, so each write of a page replaces all links from it. Otherwise rows of a table could be
-    mistaken for rows of the schema, and values shown as names.
+    SQLite reuses freed pages, so each write of a page replaces all of that page's outgoing links. Otherwise rows of a
+    table could be mistaken for rows of the schema, and private values could be shown as names.
     """
 
     def __init__(self) -> None:
         self.roots: dict[int, Tree] = {}
-        """The tables and indexes that the schema names, by their root page; replaced, never changed in place."""
+        """The tables and indexes in the schema, keyed by root page.
+
+        The mapping is replaced, never modified in place.
+        """
         self.encoding = "utf-8"
         """The database's text encoding. UTF-8 is assumed until page 1 is seen."""
         self._first = b""
@@ -46,7 +49,7 @@ class Trees:
 
     @property
     def has_first_page(self) -> bool:
-        """Whether page 1 was seen, without which no name is known."""
+        """Whether page 1 has been seen. Without it, no names can be read from the schema."""
         return bool(self._first)
 
     def put(self, pages: Mapping[int, bytes]) -> dict[int, Btree]:
@@ -68,7 +71,7 @@ class Trees:
         return number
 
     def tree(self, top: int) -> Tree | None:
-        """Return the table or index whose root is page `top`, if the schema names it."""
+        """Return the table or index whose root is page `top`, if it is listed in the schema."""
         return Tree("sqlite_schema") if top == SCHEMA else self.roots.get(top)
 
     def owner(self, number: int) -> Tree | None:
@@ -126,7 +129,7 @@ class Trees:
 
 
 def _links(tree: Btree, *, with_overflow: bool) -> tuple[list[int], list[int]]:
-    """The children of a page, and the first overflow page of each of its cells that has one."""
+    """Return a page's child pages, and the first overflow page of each cell that overflows."""
     try:
         return tree.children(), [cell.overflow for cell in tree.cells() if cell.overflow] if with_overflow else []
     except MalformedError:
@@ -134,7 +137,7 @@ def _links(tree: Btree, *, with_overflow: bool) -> tuple[list[int], list[int]]:
 
 
 def _chain(number: int, pages: dict[int, bytes]) -> list[int]:
-    """Follow an overflow chain from page `number`, removing its pages from `pages`. Return the linked numbers."""
+    """Follow an overflow chain from page `number`, removing its pages from `pages`. Return the linked page numbers."""
     chain = []
     while number in pages:
         number = int.from_bytes(pages.pop(number)[:4], "big")
@@ -143,7 +146,7 @@ def _chain(number: int, pages: dict[int, bytes]) -> list[int]:
 
 
 def _roots(tree: Btree, encoding: str) -> Iterator[tuple[int, Tree]]:
-    """The root pages of the tables and indexes that a page of the schema names."""
+    """Return the root pages of the tables and indexes that are listed on a page of the schema."""
     try:
         for cell in tree.cells() if tree.kind == LEAF_TABLE else ():
             match list(islice(values(cell.record, encoding), _SCHEMA_COLUMNS - 1)):
@@ -155,7 +158,7 @@ def _roots(tree: Btree, encoding: str) -> Iterator[tuple[int, Tree]]:
 
 
 def _ends_with_sql(record: bytes, encoding: str) -> bool:
-    """Whether the fifth column is the last, and is NULL or a CREATE statement as far as it is on the page."""
+    """Whether the record has exactly five columns, and the on-page part of the fifth is NULL or a CREATE statement."""
     found = list(islice(columns(record), _SCHEMA_COLUMNS + 1))
     type_, start, _ = found[-1]
     create = "CREATE ".encode(encoding)

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.wire.dqlite import Command
 
 SAMPLES = 1 << 20
-"""Bytes of entry data that a dissection samples for this analysis. Examining more takes too long."""
+"""Number of bytes of entry data that a dissection samples for this analysis. Examining more would take too long."""
 _COMMAND = 1
 
 
@@ -43,13 +43,16 @@ class Samples:
         self._writes[analysis][0].message(message, payload)
 
     def facts(self, analysis: Analysis) -> tuple[Written, ...]:
-        """Return a cluster's writes. If it was merged from several clusters, use the part with the most entries."""
+        """Return a cluster's writes.
+
+        If several partial clusters were merged into it, use the one with the most entries.
+        """
         found = (writes.facts() for writes, following in self._writes.values() if following() is analysis)
         return max(found, key=lambda written: written[0].of_entries if written else 0, default=())
 
 
 class Writes:
-    """Analyzes each entry of one cluster once, whichever follower receives it first."""
+    """Analyzes each entry of one cluster once, when it is first sent to any follower."""
 
     def __init__(self, with_rows: bool) -> None:
         self._with_rows = with_rows
@@ -159,7 +162,7 @@ class _Database:
         return (_written(count, key if isinstance(key, Tree) else None) for key, count in whole.items())
 
     def _freed(self, pages: Iterable[int], btrees: Mapping[int, Btree]) -> list[int]:
-        """Return the unnamed pages that an entry freed or emptied. Their next rows may belong to another table."""
+        """Return the unnamed pages that an entry freed or emptied. SQLite may reuse them for another table."""
         had_rows = (number for number in pages if number in self._unnamed and len(self._btrees.get(number, ())))
         return [number for number in had_rows if not len(btrees.get(number, ()))]
 
@@ -168,7 +171,7 @@ class _Database:
         self._counts.setdefault(key, _Count(count.place, top)).add(count, top)
 
     def _count(self, number: int, before: tuple[int, Tree | None], place: Place) -> _Count:
-        """Return the totals to which a page is added. A page that was just freed counts for its former tree."""
+        """Return the totals that a page counts towards. A page that was just freed counts towards its former tree."""
         top = self._trees.top(number)
         owner = self._trees.tree(top)
         if owner is None and before[1] is not None:
@@ -188,7 +191,7 @@ class _Database:
             count.changed += len(page) - (before ^ now).to_bytes(len(page), "big").count(0)
 
     def _guess(self, btrees: Mapping[int, Btree], counts: Mapping[int, _Count]) -> None:
-        """Find names without a schema."""
+        """Infer table and index names without the schema."""
         for number, name in self._sequences.names(btrees):
             counts[number].names.count(name)
         for number, tree in btrees.items():

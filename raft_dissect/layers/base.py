@@ -18,19 +18,23 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message
 
 MAX_CHAIN = 50
-"""Maximum layers dissected from one segment. Scapy recurses into each layer, so more would overflow the stack."""
+"""Maximum layers dissected from one segment.
+
+Scapy recurses into each layer, so more layers would overflow the stack.
+"""
 PREAMBLE = {(f"preamble_{field.name}" if field.kind == "unused" else field.name): field for field in table.PREAMBLE}
-"""The preamble's fields. Its reserved bytes get a prefix, because RequestVoteResult has fields of the same names."""
+"""The preamble's fields. The reserved ones get a prefix, because RequestVoteResult has fields with the same names."""
 
 
 LAYERS: list[type[Packet]] = []
-"""Every subclass of `Raft`. A summary must list them, or Scapy shows the lower ones by name only."""
+"""Every subclass of `Raft`. `mysummary` must return this list, or Scapy shows lower Raft layers by name only."""
 
 
 class Raft(Structure):
     """Base class of all layers of a C-Raft stream. `Raft(data)` detects the specific layer.
 
-    `Raft in packet` matches any subclass. If a session found the message, `evidence` is its `Message`.
+    `Raft in packet` matches any subclass. If the layer was produced by a Scapy session, `evidence` holds the underlying
+    `Message`.
     """
 
     name = "Raft"
@@ -60,12 +64,16 @@ class Raft(Structure):
     def __init__(self, _pkt: bytes = b"", *args: Any, **fields: Any) -> None:
         self.evidence: Message | None = None
         self.pair: int | None = None
-        """Set by a session: a positive number for a request, its negative for the result, 0 if that has no request."""
+        """The number with which a session links a request to its result.
+
+        It is positive for a request, and the result has the negated number. It is 0 for a result without a matching
+        request.
+        """
         super().__init__(_pkt, *args, **fields)
 
     @property
     def frame(self) -> int | None:
-        """Frame number of the packet that completed the message; None unless a session found it."""
+        """Frame number of the packet that completed the message; None unless the layer came from a session."""
         return self.evidence.place.frame if self.evidence else None
 
     @property
@@ -75,12 +83,12 @@ class Raft(Structure):
 
     @property
     def src(self) -> str | None:
-        """Source address and port; None unless a session found the message."""
+        """Source address and port; None unless the layer came from a session."""
         return str(self.evidence.stream.source) if self.evidence else None
 
     @property
     def dst(self) -> str | None:
-        """Destination address and port; None unless a session found the message."""
+        """Destination address and port; None unless the layer came from a session."""
         return str(self.evidence.stream.destination) if self.evidence else None
 
     def copy(self) -> Any:
@@ -90,13 +98,16 @@ class Raft(Structure):
         return clone
 
     def clone_with(self, payload: Any = None, **kargs: Any) -> Any:
-        """Scapy's hook, used during iteration: return a clone with other field values and the same evidence."""
+        """Scapy's hook, used during iteration: return a clone with the given field values and the same evidence."""
         clone = super().clone_with(payload, **kargs)
         clone.evidence, clone.pair = self.evidence, self.pair
         return clone
 
     def __reduce__(self) -> tuple[Any, ...]:
-        """Pickle with the evidence, which Scapy 2.7 omits, and the layout, which the bytes do not always determine."""
+        """Pickle the layer together with its evidence and its layout.
+
+        Scapy 2.7 would omit the evidence, and the layout cannot always be derived from the bytes.
+        """
         _, (data,), state = super().__reduce__()
         return _unpickled, (type(self), data, self.value("layout"), state, self.evidence, self.pair)
 
@@ -105,9 +116,9 @@ class Raft(Structure):
         return self.exchange or self.payload.hashret()
 
     def answers(self, other: Packet) -> int:
-        """Scapy's hook: whether this layer is the result of `other`, or the response to it.
+        """Scapy's hook: whether this layer is the Raft result or the client response that answers `other`.
 
-        A handshake in front of either message is skipped. Requests answer nothing.
+        A handshake in front of either message is skipped. The method always returns False for a request.
         """
         if not self.exchange:
             return isinstance(self.payload, Raft) and self.payload.answers(other)
@@ -144,7 +155,7 @@ class Raft(Structure):
         return str(self.name)
 
     def mysummary(self) -> Any:
-        """Scapy's hook: return a one-line summary, with the addresses if a session found this message."""
+        """Scapy's hook: return a one-line summary, which includes the addresses if the layer came from a session."""
         where = f"{self.src} > {self.dst} " if self.evidence else ""
         return where + self.line(), [TCP, *LAYERS]
 
@@ -184,7 +195,7 @@ def certain_message(data: bytes) -> type[Packet]:
 
 
 def smallest_header(type_: int) -> int:
-    """Return the minimum header size of a message type. Fewer bytes are too weak as evidence."""
+    """Return the minimum header size of a message type. Shorter data is not enough to identify a message."""
     forms = [form for message in table.MESSAGES if message.number == type_ for form in message.forms]
     return min((sum(f.size for f in form.fields if f.kind != "unused") for form in forms), default=0)
 
@@ -194,8 +205,8 @@ class RaftMessage(Raft):
 
     `RaftMessage(data)` dissects bytes that are known to start a message, even one that no server would send.
 
-    `layout` selects the fields of a message that is built (default: the newest layout). `version`, `header_length` and
-    all other lengths and counts are computed unless they are set; setting one changes only that field on the wire.
+    When you build a message, `layout` selects its fields (default: the newest layout). `version`, `header_length` and
+    all other lengths and counts are computed unless you set them; setting one changes only that field on the wire.
     `extra` holds any header bytes after the layout's fields.
     """
 
@@ -204,7 +215,7 @@ class RaftMessage(Raft):
     numbers: ClassVar[tuple[int, ...]] = ()
     """The message type numbers that this class handles."""
     by_layout: ClassVar[dict[str, table.Form]] = {"": table.Form((), 0, ())}
-    """The form of the header in each layout that has the message, oldest first."""
+    """The header form in each layout that supports this message, oldest first."""
     sizes_by_layout: ClassVar[dict[str, dict[str, table.Field]]] = {"": {}}
     header_fields: ClassVar[list[AnyField]] = []
     """The union of the Scapy fields of all forms."""
@@ -251,7 +262,7 @@ class RaftMessage(Raft):
         return self.built([*self.header_fields, self.get_field("extra")])
 
     def do_dissect(self, s: bytes) -> bytes:
-        """Scapy's hook: set the fields, return what follows the message."""
+        """Scapy's hook: set the fields, and return the bytes after the message."""
         self.explicit = 1
         s = self.read((self.get_field(name) for name in PREAMBLE), s)
         header_length = self.value("header_length")
@@ -271,14 +282,17 @@ class RaftMessage(Raft):
             return None
 
     def take(self, payload: bytes) -> None:
-        """Store the payload in the fields that hold it."""
+        """Store the payload in the corresponding fields."""
 
     def variable_length(self, header: bytes) -> int:  # noqa: ARG002 - used by InstallSnapshot
         """Return the size of the header's variable part, if it is needed to detect the layout; otherwise 0."""
         return 0
 
     def _choose(self, header_length: int | None, header: bytes) -> str:
-        """Return the newest layout with this version and length. For an unknown length, the longest that fits."""
+        """Return the newest layout with this version and header length.
+
+        If no layout has this length, return the longest layout that fits.
+        """
         newest_first = list(reversed(self.by_layout))
         if header_length is None:
             return newest_first[0]
@@ -294,7 +308,10 @@ class RaftMessage(Raft):
         return (exact or longest_first or newest_first[-1:])[0]
 
     def guess_payload_class(self, payload: bytes) -> type[Packet]:
-        """Scapy's hook: the payload is another message. If this one's end is uncertain, strict checks apply."""
+        """Scapy's hook: treat the payload as another message.
+
+        Strict checks apply if it is uncertain where the current message ends.
+        """
         if self.payload_length(self.header()) is None:
             return certain_message(payload) if self.depth() < MAX_CHAIN else conf.raw_layer
         return super().guess_payload_class(payload)
@@ -309,7 +326,7 @@ class RaftMessage(Raft):
         return None if flags is None else bool(flags & "pre_vote")
 
     def flagged(self) -> str:
-        """The flags that are set, for the end of a summary line."""
+        """The flags that are set, formatted for the end of a summary line."""
         names = [name for name in self.shown("flags").split("+") if name not in ("", "?")]
         if self.value("disrupt_leader"):
             names.append("disrupt_leader")

@@ -1,4 +1,4 @@
-"""dqlite's client protocol as Scapy layers: a request and a response, whose fields follow from their types."""
+"""Scapy layers for the requests and responses of dqlite's client protocol. The fields depend on the message type."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ _TUPLES: dict[str, Callable[[Any], tuple[Any, ...]]] = {
 
 
 class Part(Field[Any, bytes]):
-    """One body field as a Python number, string or tuple. The layer encodes all of them together."""
+    """One body field as a Python number, string or tuple. The layer encodes all body fields together."""
 
     __slots__ = ["kind"]
 
@@ -79,7 +79,7 @@ class Part(Field[Any, bytes]):
         return visible(text if len(text) <= _LONGEST else f"{text[:_LONGEST]}...")
 
     def randval(self) -> Any:
-        """No random value."""
+        """Return None: this field has no random value."""
         return None
 
 
@@ -143,7 +143,7 @@ class _Message(Raft):
 
 
 def _completed(forms: Iterable[ClientForm], schema: int, given: dict[str, Any]) -> dict[str, Any]:
-    """Complete `given` with empty values, to match the shortest form that has all the given fields."""
+    """Fill in `given` with empty values so that it matches the shortest form that has all the given fields."""
     fitting = [form.fields for form in forms if form.schema == schema]
     fitting = [fields for fields in fitting if given.keys() <= {field.name for field in fields}]
     if not fitting:
@@ -184,7 +184,7 @@ class DqliteResponse(_Message):
     ]
 
     def is_answer_to(self, request: Raft) -> bool:
-        """Whether this is a FAILURE or the response that the request's type calls for, on the same connection."""
+        """Whether this is a FAILURE or the expected response type for the request, on the same connection."""
         if isinstance(request, DqliteResponse) or not may_be_response(self, request):
             return False
         type_, asked = self.getfieldval("type"), DqliteRequest.messages.get(request.getfieldval("type"))
@@ -213,7 +213,8 @@ def are_messages(data: bytes, *, is_request: bool) -> bool:
 def client_layer(data: bytes, below: Packet | None) -> type[Packet]:
     """Return the client protocol layer for a segment; Raw if it is neither a request nor a response.
 
-    If it could be either, the side with the lower port is assumed to be the server. Without a TCP layer it is Raw.
+    If the segment could be either, the side with the lower port is assumed to be the server. If there is no TCP layer
+    to provide the ports, an ambiguous segment is Raw.
     """
     sides = [layer for layer in (DqliteRequest, DqliteResponse) if are_messages(data, is_request=layer.is_request)]
     if len(sides) == 2 and isinstance(below, TCP):
@@ -222,9 +223,9 @@ def client_layer(data: bytes, below: Packet | None) -> type[Packet]:
 
 
 def client_length(data: bytes) -> int:
-    """Return the size in bytes of the request or response that may start here, or 0 if none does.
+    """Return the size in bytes of the request or response that appears to start here, or 0 if there is none.
 
-    Type 0 is excluded: its messages are short, and any small integer looks like one.
+    Type 0 is excluded, because its messages are so short that any small integer looks like one.
     """
     if len(data) < client_table.CLIENT_HEAD_LENGTH:
         return 0

@@ -17,7 +17,8 @@ if TYPE_CHECKING:
 def from_message(message: Message) -> RaftMessage:
     """Return the captured part of a message as a layer, with the message as its `evidence`.
 
-    `time` is when the message was completed. A payload that was not kept, or is incomplete, is omitted.
+    The layer's `time` is the time at which the message was completed. A payload that was not kept, or is incomplete, is
+    omitted.
     """
     type_, version, header_length, _ = message.preamble
     data = wire.encode_preamble(type_, version, header_length) + message.header + (message.payload or b"")

@@ -20,7 +20,10 @@ _FORMATS = {1: "<B", 2: "<H", 4: "<I", 8: "<Q"}
 _SHOWN = 32
 """Maximum bytes of entry or snapshot data that show() prints."""
 MAX_ELEMENTS = 1 << 16
-"""Maximum entries or servers per message that become packets (about 2 KB each). The rest stay bytes."""
+"""Maximum entries or servers per message that are dissected into packets (about 2 KB each).
+
+The rest remain raw bytes.
+"""
 YES_NO = {0: "no", 1: "yes"}
 _DEFAULTS = {"term": 1, "candidate_id": 1, "id": 1, "protocol": 1, "format": 1}
 """Defaults for the fields in which servers reject 0. All other numbers default to 0."""
@@ -107,7 +110,7 @@ class Bits(FlagsField):
         return super().any2i(pkt, x.replace("-", "_") if isinstance(x, str) else x)
 
     def addfield(self, pkt: Any, s: Any, val: Any) -> bytes:
-        """Append the word; raises OverflowError when a bit does not fit."""
+        """Append the word; raises OverflowError if a bit is out of range."""
         return bytes(s) + _pack(self.name, int(val or 0), pkt.width(self.name))
 
     def getfield(self, pkt: Any, s: Any) -> tuple[bytes, Any]:
@@ -142,11 +145,11 @@ class Blob(Field[Any, bytes]):
         return s + self.i2m(pkt, val)
 
     def getfield(self, pkt: Packet, s: bytes) -> tuple[bytes, Any]:  # noqa: ARG002 - Scapy's signature
-        """Take everything."""
+        """Consume all remaining bytes."""
         return b"", s
 
     def i2repr(self, pkt: Packet | None, x: Any) -> str:
-        """Return the bytes; for long values, their start and their size."""
+        """Return the bytes for display. A long value is shown as its first bytes and its size."""
         if isinstance(x, bytes) and len(x) > _SHOWN:
             return f"{x[:_SHOWN]!r}... ({len(x)} bytes)"
         return super().i2repr(pkt, x)
@@ -166,7 +169,7 @@ class Text(Blob):
 
 
 class TerminatedText(Blob):
-    """Text with the NUL byte that ends it, which is not part of the value."""
+    """NUL-terminated text. The NUL byte is not part of the value."""
 
     def addfield(self, pkt: Packet, s: bytes, val: Any) -> bytes:
         """Append the text and a NUL byte."""
@@ -190,7 +193,7 @@ class UnusedField(Blob):
         return (s[width:], s[:width]) if len(s) >= width else (s, ABSENT)
 
     def i2repr(self, pkt: Packet | None, x: Any) -> str:
-        """Hexadecimal digits."""
+        """Return the bytes as hexadecimal digits."""
         return x.hex() if isinstance(x, bytes) else super().i2repr(pkt, x)
 
 
@@ -201,12 +204,12 @@ class Content(Blob):
     ismutable = True
 
     def randval(self) -> Any:
-        """Return random bytes, unless the field holds a packet by default."""
+        """Return random bytes, unless the field's default value is a packet."""
         return None if isinstance(self.default, Packet) else RandBin()
 
 
 class Several(PacketListField):
-    """A counted list of structures. It is shorter than its count if the data is truncated."""
+    """A counted list of structures. If the data is truncated, the list has fewer items than the count."""
 
     __slots__ = ["count", "element"]
 
@@ -235,7 +238,7 @@ class LayoutField(Field[Any, bytes]):
         super().__init__("layout", None, "0s")
 
     def any2i(self, pkt: Any, x: Any) -> Any:
-        """Accept a layout of this message; raises ValueError for any other."""
+        """Accept a layout that supports this message; raises ValueError for any other layout."""
         if pkt is not None and x is not None and x not in pkt.by_layout:
             raise ValueError(f"{pkt.name} has no layout {x!r}; it has: {', '.join(pkt.by_layout)}")
         return x
@@ -258,14 +261,14 @@ class LayoutField(Field[Any, bytes]):
         return ", ".join(ranges)
 
     def randval(self) -> Any:
-        """No random value."""
+        """Return None: this field has no random value."""
         return None
 
 
 class OptionalField(ConditionalField):
     """A field that can be absent: not in the layout, not captured, or set to None to omit it.
 
-    It is then stored as ABSENT in the packet's `fields`, and reads as None as an attribute.
+    An absent field is stored as ABSENT in the packet's `fields`, and attribute access returns None.
     """
 
     def __init__(self, fld: Field[Any, Any]) -> None:
@@ -275,13 +278,13 @@ class OptionalField(ConditionalField):
         return pkt.has(self.fld.name) and pkt.getfieldval(self.fld.name) is not ABSENT
 
     def any2i(self, pkt: Packet | None, x: Any) -> Any:
-        """None omits the field, unless the field computes its own value."""
+        """Convert None to ABSENT, which omits the field, unless the field computes its own value."""
         if x is ABSENT or (x is None and getattr(self.fld, "compute", None) is None):
             return ABSENT
         return self.fld.any2i(pkt, x)
 
     def getfield(self, pkt: Packet, s: bytes) -> tuple[bytes, Any]:
-        """Read the field, whether or not there is a value yet."""
+        """Read the field, even if it is currently marked as absent."""
         return self.fld.getfield(pkt, s)
 
 

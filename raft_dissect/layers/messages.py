@@ -61,13 +61,13 @@ class RequestVote(RaftMessage):
     fields_desc: ClassVar[list[AnyField]] = _fields(table.REQUEST_VOTE)
 
     def line(self) -> str:
-        """Term, candidate, its last entry, flags."""
+        """Summarize the term, the candidate, its last entry and the flags."""
         last = f"{self.shown('last_log_index')}/{self.shown('last_log_term')}"
         return f"{super().line()} candidate {self.shown('candidate_id')} last {last}{self.flagged()}"
 
 
 class RequestVoteResult(RaftMessage):
-    """The answer to RequestVote: `RequestVoteResult(term=3, vote_granted=True)`."""
+    """The response to RequestVote: `RequestVoteResult(term=3, vote_granted=True)`."""
 
     name = "RequestVoteResult"
     numbers = (table.REQUEST_VOTE_RESULT,)
@@ -77,8 +77,8 @@ class RequestVoteResult(RaftMessage):
     def is_answer_to(self, request: Raft) -> bool:
         """Whether the servers and the kind of vote match, and a granted vote is for the requested term.
 
-        A denial carries the voter's own term, which can be any. Before canonical/raft v0.14.0 a granted pre-vote also
-        does, but that term is never above the requested one.
+        A denial carries the voter's own term, which can have any value. Before canonical/raft v0.14.0, a granted pre-
+        vote also carries the voter's term, which is then never higher than the requested term.
         """
         if not isinstance(request, RequestVote) or not may_be_result(self, request):
             return False
@@ -90,7 +90,7 @@ class RequestVoteResult(RaftMessage):
         return bool(term <= requested if request.is_pre_vote() else term == requested)
 
     def line(self) -> str:
-        """Term, verdict, flags."""
+        """Summarize the term, whether the vote was granted, and the flags."""
         granted = self.value("vote_granted")
         verdict = "?" if granted is None else "granted" if granted else "denied"
         return f"{super().line()} {verdict}{self.flagged()}"
@@ -128,7 +128,7 @@ class AppendEntries(RaftMessage):
         return name == "entries" and len(self.value("entries")) != self.value("n_entries")
 
     def take(self, payload: bytes) -> None:
-        """Give each entry its data."""
+        """Split the payload among the entries."""
         start = 0
         for entry in self.value("entries"):
             end = start + entry.value("size")
@@ -138,7 +138,7 @@ class AppendEntries(RaftMessage):
             self.fields["data"] = payload
 
     def line(self) -> str:
-        """Term, previous entry, commit index, entries."""
+        """Summarize the term, the previous entry, the commit index and the entries."""
         previous = f"{self.shown('prev_log_index')}/{self.shown('prev_log_term')}"
         return f"{super().line()} prev {previous} commit {self.shown('leader_commit')} {self._carried()}"
 
@@ -153,7 +153,7 @@ class AppendEntries(RaftMessage):
 
 
 class AppendEntriesResult(RaftMessage):
-    """The answer to AppendEntries and InstallSnapshot: `AppendEntriesResult(term=3, last_log_index=101)`."""
+    """The response to AppendEntries and InstallSnapshot: `AppendEntriesResult(term=3, last_log_index=101)`."""
 
     name = "AppendEntriesResult"
     numbers = (table.APPEND_ENTRIES_RESULT,)
@@ -188,7 +188,7 @@ class AppendEntriesResult(RaftMessage):
         return bool(self.value("rejected") == index if self.value("rejected") else last >= index)
 
     def line(self) -> str:
-        """Term, rejected index, last entry."""
+        """Summarize the term, the rejected index and the last entry."""
         rejected = f"rejected {self.shown('rejected')} " if self.value("rejected") else ""
         return f"{super().line()} {rejected}last {self.shown('last_log_index')}"
 
@@ -223,15 +223,15 @@ class InstallSnapshot(RaftMessage):
     )
 
     def ends_in(self, name: str) -> bool:
-        """Whether some of the configuration is missing."""
+        """Whether part of the configuration is missing."""
         return name == "configuration" and self.built_length(name) != self.value("conf_length")
 
     def take(self, payload: bytes) -> None:
-        """Set the snapshot."""
+        """Store the payload as the snapshot data."""
         self.fields["data"] = payload
 
     def variable_length(self, header: bytes) -> int:
-        """Return the size of the configuration. The layout is detected from the size of the rest."""
+        """Return the size of the configuration. The layout is detected from the size of the rest of the header."""
         before = 0
         for name, field in _SNAPSHOT.items():
             if name == "conf_length":
@@ -240,7 +240,7 @@ class InstallSnapshot(RaftMessage):
         return int.from_bytes(header[before : before + _SNAPSHOT["conf_length"].size], "little")
 
     def line(self) -> str:
-        """Term, last entry, servers, size."""
+        """Summarize the term, the last entry, the servers and the snapshot size."""
         last = f"{self.shown('last_index')}/{self.shown('last_term')}"
         configuration = self.value("configuration")
         servers = len(configuration.value("servers")) if isinstance(configuration, Configuration) else "?"
@@ -248,24 +248,24 @@ class InstallSnapshot(RaftMessage):
 
 
 class TimeoutNow(RaftMessage):
-    """The leader hands over its leadership: `TimeoutNow(term=7, last_log_index=512, last_log_term=7)`."""
+    """The leader transfers leadership: `TimeoutNow(term=7, last_log_index=512, last_log_term=7)`."""
 
     name = "TimeoutNow"
     numbers = (table.TIMEOUT_NOW,)
     fields_desc: ClassVar[list[AnyField]] = _fields(table.TIMEOUT_NOW)
 
     def line(self) -> str:
-        """Term, last entry."""
+        """Summarize the term and the last entry."""
         return f"{super().line()} last {self.shown('last_log_index')}/{self.shown('last_log_term')}"
 
 
 class ReservedMessage(RaftMessage):
-    """A message type that has a name in dqlite main but that no release sends; its header is in `extra`."""
+    """A message type that is defined on dqlite's main branch, but that no release sends. Its header is in `extra`."""
 
     name = "ReservedMessage"
     numbers = tuple(message.number for message in table.MESSAGES if not message.forms)
     fields_desc: ClassVar[list[AnyField]] = _fields(min(numbers))
 
     def line(self) -> str:
-        """Name, size."""
+        """Summarize the message name and size."""
         return f"{self.shown('type')}, header of {self.shown('header_length')} bytes"

@@ -23,7 +23,7 @@ _ADDRESS = "127.0.0.1:9001"
 
 
 def _kind(field: table.Field, **options: Any) -> OptionalField:
-    """Return a field that identifies the kind of handshake, so fuzz() must not change it."""
+    """Return a field that identifies the kind of handshake, and that fuzz() therefore leaves unchanged."""
     return OptionalField(TypeNumber(field, **options))
 
 
@@ -40,7 +40,7 @@ class _Handshake(Raft):
     """The id and address that a connecting server sends before its first message."""
 
     def do_dissect(self, s: bytes) -> bytes:
-        """Scapy's hook: set the fields, return what follows the handshake."""
+        """Scapy's hook: set the fields, and return the bytes after the handshake."""
         self.explicit = 1
         s = self.read(self.fields_desc[:-2], s)
         length = max(self.announced_length(), 0)
@@ -52,12 +52,12 @@ class _Handshake(Raft):
         raise NotImplementedError
 
     def line(self) -> str:
-        """Server id and address."""
+        """Summarize the server id and address."""
         return f"{self.name} server {self.shown('id')} at {self.shown('address')}"
 
 
 class RaftHandshake(_Handshake):
-    """The handshake of raft's own transport: `RaftHandshake(id=1, address="10.0.0.1:9001")`."""
+    """The handshake of the C-Raft library's own transport: `RaftHandshake(id=1, address="10.0.0.1:9001")`."""
 
     name = "RaftHandshake"
     sizes = by_name(table.RAFT_HANDSHAKE)
@@ -99,7 +99,7 @@ class DqliteHandshake(_Handshake):
 
 
 class DqliteClient(Raft):
-    """The protocol version and first request of a dqlite client, which shares its port with Raft."""
+    """The protocol version and first request of a dqlite client. Clients connect to the same port as Raft peers."""
 
     name = "DqliteClient"
     exchange = CLIENT_EXCHANGE
@@ -114,7 +114,7 @@ class DqliteClient(Raft):
     ]
 
     def do_dissect(self, s: bytes) -> bytes:
-        """Scapy's hook: set the fields, return what follows the request."""
+        """Scapy's hook: set the fields, and return the bytes after the request."""
         self.explicit = 1
         s = self.read(self.fields_desc[:-1], s)
         length = (self.value("words") or 0) * 8
@@ -122,7 +122,7 @@ class DqliteClient(Raft):
         return s[length:]
 
     def guess_payload_class(self, payload: bytes) -> type[Packet]:  # noqa: ARG002 - Scapy's signature
-        """Scapy's hook: further requests stay Raw."""
+        """Scapy's hook: leave any further requests as Raw."""
         return conf.raw_layer
 
     def line(self) -> str:

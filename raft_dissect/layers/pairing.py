@@ -1,7 +1,8 @@
 """Match each result in a session to its request.
 
-`PacketList.sr()` pairs each request with the first later result that fits. Heartbeats are identical, so an unanswered
-one would take the result of the next, and shift all later pairs. A session tracks connections, and avoids that.
+`PacketList.sr()` pairs each request with the first later result that matches. Heartbeats are identical, so an
+unanswered heartbeat would be paired with the result of the next one, which would shift all later pairs. A session
+avoids this by tracking connections.
 """
 
 from __future__ import annotations
@@ -24,7 +25,7 @@ _MAX_STREAMS = 256
 
 
 class Pairing:
-    """Sets `pair` of each AppendEntries, InstallSnapshot and result."""
+    """Sets the `pair` attribute of each AppendEntries, InstallSnapshot and AppendEntriesResult."""
 
     def __init__(self) -> None:
         self._pending: dict[Stream, deque[RaftMessage]] = {}
@@ -46,7 +47,7 @@ class Pairing:
             del self._pending[next(iter(self._pending))]
 
     def interrupt(self, stream: Stream) -> None:
-        """Drop the pending requests of a stream that ended or has a gap, because their results may be lost."""
+        """Drop the requests that await results on a stream that ended or has a gap, because the results may be lost."""
         for pending in self._answered_on(stream):
             pending.clear()
 
@@ -56,7 +57,7 @@ class Pairing:
 
 
 def _take_request(pending: deque[RaftMessage], result: RaftMessage) -> RaftMessage | None:
-    """Remove and return the request that a result answers, and remove those that it shows to be unanswered."""
+    """Remove and return the request that a result answers, and drop earlier requests that can no longer be answered."""
     at = _position(pending, result)
     if at is None:
         return None
@@ -79,10 +80,11 @@ def _position(pending: deque[RaftMessage], result: RaftMessage) -> int | None:
 
 
 def _repeated(pending: deque[RaftMessage], result: RaftMessage) -> int | None:
-    """Find the request for a success that acknowledges no write.
+    """Find the request for a successful result that does not acknowledge any new entries.
 
-    A follower replies immediately to entries that it is still writing. So the request is the first one that overlaps
-    its predecessor, or else the first of the term.
+    A follower replies immediately if it receives entries that it is still writing to disk. The matching request is
+    therefore the first one whose entries overlap those of the previous request, or else the first pending request of
+    the term.
     """
     candidates = [
         (at, request)
@@ -98,7 +100,7 @@ def _repeated(pending: deque[RaftMessage], result: RaftMessage) -> int | None:
 
 
 def _is_acknowledged(request: RaftMessage, result: RaftMessage) -> bool:
-    """Whether a request has data to write, and a result reports exactly that as written."""
+    """Whether a request carries data to write, and the result acknowledges exactly that data."""
     is_write = isinstance(request, InstallSnapshot) or bool(request.value("n_entries"))
     is_success = not result.value("rejected") and result.value("term") == request.value("term")
     return is_write and is_success and _last_index(request) == result.value("last_log_index")

@@ -34,7 +34,7 @@ def unbind(port: int, *ports: int) -> None:
 
 
 def _bind_for_building() -> None:
-    """Build packets for the port that was bound last, if any is still bound."""
+    """Make new packets use the most recently bound port, if any port is still bound."""
     port = next((fields["dport"] for fields, layer in TCP.payload_guess if layer is Raft and "dport" in fields), None)
     for layer in LAYERS:
         split_top_down(TCP, layer)

@@ -17,7 +17,7 @@ if TYPE_CHECKING:
 
 
 _LEADER_REQUEST = client_codec.encode_request("LEADER", {})
-"""A complete request. It cannot be the start of a handshake, which would have the server id 0."""
+"""A complete LEADER request. It cannot be the start of a handshake, because the server id would then be 0."""
 
 
 def classify(data: bytes, below: Packet | None = None) -> type[Packet]:
@@ -58,8 +58,8 @@ def _are_whole_messages(data: bytes) -> bool:
 def first_whole(data: bytes, below: Packet | None = None) -> tuple[Packet | None, int]:
     """Dissect the first layer of a stream, and attach the remaining bytes as padding.
 
-    Returns (packet, 0), or (None, bytes needed) if the layer is incomplete; 0 bytes needed means unknown. `below` is
-    the enclosing layer of the last segment. Bytes that cannot be C-Raft are returned as Raw.
+    Returns (packet, 0), or (None, bytes needed) if the layer is incomplete. The number of bytes needed is 0 if it is
+    unknown. `below` is the enclosing layer of the last segment. Bytes that cannot be C-Raft are returned as Raw.
     """
     layer = classify(data, below)
     if issubclass(layer, RaftMessage):
@@ -97,7 +97,7 @@ def _message_length(data: bytes) -> int:
 
 
 def _may_become_message(data: bytes) -> bool:
-    """Whether the bytes could start a message, but are too few to be sure."""
+    """Whether the bytes could be the start of a message, but are too short to identify one with certainty."""
     preamble = wire.decode_preamble(data)
     if preamble is None:
         return True

@@ -1,4 +1,4 @@
-"""Whether two packets travel in opposite directions between the same two parties."""
+"""Check whether two packets travel in opposite directions between the same two peers."""
 
 from __future__ import annotations
 
@@ -26,23 +26,23 @@ class _Route(NamedTuple):
 
 
 def may_be_result(result: Raft, request: Raft) -> bool:
-    """Whether `result` goes back to the server that sent `request`; true if either has no addresses.
+    """Whether `result` is addressed to the server that sent `request`; true if either lacks addresses.
 
-    Each server sends on a connection of its own, so source ports are no help.
+    Each server sends on its own connection, so source ports cannot be used for matching.
     """
     back, forth = _route(result), _route(request)
     return back is None or forth is None or _are_opposite(back, forth)
 
 
 def is_return_path(back: Stream, forth: Stream) -> bool:
-    """Whether one stream carries the results of the requests on another."""
+    """Whether one stream carries the results for the requests that were sent on another stream."""
     return _are_opposite(_route_of(back), _route_of(forth))
 
 
 def may_be_response(response: Raft, request: Raft) -> bool:
-    """Whether `response` is on the TCP connection of `request`, and is the next thing that the server sent there.
+    """Whether `response` is the next data that the server sent on the TCP connection of `request`.
 
-    True if either is not inside TCP.
+    Returns True if either packet has no TCP layer.
     """
     back, forth = _segment(response), _segment(request)
     if back is None or forth is None:
@@ -94,7 +94,7 @@ def _segment(layer: Packet) -> TCP | None:
 
 
 def _hosts(segment: TCP) -> tuple[str, ...]:
-    """Source and destination; empty without an IP layer."""
+    """Return the source and destination hosts; empty if there is no IP layer."""
     network = segment.underlayer
     while network is not None and "src" not in network.fieldtype:  # IPv6 extension headers
         network = network.underlayer

@@ -20,7 +20,7 @@ if TYPE_CHECKING:
 
 
 def by_name(fields: Iterable[table.Field]) -> dict[str, table.Field]:
-    """The table's fields by their names."""
+    """Return the fields from the wire table, keyed by name."""
     return {field.name: field for field in fields}
 
 
@@ -47,7 +47,10 @@ class Structure(Packet):
         return False
 
     def read(self, fields: Iterable[AnyField], s: bytes) -> bytes:
-        """Set the fields from `s`, and return the remaining bytes. All fields after an absent one are absent too."""
+        """Set the fields from `s`, and return the remaining bytes.
+
+        Once a field is absent, all later fields are absent too.
+        """
         cut = False
         for field in fields:
             if not self.has(field.name):
@@ -60,12 +63,12 @@ class Structure(Packet):
         return s
 
     def do_dissect(self, s: bytes) -> bytes:
-        """Scapy's hook: set the fields, return the rest."""
+        """Scapy's hook: set the fields, and return the remaining bytes."""
         self.explicit = 1
         return self.read(self.fields_desc, s)
 
     def self_build(self) -> bytes:
-        """Scapy's hook: fix the random values first, so that computed lengths match the bytes that are written."""
+        """Scapy's hook: freeze the random values first, so that computed lengths match the bytes that are written."""
         return Packet.self_build(_settled(self) if _is_random(self) else self)
 
     def value(self, name: str) -> Any:
@@ -151,7 +154,7 @@ class Server(Element):
         return nul + 2 if 0 <= nul < len(s) - 1 else 0
 
     def mysummary(self) -> str:
-        """One line: id, address, role."""
+        """Return a one-line summary with the id, the address and the role."""
         return f"server {self.shown('id')} at {self.shown('address')} {self.shown('role')}"
 
 
@@ -173,7 +176,7 @@ class Configuration(Inner):
     ]
 
     def mysummary(self) -> str:
-        """One line: the number of servers and each server."""
+        """Return a one-line summary with the number of servers and a description of each."""
         servers = self.value("servers")
         text = ", ".join(server.mysummary() for server in servers)
         return f"configuration of {len(servers)} servers" + (f": {text}" if text else "")
@@ -215,7 +218,7 @@ class Entry(Element):
         return self.read(self.fields_desc[:-1], s)
 
     def self_build(self) -> bytes:
-        """Scapy's hook: the entry header alone."""
+        """Scapy's hook: build only the entry header."""
         return self.built(self.fields_desc[:-1])
 
     def content(self) -> bytes:
@@ -227,5 +230,5 @@ class Entry(Element):
         self.fields["data"] = as_configuration(data) if self.value("type") == table.CHANGE else data
 
     def mysummary(self) -> str:
-        """One line: type, term, size."""
+        """Return a one-line summary with the type, the term and the size."""
         return f"{self.shown('type')} of term {self.shown('term')}, {len(self.content())} bytes"

@@ -10,7 +10,7 @@ PAUSE_NS = 1_250_000_000
 """The shortest pause that is recorded. A healthy dqlite leader can be silent for two heartbeat intervals (1 s)."""
 _PAUSE_NS = PAUSE_NS  # a C constant in the compiled build
 MAX_INTERVALS = 8192
-"""Maximum intervals in one timeline. Beyond it the oldest are merged, and their pauses are lost as evidence."""
+"""Maximum intervals in one timeline. Beyond this limit the oldest are merged, and the pauses between them are lost."""
 
 
 class Timeline:
@@ -23,7 +23,7 @@ class Timeline:
         """The first and the last packet of each interval, alternating."""
 
     def add(self, first: Place, last: Place, join_ns: int = 0) -> None:
-        """Add an interval, and merge it with those that are at most `join_ns` away."""
+        """Add an interval, and merge it with any existing interval that is at most `join_ns` away."""
         edges = self.edges
         low = bisect_left(edges, (first[0] - join_ns,))
         high = bisect_right(edges, (last[0] + join_ns + 1,))
@@ -47,7 +47,7 @@ class Timeline:
     def last_until(self, time_ns: int) -> Place | None:
         """Return the last activity at or before `time_ns`.
 
-        Inside an interval, that is `time_ns` itself with frame 0.
+        If `time_ns` is inside an interval, the result is `time_ns` itself, with frame number 0.
         """
         number = bisect_left(self.edges, (time_ns + 1,))
         if number % 2 and self.edges[number - 1][0] < time_ns:
@@ -57,7 +57,7 @@ class Timeline:
     def first_from(self, time_ns: int) -> Place | None:
         """Return the first activity at or after `time_ns`.
 
-        Inside an interval, that is `time_ns` itself with frame 0.
+        If `time_ns` is inside an interval, the result is `time_ns` itself, with frame number 0.
         """
         number = bisect_left(self.edges, (time_ns,))
         if number % 2 and self.edges[number][0] > time_ns:
@@ -97,7 +97,7 @@ class Activity:
         self._last_file = file
 
     def bridge(self, time_ns: int) -> None:
-        """Treat the time until `time_ns` as active, because the capture missed packets that were sent in it."""
+        """Treat the time until `time_ns` as active, because the capture missed packets during that period."""
         if self._first is not None:
             self.last_ns = max(self.last_ns, time_ns - 1)
 

@@ -36,7 +36,7 @@ _new_tuple = tuple.__new__
 
 
 def column(room: int, code: str = "q") -> list[int]:
-    """Return a column of `room` zeros. Pass `code="Q"` for unsigned values."""
+    """Return a column of length `room`, filled with zeros. Pass `code="Q"` for unsigned values."""
     return cast("list[int]", array(code, bytes(room * 8))) if COMPILED else [0] * room
 
 
@@ -48,7 +48,10 @@ def _grown(column: list[int], code: str = "q") -> list[int]:
 
 
 class PacketColumns:
-    """A reader's index of the packets in its current buffer. It is overwritten each time the reader is fed."""
+    """An index of the packets in a capture reader's current buffer.
+
+    It is overwritten whenever the reader gets new data.
+    """
 
     __slots__ = ("captured", "originals", "room", "starts", "times")
 
@@ -88,7 +91,10 @@ class PacketColumns:
         return newest
 
     def set_back(self, begin: int, end: int, newest: int, by: int) -> int:
-        """Return the first row that is more than `by` ns older than `newest` or an earlier row; `end` if none is."""
+        """Return the first row whose timestamp jumps back by more than `by` ns, or `end` if there is none.
+
+        Each timestamp is compared with the maximum of `newest` and the timestamps of the preceding rows.
+        """
         if not COMPILED:
             newest_of_all = max(newest, self.newest(begin, end))
             if newest_of_all - min(self.times[begin:end], default=newest_of_all) <= by:
@@ -110,7 +116,7 @@ class PacketColumns:
 
 
 class PacketBlock:
-    """Consecutive packets of one file. The block is valid until the file's reader is fed again."""
+    """Consecutive packets of one file. The block is valid until the file's reader gets new data."""
 
     __slots__ = ("begin", "buffer", "columns", "end", "file", "frame", "is_told", "link_type", "losing")
 
@@ -163,9 +169,10 @@ class PacketBlock:
 
 
 class MessageBatch:
-    """The messages that one block of packets completed, and the other events that it produced.
+    """The messages that were completed by one block of packets, and the other events that the block produced.
 
-    The batch is valid until the engine is fed again. Messages and lists created from it stay valid.
+    The batch is valid until the stream engine gets its next input. Messages and lists created from the batch stay
+    valid.
     """
 
     __slots__ = (
@@ -201,7 +208,10 @@ class MessageBatch:
         self._layout = layout
         self._keep_payload = keep_payload
         self.digest_entries = digest_entries
-        """Whether entries get digests. If so, every row that points into the buffer has all its entry data there."""
+        """Whether entry digests are computed.
+
+        If so, the buffer holds all entry data of every row that points into it.
+        """
         self._kept: dict[int, Message] = {}
         self._shared: dict[int, Message] = {}
         self._others: list[tuple[int, Event]] = []
@@ -297,7 +307,7 @@ class MessageBatch:
 
     @property
     def others(self) -> list[tuple[int, Event]]:
-        """The events other than messages, each with the number of messages that precede it."""
+        """The non-message events, each with the number of messages that precede it."""
         return self._others
 
     def __len__(self) -> int:

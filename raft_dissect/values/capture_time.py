@@ -1,4 +1,4 @@
-"""Running time, which continues when the capture clock is set back, and its division into regular ticks."""
+"""Running time, which keeps advancing when the capture clock is set back, and periodic ticks derived from it."""
 
 from __future__ import annotations
 
@@ -15,10 +15,10 @@ if TYPE_CHECKING:
 
 Item = PacketBlock | Packet | CaptureProblem | TimePassed | TlsSecrets | Undecrypted | ProcessEvent
 SET_BACK_NS = 10_000_000_000
-"""A backward jump of more than this means that the clock was set back: no packet is reordered that far."""
+"""A backward jump larger than this means that the clock was set back, because no packet is reordered by that much."""
 _MAX_CHANGES = 1000
 _MAX_TICKS = 600
-"""Maximum ticks emitted between two packets. No timeout is longer, so further ticks are skipped."""
+"""Maximum ticks emitted between two packets. These ticks cover the longest timeout, so any further ones are skipped."""
 
 
 class RunningTime:
@@ -40,7 +40,7 @@ class RunningTime:
         return time_ns() + self._ahead
 
     def run(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield the items with running times, and a `CaptureProblem` wherever the clock jumped."""
+        """Yield the items with timestamps converted to running time, and a `CaptureProblem` at each clock jump."""
         for item in items:
             if isinstance(item, PacketBlock):
                 yield from self._block(item)
@@ -79,7 +79,10 @@ class RunningTime:
         return block if end - begin == len(block) else block.part(begin, end)
 
     def _pass_to(self, clock_ns: int) -> int:
-        """Advance to `clock_ns`. Return by how much the clock was just set back (negative if forward), or 0."""
+        """Advance to `clock_ns`.
+
+        Return the size of the clock jump (positive if backward, negative if forward), or 0.
+        """
         former, ahead = self._ahead, self._now + 1 - clock_ns
         if clock_ns == 0:
             return 0  # the packet has no timestamp

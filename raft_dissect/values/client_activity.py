@@ -1,7 +1,8 @@
 """The activity of dqlite clients at each server: successful writes, repeated failures and long waits.
 
-`streams/turns.py` writes it for every command, from the first bytes of each request and response. SQL texts and error
-messages are kept as they were sent, with their values: only `clients/observed.py` may turn them into output.
+`streams/turns.py` collects this data in every raft-dissect command, from the first bytes of each request and response.
+SQL text and error messages are stored verbatim, including private values, so only `clients/observed.py` may convert
+them to output.
 """
 
 from __future__ import annotations
@@ -26,7 +27,7 @@ MAX_RUNS = 100
 MAX_TEXT = 2048
 """Maximum bytes kept per request."""
 QUIET_NS = 30_000_000_000
-"""Failures that are further apart belong to different runs. An idle LXD writes every 10 s."""
+"""Failures separated by more than this interval belong to different runs. An idle LXD writes every 10 s."""
 LONG_NS = 1_000_000_000
 """Waits and lock contention shorter than this are not kept."""
 _SAMPLES = 1000
@@ -34,7 +35,7 @@ _QUICK = 64  # a power of two
 _MEMBER_ROWS = 32
 _QUEUE = 8
 _HEAD_RECORDS = (24, 25, 32)
-"""Sizes of a TLS record that holds only the 8-byte request header, which the Go client writes separately."""
+"""Possible sizes of a TLS record that holds only the 8-byte request header, which the Go client writes separately."""
 _ENTRY_RECORD = 1000
 """Minimum size in bytes of a TLS record that can hold a database page."""
 _HANDSHAKE_NS = 1_000_000_000
@@ -52,10 +53,10 @@ class Request(NamedTuple):
     """A request to prepare or execute a statement."""
 
     stream: Stream
-    """From the client to the server."""
+    """The client-to-server stream."""
     place: Place
     body: bytes
-    """The start of the request that carried the SQL: 8 bytes, then the text, unless the capture lacks it."""
+    """The start of the request body that carried the SQL: 8 bytes, then the SQL text if it was captured."""
 
 
 class Refusal(NamedTuple):
@@ -63,17 +64,17 @@ class Refusal(NamedTuple):
 
     request: Request
     place: Place
-    """The response."""
+    """The packet of the error response."""
     code: int
     message: str
     holder: Request | None = None
-    """The statement by which another client took the write lock, if the capture shows one."""
+    """The statement with which another client acquired the write lock, if it was captured."""
     is_same_database: bool = False
     """Whether the request and the lock holder are known to use the same database."""
 
     @property
     def held_ns(self) -> int:
-        """How long the holder had held the lock; 0 if unknown."""
+        """How long the other client had held the write lock at the time of the failure; 0 if unknown."""
         return 0 if self.holder is None else self.place.time_ns - self.holder.place.time_ns
 
 
@@ -86,9 +87,9 @@ class FailureRun(NamedTuple):
     times: int
     latest: Refusal
     database: bytes | None
-    """The database of the first failure; None if it was opened before the capture."""
+    """The database on which the first failure occurred; None if it was opened before the capture started."""
     writes: int
-    """`ServerActivity.writes` at the first failure."""
+    """The value of `ServerActivity.writes` at the first failure."""
     succeeded: int = 0
     """Writes that succeeded at this server between the first and the latest failure."""
     released: Place | None = None
@@ -111,11 +112,11 @@ class Wait(NamedTuple):
     request: Request
     answered: Place | None
     is_execution: bool
-    """False if it only prepares the statement."""
+    """False if the request only prepares the statement."""
     quick: tuple[bytes, ...]
-    """Bodies of the latest statements that this server executed without delay."""
+    """Request bodies of the most recent statements that this server executed without delay."""
     closed: Place | None = None
-    """When the connection ended without a response."""
+    """The packet that closed the connection, if it ended without a response."""
 
 
 class Session:
@@ -145,7 +146,7 @@ class Session:
         self.asked_ns = self.asked_frame = self.asked_file = 0
         self.is_waiting = False
         self.prepared: dict[bytes, bytes] = {}
-        """The body of each PREPARE, by the statement's number."""
+        """The body of each PREPARE request, keyed by statement id."""
         self.database: bytes | None = None
         self.in_transaction = self.has_changes = False
 
@@ -155,14 +156,14 @@ class Session:
         return Request(self.stream, Place(self.asked_ns, self.asked_frame, self.asked_file), body)
 
     def wait(self, answered: Place | None) -> Wait:
-        """Return the wait for the latest request."""
+        """Return a `Wait` record for the latest request."""
         end = self.observed.end
         closed = None if answered is not None or end is None else end.place
         return Wait(self.request(), answered, self.type in EXECUTING, tuple(filter(None, self.server.quick)), closed)
 
 
 class ServerActivity:
-    """The clients of one listening address."""
+    """The client activity at one listening address."""
 
     __slots__ = (
         "_limit",
@@ -198,7 +199,7 @@ class ServerActivity:
         self.latencies: deque[int] = deque(maxlen=_SAMPLES)
         """Latencies of the most recent writes, in nanoseconds."""
         self.failing: dict[Fault, FailureRun] = {}
-        """The runs that the next failure may continue."""
+        """The ongoing failure runs, which the next failure may extend."""
         self.runs: deque[FailureRun] = deque(maxlen=MAX_RUNS)
         """Finished runs, excluding brief lock contention."""
         self.locked = Contention(0, None, None)
@@ -207,7 +208,7 @@ class ServerActivity:
         """The latest responses that contain rows of the `nodes` table of LXD or Incus."""
 
     def add(self, session: Session) -> None:
-        """Add a session, and periodically drop those that have ended."""
+        """Add a session, and periodically drop the sessions that have ended."""
         if len(self.sessions) >= self._limit:
             for old in self.sessions:
                 if old.observed.is_over:
@@ -235,14 +236,17 @@ class ServerActivity:
             self.waited(session.wait(None))
 
     def waited(self, wait: Wait) -> None:
-        """Record a wait, unless it is far back in a queue, where it could displace the statement at the front."""
+        """Record a wait, unless the request was queued behind many others.
+
+        This keeps a long queue from evicting the record of the statement at its head.
+        """
         front = self.waits[-_QUEUE] if len(self.waits) >= _QUEUE else None
         until = None if front is None else front.answered or front.closed
         if front is None or until is None or not front.request.place <= wait.request.place <= until:
             self.waits.append(wait)
 
     def refused(self, session: Session, fault: Fault, refusal: Refusal) -> FailureRun:
-        """Count a failure, and return its run."""
+        """Count a failure, and return the run that it belongs to."""
         run = self.failing.get(fault)
         if run is not None and refusal.request.place.time_ns - run.latest.place.time_ns > QUIET_NS:
             self.runs.append(run)
@@ -262,7 +266,10 @@ class ServerActivity:
         return run
 
     def unlocked(self, session: Session, place: Place) -> bool:
-        """Record that a client took or released the write lock. Return whether that ends a long lock contention."""
+        """Record that a client acquired or released the write lock.
+
+        Return whether this ends a long period of contention.
+        """
         run = self.failing.get("locked")
         if run is None or not may_be_equal(run.database, session.database):
             return False
@@ -293,7 +300,7 @@ class ServerActivity:
 
 
 class Contention(NamedTuple):
-    """All statements that found a database locked at one server."""
+    """A summary of the statements that failed at one server because a database was locked."""
 
     times: int
     longest: Refusal | None
@@ -302,11 +309,11 @@ class Contention(NamedTuple):
 
 
 class ClientActivity:
-    """The clients of all servers of a capture."""
+    """The client activity at all servers in a capture."""
 
     def __init__(self) -> None:
         self.servers: dict[str, ServerActivity] = {}
-        """By listening address."""
+        """The activity at each server, keyed by listening address."""
         self.changed_ns = 0
         """Time of the last observation that could start or end a finding."""
         self.encrypted: dict[ObservedConnection, Place] = {}
@@ -314,11 +321,11 @@ class ClientActivity:
         self.preexisting: deque[ObservedConnection] = deque(maxlen=_MAX_CONNECTIONS)
         """All connections that were opened before the capture, regardless of protocol."""
         self.large_ns: dict[str, int] = {}
-        """When each host last sent a TLS record that may hold a log entry."""
+        """The time at which each host last sent a TLS record large enough to hold a log entry."""
         self._head: TlsRecord | None = None
 
     def server(self, address: str) -> ServerActivity:
-        """Return the clients of a listening address."""
+        """Return the client activity at a listening address, creating the record if needed."""
         if address not in self.servers:
             if len(self.servers) >= MAX_SERVERS:
                 del self.servers[min(self.servers, key=lambda known: self.servers[known].written.last_ns)]
@@ -326,7 +333,10 @@ class ClientActivity:
         return self.servers[address]
 
     def take_records(self, records: Iterable[TlsRecord]) -> None:
-        """Detect statements inside TLS: a request header followed by a longer body. Leader probes have a short body."""
+        """Detect statements in TLS traffic by their record sizes: a request header followed by a longer body.
+
+        Leader probes are not counted, because their body is short.
+        """
         for record in records:
             if not record.by_client:
                 continue
@@ -368,7 +378,10 @@ class ClientActivity:
 
 
 def may_be_equal(database: bytes | None, other: bytes | None) -> bool:
-    """Whether two connections could be using the same database. None means opened before the capture."""
+    """Whether two connections could be using the same database.
+
+    None stands for a database opened before the capture.
+    """
     return database is None or other is None or database == other
 
 
@@ -377,6 +390,6 @@ def _is_body(more: int) -> bool:
 
 
 def _is_established(record: TlsRecord) -> bool:
-    """Whether a record comes too late in its connection to be a client certificate."""
+    """Whether a TLS record arrived too long after its connection was accepted to be a client certificate."""
     accepted = record.connection.accepted
     return accepted is None or record.place.time_ns - accepted.time_ns > _HANDSHAKE_NS

@@ -52,9 +52,9 @@ class ClientMessage:
         self.body = body
         """The body, up to the first missing byte."""
         self.missing = 0
-        """Number of body bytes that were not captured, plus the unusable bytes after them."""
+        """Number of body bytes that were not captured, plus the undecodable bytes after the gap."""
         self.tail = b""
-        """If bytes are `missing`: the last 8 bytes of the body, as far as they were captured."""
+        """If `missing` is not zero, the captured part of the last 8 bytes of the body."""
         self._fields: dict[str, Any] | None = None
 
     @property
@@ -64,7 +64,7 @@ class ClientMessage:
 
     @property
     def fields(self) -> dict[str, Any]:
-        """The fields, by their names in the wire table. A truncated message has only those that were captured.
+        """The fields, keyed by their names in the wire table. A truncated message has only the captured fields.
 
         Raises MalformedError if a complete body does not match the table.
         """
@@ -86,9 +86,9 @@ class ClientExchange(NamedTuple):
 
     request: ClientMessage
     response: ClientMessage | None
-    """None if the response was not captured, or the connection or the capture ended first."""
+    """None if the response was not captured, or if the connection or the capture ended before it arrived."""
     is_last: bool
-    """Whether this is the final response to the request. Only rows can span several responses."""
+    """Whether this is the final response to the request. Only query results can span several responses."""
 
     @property
     def place(self) -> Place:
@@ -100,7 +100,7 @@ class ClientClosed(NamedTuple):
     """A client connection ended."""
 
     stream: Stream
-    """From the client to the server."""
+    """The client-to-server stream."""
     place: Place
     reason: StreamEnd
 
@@ -117,4 +117,4 @@ class ClientGap(NamedTuple):
 
 
 ClientEvent = ClientExchange | ClientClosed | ClientGap
-"""The events that the stream engine emits for client connections, if they are enabled."""
+"""The events that the stream engine emits for client connections when client dissection is enabled."""

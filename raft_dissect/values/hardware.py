@@ -1,4 +1,4 @@
-"""Which MAC address each IP address had, and when that changed."""
+"""The history of IP-to-MAC address mappings."""
 
 from __future__ import annotations
 
@@ -17,7 +17,10 @@ class Claim(NamedTuple):
     place: Place
     mac: str
     is_unsolicited: bool
-    """Whether it was a request or an announcement. Replies prove less: a host may reply from each of its interfaces."""
+    """Whether the packet was a request or an announcement rather than a reply.
+
+    Replies are weaker evidence, because a host may reply from each of its interfaces.
+    """
 
 
 class HardwareAddresses:

@@ -18,9 +18,9 @@ class Member(NamedTuple):
     role: MemberRole | None
     """None when the source has no roles."""
     id: int | None = None
-    """The Raft server id, if the source has it."""
+    """The Raft server id, if the source provides it."""
     name: str | None = None
-    """The member's name in LXD or Incus, if the source has it."""
+    """The member's name in LXD or Incus, if the source provides it."""
 
 
 class MemberList(NamedTuple):

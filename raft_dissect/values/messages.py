@@ -1,4 +1,4 @@
-"""Packets, streams, messages and diagnostics as single objects."""
+"""Value types for individual packets, streams, messages and diagnostics."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 _SHORT = 64
 """Maximum length in bytes of a header whose decoding is cached."""
 _decode_once = lru_cache(maxsize=16)(wire.decode_header)
-"""Servers broadcast identical headers, so most votes and AppendEntries repeat a recent one."""
+"""A cached header decoder. Servers broadcast identical headers, so most votes and AppendEntries hit the cache."""
 
 
 class Packet(NamedTuple):
@@ -41,15 +41,15 @@ class Packet(NamedTuple):
 
 
 class CaptureProblem(NamedTuple):
-    """A problem with the capture itself. Everything before it was read.
+    """A problem with the capture itself. All packets before the problem were read.
 
-    - `file_damaged`, `file_truncated`: after damage, reading resumes at the next valid record, named in `detail`.
+    - `file_damaged`, `file_truncated`: after damage, reading resumes at the next valid record (see `detail`).
     - `dropped`: the kernel dropped packets because its buffer was full.
     - `interface_down`, `interface_gone`: an interface stopped delivering packets, temporarily or permanently.
     - `not_written`: packets of a live capture are missing from its output file.
     - `clock_set`: the capture clock was set back, or forward again.
     - `clocks_differ`: the timestamps of a file were corrected for clock skew.
-    - `limit`: a live capture has fallen behind, and skips payloads.
+    - `limit`: a live capture has fallen behind and is skipping payloads.
     """
 
     kind: Literal[
@@ -79,7 +79,7 @@ class CaptureProblem(NamedTuple):
     For `dropped`, this is the end of the interval in which the drops occurred.
     """
     duration_ns: int = 0
-    """For `dropped`, the length of that interval."""
+    """For `dropped`, the length of the interval in which the drops occurred."""
 
 
 class ClockDifference(NamedTuple):
@@ -135,7 +135,7 @@ class Undecrypted(NamedTuple):
     """The point from which one direction of a TLS connection can no longer be decrypted."""
 
     key: bytes
-    """Addresses and ports of the direction, packed as in a segment's key."""
+    """The addresses and ports of this direction, packed in the same format as a segment's key."""
     before: Place
     """The last packet before the missing part."""
     place: Place
@@ -161,9 +161,9 @@ class ConnectionOpening(NamedTuple):
     asked: Place
     """The first SYN."""
     answered: Place
-    """The SYN-ACK or, if that was not captured, the first packet that implies it."""
+    """The SYN-ACK or, if it was not captured, the first packet that shows that the connection was accepted."""
     attempts: int
-    """Number of SYNs sent, excluding duplicates made by the capture."""
+    """Number of SYNs sent, excluding packets that were captured twice."""
     is_seen: bool = True
     """Whether the SYN-ACK itself was captured."""
 
@@ -193,7 +193,7 @@ class Stream:
         self.opening: ConnectionOpening | None = None
         """The TCP handshake, on the stream of the connecting side; None if it was not captured."""
         self.segments = 0
-        """Number of data segments so far, excluding duplicates made by the capture."""
+        """Number of data segments so far, excluding packets that were captured twice."""
         self.round_trips: Histogram | None = None
         """Round-trip times from a data segment to its ACK, in nanoseconds; None until there is a sample.
 
@@ -210,7 +210,7 @@ class Stream:
         """
 
     def __reduce__(self) -> tuple[object, ...]:
-        """Pickle without `observed` and `round_trips`, which are working state and refer to the whole capture."""
+        """Pickle without `observed` and `round_trips`, which are working state and reference the whole capture."""
         state = {name: getattr(self, name) for name in ("handshake", "opening", "segments", "synthesized")}
         return Stream, (self.number, self.source, self.destination), (None, state)
 
@@ -224,7 +224,7 @@ class Stream:
 
 
 class StreamOpened(NamedTuple):
-    """A stream carried the handshake of a Raft server."""
+    """A Raft handshake was seen on a stream."""
 
     stream: Stream
     place: Place
@@ -249,8 +249,8 @@ StreamEnd = Literal["fin", "rst", "reused", "capture_end", "limit"]
 class StreamClosed(NamedTuple):
     """A Raft stream ended.
 
-    The reason `reused` means that a new connection took over its addresses and ports. `limit` means that it was evicted
-    because too many connections were open.
+    The reason `reused` means that a new connection took over the same addresses and ports. `limit` means that the
+    stream was evicted because too many connections were open.
     """
 
     stream: Stream
@@ -282,7 +282,7 @@ class TransportEvent(NamedTuple):
     - `refused`: a SYN was answered with RST.
     - `unanswered`: a SYN had gone unanswered for at least 1 s when its connection was evicted or the capture ended.
     - `asking`: a SYN has been retransmitted for at least 4 s. Repeated for each retransmission, until `answered`.
-    - `unacknowledged`: another segment has been retransmitted for at least 1 s. Repeated until `acknowledged`.
+    - `unacknowledged`: a non-SYN segment has been retransmitted for at least 1 s. Repeated until `acknowledged`.
     - `unheard`: an acknowledged segment was retransmitted after 1 s, so the ACK did not reach the sender.
     - `untaken`: the receiver advertises a zero window on a connection that has carried no data in this capture.
 
@@ -294,29 +294,32 @@ class TransportEvent(NamedTuple):
     """
 
     stream: Stream
-    """The affected direction: that of the side that connects, retransmits, or is blocked by the window."""
+    """The affected direction. Its sender is the side that connects, retransmits, or is blocked by the zero window."""
     kind: TransportEventKind
     place: Place
     last: Place
-    """The last related packet: the latest SYN or retransmission, or the reply to it. Otherwise equal to `place`."""
+    """The last related packet (the latest SYN or retransmission, or the reply to it); `place` if there is none."""
     attempts: int = 1
     """Number of SYNs, of transmissions of the segment, or of zero windows since the receiver last accepted data.
 
-    Duplicates made by the capture are not counted.
+    Packets that were captured twice are counted once.
     """
     size: int | None = None
     """Payload bytes in the unacknowledged segment."""
     heard_ns: int | None = None
-    """When the unresponsive host was last seen, on any connection."""
+    """The time at which the unresponsive host was last seen on any connection."""
     back: Place | None = None
-    """The first packet from that host after its silence, which may be long before `acknowledged`."""
+    """The first packet from the unresponsive host after its silence.
+
+    It may come long before the `acknowledged` event.
+    """
 
 
 HostNoticeKind = Literal["unresolved", "unreachable", "rejected", "too_big"]
 
 
 class HostNotice(NamedTuple):
-    """An ARP or ICMP sign that a host cannot be reached.
+    """ARP or ICMP evidence that a host cannot be reached.
 
     - `unresolved`: repeated requests for the host's hardware address went unanswered.
     - `unreachable`: an ICMP error reports that a TCP connection cannot reach the host.
@@ -339,7 +342,10 @@ class HostNotice(NamedTuple):
     mtu: int | None
     """For `too_big`, the path MTU in bytes."""
     heard_ns: int | None = None
-    """For `unresolved`, when the host had last been seen as of the penultimate request. It may have returned since."""
+    """For `unresolved`, the last time at which the host was seen before the second-to-last request.
+
+    The host may have come back since then.
+    """
 
 
 ProcessEventKind = Literal["attached", "started", "exited", "connect_failed"]
@@ -358,14 +364,14 @@ class ProcessEvent(NamedTuple):
     kind: ProcessEventKind
     place: Place
     hosts: tuple[str, ...]
-    """The process's own IP addresses as far as they are known: the local ends of its TCP sockets.
+    """The known IP addresses of the process, taken from the local ends of its TCP sockets.
 
-    Loopback addresses are included only if there is no other.
+    Loopback addresses are included only if the process has no other address.
     """
     peer: Endpoint | None = None
     """The destination of `connect_failed`."""
     error: ConnectError | None = None
-    """The cause of `connect_failed`. `timeout` includes attempts that the process abandoned at its own deadline."""
+    """The cause of `connect_failed`. `timeout` includes attempts that the process abandoned after its own timeout."""
 
     @property
     def time_ns(self) -> int:
@@ -421,11 +427,11 @@ class Message:
         self.header = b""
         """The header, as far as it was captured."""
         self.payload_length: int | None = None
-        """Payload length in bytes; None if the header fields that give it were not captured."""
+        """Payload length in bytes; None if the header fields that determine it were not captured."""
         self.missing: int | None = 0
         """Number of bytes of the message that were not captured; None if unknown."""
         self.payload: bytes | None = None
-        """The payload, if payloads were requested and this one is complete."""
+        """The payload, if it is complete and the caller asked to keep payloads."""
         self.payload_sha256: str | None = None
         """Hexadecimal SHA-256 of the payload, if hashes were requested and the payload is complete."""
         self.changes: dict[int, bytes] = {}
@@ -481,7 +487,7 @@ class Message:
         self.changes[number] = data
 
     def change(self, number: int) -> tuple[wire.ConfigurationServer, ...] | None:
-        """Return the configuration in the entry at position `number`; None if it has no complete, valid one."""
+        """Return the configuration in the entry at position `number`; None if it is absent, incomplete or invalid."""
         data = self.changes.get(number)
         if data is None:
             return None
@@ -495,7 +501,7 @@ class Arrival(NamedTuple):
     """A message whose payload is still being received."""
 
     message: Message
-    """The message so far. Its `place` is the latest packet that carried part of it."""
+    """The part of the message received so far. Its `place` is the latest packet that carried part of it."""
     received: int
     """Payload bytes transferred so far, including those that were not captured."""
 
@@ -522,7 +528,7 @@ GapCost = Literal["partial", "framing", "unframed", "handshake"]
 
 
 class Gap(NamedTuple):
-    """The context and the consequences of bytes that were not captured."""
+    """Details of a gap in a stream: the surrounding packets, and what was lost."""
 
     before: Place
     """The stream's last packet before the gap. The diagnostic's own `place` is the first packet after it."""
@@ -534,9 +540,9 @@ class Gap(NamedTuple):
     - `unframed`: the message boundary, and the stream was not resynchronized.
     """
     message: str | None
-    """The name of the message that the gap truncated, if that is emitted as a partial message."""
+    """The name of the message that the gap truncated, if it is emitted as a partial message."""
     message_offset: int | None
-    """That message's offset in the stream."""
+    """The stream offset of the truncated message."""
     passed_over: int | None
     """Bytes skipped between the gap and the next message; None if no resynchronization was needed."""
 
@@ -545,12 +551,12 @@ MalformedPart = Literal["protocol", "address", "preamble", "header", "configurat
 
 
 class Malformed(NamedTuple):
-    """Details of bytes that no release would send."""
+    """Details of malformed data, which no Raft release would send."""
 
     part: MalformedPart
     """The malformed part: the handshake's `protocol` or `address`, or a message's preamble, header or configuration."""
     preamble: wire.Preamble | None
-    """The preamble found where a message must start; None for a handshake."""
+    """The preamble that was found at the expected message boundary; None for a handshake."""
 
 
 class Diagnostic(NamedTuple):

@@ -1,7 +1,7 @@
 """Transport-level evidence about hosts and connections, regardless of the protocol that they carry.
 
-The stream engine writes it, and the analysis reads it. It holds positive evidence, such as "this port responded".
-Failed attempts are reported as `TransportEvent` and `HostNotice`.
+The stream engine collects the evidence, and the analysis reads it. Only positive evidence is stored here, such as "this
+port responded". Failed attempts are reported as `TransportEvent` and `HostNotice`.
 """
 
 from __future__ import annotations
@@ -29,16 +29,16 @@ if TYPE_CHECKING:
     from raft_dissect.wire.tls_handshake import Validity
 
 MAX_ROUTES = 20_000
-"""Maximum tracked pairs of client host and listening address. The least recently used are dropped."""
+"""Maximum tracked routes (pairs of client host and listening address). The least recently used are dropped."""
 MAX_MARKS = 10_000
-"""Maximum connection ends, lost segments and aborted handshakes kept per pair. The oldest are dropped."""
+"""Maximum connection closes, lost segments and aborted handshakes kept per route. The oldest are dropped."""
 _MAX_REPORTS = 1000
 _HANDSHAKE_TIMEOUT_NS = 900_000_000
-"""A handshake that the client abandons sooner than this is no evidence about the server."""
+"""If the client abandons a handshake sooner than this, the missing response is not evidence of a server fault."""
 _ALERT_NS = 50_000_000
-"""`close_notify`, the response to it and the first FIN follow each other within this time."""
+"""Maximum time between a `close_notify` alert, the response to it and the first FIN."""
 _BRIEF_NS = 200_000_000
-"""A server that closes a connection this soon may be a proxy without a process behind it."""
+"""A server that closes a connection within this time may be a proxy whose backend is not running."""
 
 Sign = Literal[
     "sent", "served", "accepted", "lived", "held", "brief", "greeted", "stalled", "secured", "refused", "selective"
@@ -70,9 +70,9 @@ class Loss(NamedTuple):
 
     place: Place
     by_client: bool
-    """Whether the client sent it."""
+    """Whether the client sent the segment."""
     segments: int
-    """Segments of its stream since the previous loss, itself included; 0 for the first loss."""
+    """Number of segments in the stream since the previous loss, including this one; 0 for the first loss."""
 
 
 class Abort(NamedTuple):
@@ -81,7 +81,7 @@ class Abort(NamedTuple):
     place: Place
     by_client: bool
     alert: str | None
-    """Its description; None if it is encrypted, as in TLS 1.3."""
+    """The alert description; None if the alert is encrypted, as in TLS 1.3."""
     validity: Validity | None
     """Validity period of the peer's certificate; None if the certificate is encrypted."""
     has_certificate: bool
@@ -96,9 +96,9 @@ class TlsRecord(NamedTuple):
     size: int
     """Bytes after the record header."""
     place: Place
-    """The packet that completed it."""
+    """The packet that completed the record."""
     is_turn: bool
-    """Whether it began after a pause, and so is not the continuation of a bulk transfer."""
+    """Whether the record began after a pause, and therefore does not continue a bulk transfer."""
 
 
 class ObservedConnection:
@@ -133,28 +133,28 @@ class ObservedConnection:
         self.sent, self.served = sent, served
         self.accepted: Place | None = None
         self.found: Place | None = None
-        """The first packet of a connection that is older than the capture."""
+        """The first captured packet of a connection that was opened before the capture started."""
         self.is_acknowledged = False
-        """Whether the server's host responded to a packet of the client; its own keep-alives do not count."""
+        """Whether the server's host responded to a packet from the client. Keep-alives from the server do not count."""
         self._unanswered: tuple[bool, int] | None = None
-        """Whether the client sent the latest packet that has no response yet, and when."""
+        """The latest unanswered packet: whether the client sent it, and its timestamp."""
         self.is_half_open = False
-        """Whether its SYN or SYN-ACK was retransmitted after it had been accepted."""
+        """Whether the SYN or SYN-ACK was retransmitted after the connection had been accepted."""
         self.handshake: Handshake | None = None
         self.saturation: Saturation | None = None
-        """Backlog tracking for the client's TLS data, from its first large segment on."""
+        """Tracks the backlog of the client's TLS data, starting with the first large segment."""
         self.hello: Place | None = None
-        """The TLS ClientHello, or the handshake of a dqlite client: the server must respond to what follows it."""
+        """The packet with the TLS ClientHello or dqlite client handshake, after which a response is expected."""
         self.alert: End | None = None
-        """The latest TLS record with the size of `close_notify`.
+        """The latest TLS record with the size of a `close_notify` alert.
 
-        Its sender ends the connection, whoever sends FIN first.
+        The sender of this record is considered to have closed the connection, regardless of which side sends FIN first.
         """
         self.end: End | None = None
         self.round_trips: Histogram | None = None
         """Round-trip times of the client's segments, in nanoseconds."""
         self.is_synthesized = False
-        """Whether the connection is known from system calls alone, so that its data may never have arrived."""
+        """Whether the connection is known only from system calls, so its data may never have been delivered."""
         self.is_over = False
         """Whether the connection has ended or was evicted, and so no longer changes."""
 
@@ -166,7 +166,7 @@ class ObservedConnection:
         self.is_acknowledged = is_response and not by_client
 
     def note_alert(self, alert: End) -> None:
-        """Record a TLS record that may be `close_notify`, unless it is the response to one."""
+        """Record a TLS record that may be a `close_notify` alert, unless it responds to the peer's alert."""
         if self.alert is None or alert.place.time_ns - self.alert.place.time_ns > _ALERT_NS:
             self.alert = alert
 
@@ -178,7 +178,8 @@ class ObservedConnection:
     def reverse(self) -> None:
         """Swap client and server.
 
-        Without a SYN the lower port is assumed to listen, which Raft traffic can disprove.
+        If no SYN was captured, the side with the lower port is assumed to be the server. Raft traffic can later show
+        that this assumption was wrong.
         """
         self.client, self.server, self.sent, self.served = self.server, self.client, self.served, self.sent
         self.alert = None
@@ -193,14 +194,17 @@ class ObservedConnection:
 
     @property
     def is_brief(self) -> bool:
-        """Whether the connection ended right after it was accepted, unless the client closed it after a response."""
+        """Whether the connection ended right after it was accepted.
+
+        A connection that the client closed after receiving a response does not count as brief.
+        """
         if self.accepted is None or self.end is None:
             return False
         is_served = self.end.by_client and self.served.last_ns
         return not is_served and self.end.place.time_ns - self.accepted.time_ns <= _BRIEF_NS
 
     def timeline(self, sign: Sign) -> Timeline | None:
-        """Return when the connection provided one kind of evidence; None if it never did."""
+        """Return the intervals in which the connection provided the evidence `sign`; None if it never did."""
         if sign in _PAYLOAD_SIGNS:
             activity = self.sent if sign == "sent" else self.served
             return activity.timeline() if activity.last_ns else None
@@ -250,7 +254,7 @@ class Connections:
         self._limit = 4
         self._round_trips: Histogram | None = None
         self.ends: list[End] = []
-        """The ends of the finished connections, except brief ones, in chronological order."""
+        """The first FIN or RST of each finished connection, in chronological order. Brief connections are excluded."""
         self.losses: list[Loss] = []
         self.aborts: list[Abort] = []
 
@@ -265,14 +269,14 @@ class Connections:
         return not self.open and not any(timeline.first_from(before_ns) for timeline in self._finished.values())
 
     def add(self, connection: ObservedConnection) -> None:
-        """Add a connection, which may still change."""
+        """Add a connection, which may still be open and receive updates."""
         if len(self.open) >= self._limit:
             self._reduce()
             self._limit = 2 * len(self.open) + 4
         self.open.append(connection)
 
     def mark(self, sign: Sign, place: Place) -> None:
-        """Record evidence that belongs to no established connection."""
+        """Record evidence that does not belong to an established connection."""
         self._timeline(sign).add(place, place, PAUSE_NS)
 
     def lost(self, loss: Loss) -> None:
@@ -300,9 +304,9 @@ class Connections:
         return [histogram for histogram in found if histogram is not None]
 
     def ended(self, since_ns: int, until_ns: int = NEVER_NS) -> list[End]:
-        """Return the connection ends since `since_ns`, and the last one before it. Brief connections are excluded.
+        """Return the connection closes since `since_ns`, and the last one before then. Brief connections are excluded.
 
-        Ends after `until_ns` may be left out, which keeps the cost independent of the length of the capture.
+        Closes after `until_ns` may be omitted, which keeps the cost independent of the length of the capture.
         """
         self._reduce()
         ending = [connection.end for connection in self.open if connection.end and not connection.is_brief]
@@ -341,17 +345,20 @@ class Connections:
 
 
 class Observations:
-    """All hosts and connections of one capture, and the kinds of evidence that its source can provide."""
+    """The observations for all hosts and connections of a capture, and the kinds of evidence that it provides."""
 
     def __init__(self) -> None:
         self.hosts: dict[str, Activity] = {}
-        """When each host sent any TCP packet that was captured on an interface."""
+        """The periods in which each host sent TCP packets, counting only packets captured on an interface."""
         self.hardware = HardwareAddresses()
         self.routes: dict[str, dict[str, Connections]] = {}
-        """By listening address, then by client host."""
+        """The connections, keyed by listening address and then by client host."""
         self._used: dict[tuple[str, str], None] = {}
         self.sees_tcp = False
-        """Whether there are real packets. Packets synthesized from system calls show no ACKs or retransmissions."""
+        """Whether the capture has real packets.
+
+        Packets synthesized from system calls show no ACKs or retransmissions.
+        """
         self.sees_hellos = False
         """Whether any connection began with a TLS or dqlite handshake."""
         self.sees_aborts = False
@@ -359,16 +366,19 @@ class Observations:
         self.first_ns = 0
         """The time of the first TCP packet."""
         self.since_ns = 0
-        """The start of the period that the user asked for; nothing is concluded from earlier observations."""
+        """The start of the time range that the user selected. No conclusions are drawn from earlier observations."""
         self.changes = 0
-        """Number of observations that may indicate a fault. Readers re-evaluate when it changes."""
+        """Number of observations that may indicate a fault.
+
+        Consumers repeat their analysis when this counter changes.
+        """
         self.lifecycle: deque[ProcessEvent] = deque(maxlen=_MAX_REPORTS)
         """The attach, start and exit events of traced processes."""
         self.member_lists: deque[MemberList] = deque(maxlen=_MAX_REPORTS)
         """The member lists that servers sent, oldest first."""
         self.supplied_members: MemberList | None = None
         self.drops = Timeline()
-        """When the capture itself dropped packets."""
+        """The periods in which the capture itself dropped packets."""
         self.clients = ClientActivity()
         self.heartbeats = ExpectedHeartbeats()
         self.records: list[TlsRecord] | None = None
@@ -385,7 +395,10 @@ class Observations:
         return clients.get(client) or clients.setdefault(client, Connections())
 
     def process(self, event: ProcessEvent) -> None:
-        """Record an event of a traced process. Its refused connections are counted with those seen in TCP."""
+        """Record an event of a traced process.
+
+        Its refused connections are counted together with those seen in packets.
+        """
         self.changes += 1
         if event.kind != "connect_failed":
             self.lifecycle.append(event)
@@ -393,7 +406,7 @@ class Observations:
             self.route(event.hosts[0], event.peer).mark("refused", event.place)
 
     def _evict(self) -> None:
-        """Drop the older half of the routes, idle ones first: a port scan must not displace a cluster."""
+        """Drop the older half of the routes, idle ones first, so that a port scan cannot evict a cluster's routes."""
         oldest = sorted(self._used, key=lambda key: self.routes[key[0]][key[1]].is_in_use)
         self._drop(oldest[: len(oldest) // 2 + 1])
 

@@ -1,4 +1,7 @@
-"""Restrict a capture to a time range. Earlier packets only identify the servers; later ones are not read."""
+"""Restrict a capture to a time range.
+
+Earlier packets are used only to identify servers, and later ones are not read.
+"""
 
 from __future__ import annotations
 
@@ -20,19 +23,19 @@ class Period:
     """A half-open time range within a capture."""
 
     def __init__(self, begin: Moment | None, end: Moment | None, grace_ns: int = 0) -> None:
-        """`begin` and `end` default to those of the capture. `grace_ns` extends an explicit `end`."""
+        """`begin` and `end` default to the start and end of the capture. `grace_ns` is added to an explicit `end`."""
         self._grace_ns = grace_ns
         self._begin, self._end = begin, end
         self._begin_ns, self._end_ns = 0, _ALWAYS
         self.has_begun = begin is None
-        """Whether the item yielded last is inside the period."""
+        """Whether the most recently yielded item is inside the period."""
         self.first_ns: int | None = None
         """The capture's first timestamp, in nanoseconds since the epoch; None before the first packet."""
         self.newest_ns = 0
         """The latest timestamp read so far."""
 
     def cut(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield the items before the end of the period. Blocks are split at its boundaries."""
+        """Yield the items up to the end of the period, splitting packet blocks at the period's boundaries."""
         for item in items:
             if isinstance(item, PacketBlock):
                 self._learn(item.columns.times[item.begin], item.columns.newest(item.begin, item.end))

@@ -20,9 +20,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Diagnostic, Endpoint, Stream
 
 _SINCE_BEGIN = 10**8
-"""Smaller numbers are seconds since the start of the capture; as Unix times they would be before 1973."""
+"""Numbers below this limit are seconds since the start of the capture. As Unix times, they would be before 1973."""
 _NANOSECONDS = 10**15
-"""Larger numbers are nanoseconds since the epoch, as in the JSON output."""
+"""Numbers above this limit are nanoseconds since the epoch, as in the JSON output."""
 # The patterns are compiled on first use, because most runs have no time filter.
 _NUMBER = r"(\d+)(?:\.(\d{1,9}))?"
 _CLOCK = r"(\d{1,2}):(\d{2})(?::(\d{2})(?:\.(\d{1,9}))?)?"
@@ -32,7 +32,7 @@ KINDS: dict[str, str] = {name.lower(): name for name in (*table.MESSAGE_NUMBERS,
 
 
 class Moment:
-    """A time given by the user. A bare time of day means its first occurrence in the capture."""
+    """A time given by the user. A time of day without a date refers to its first occurrence in the capture."""
 
     def __init__(self, text: str, zone: tzinfo, last_ns: Callable[[], int | None] = lambda: None) -> None:
         """Parse `text` as ISO 8601, HH:MM[:SS[.fraction]] or a number of seconds. Raises ValueError.
@@ -77,9 +77,10 @@ class Moment:
         return self._known[1]
 
     def _resolve_day(self, begin_ns: int, time_of_day: int) -> int:
-        """Resolve a time of day.
+        """Convert a time of day to an absolute time.
 
-        One that is before the start of the capture means the next day, if the capture reaches that or it is closer.
+        A time of day before the start of the capture refers to the next day if the capture extends that far, or if the
+        occurrence on the next day is closer to the start.
         """
         begin = datetime.fromtimestamp(begin_ns // SECOND_NS, self._zone)
         midnight = begin.replace(hour=0, minute=0, second=0, microsecond=0)
@@ -100,7 +101,7 @@ def _nanoseconds(fraction: str | None) -> int:
 
 
 def _in_zone(text: str, suffix: str | None, zone: tzinfo) -> datetime:
-    """Parse a date and time in the zone named by `suffix`, as in our own output, or else in `zone`."""
+    """Parse a date and time in the time zone named by `suffix` (as raft-dissect prints it), or else in `zone`."""
     moment = datetime.fromisoformat(text)
     if suffix in ("Z", "UTC"):
         return moment.replace(tzinfo=timezone.utc)
@@ -118,12 +119,12 @@ class Selection(NamedTuple):
     servers: Collection[str] = ()
     """Ids, hosts or addresses to match at either end of a stream."""
     peers: Collection[str] = ()
-    """Ids, hosts or addresses to match at the other end."""
+    """Ids, hosts or addresses to match at the end of a stream opposite to `servers`."""
     terms: Collection[range] = ()
     begin: Moment | None = None
-    """Inclusive."""
+    """The start of the time range, inclusive."""
     end: Moment | None = None
-    """Exclusive."""
+    """The end of the time range, exclusive."""
     kinds: Collection[str] = ()
     """Message names and diagnostic kinds."""
 
@@ -185,7 +186,10 @@ def _any(wanted: Collection[str], names: set[str]) -> bool:
 
 
 def is_called(name: str, names: set[str]) -> bool:
-    """Whether `name` matches one of `names`. As in the output, `~` and its last digits abbreviate a long id."""
+    """Whether `name` matches one of `names`.
+
+    As in the output, a long id can be abbreviated to `~` and its last digits.
+    """
     if "~" in name:
         return any(known.isdigit() and known.endswith(name.partition("~")[2]) for known in names)
     return spelled(name) in names

@@ -1,7 +1,7 @@
-"""Recognize steady-state messages: those that merely continue the previous message on their stream.
+"""Recognize steady-state messages, which differ from the previous message on their stream only in expected fields.
 
-The wire table gives the fields and their offsets, and the consumer names the fields that may vary. A message that
-differs in any other field is not steady.
+The wire table provides the fields and their offsets, and the caller specifies which fields may vary. A message that
+differs in any other field is not a steady-state message.
 """
 
 from __future__ import annotations
@@ -29,7 +29,7 @@ _ENTRY = table.ENTRY_LENGTH
 _MOST_ENTRIES = 1 << 20
 _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT = table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT
 _LASTING = 16
-"""Consecutive AppendEntries and results needed before the fast path is worth entering."""
+"""Minimum number of consecutive AppendEntries and results for which the fast path pays off."""
 _ROOM = 8 * WORDS
 _SHORT = 64
 """Maximum length in bytes of a header whose template is cached."""
@@ -45,7 +45,7 @@ class _Pattern(NamedTuple):
     same: tuple[int, ...]
     """Mask of the bits in the leading header words that must not change."""
     meaningful: tuple[int, ...]
-    """The subset of those bits that has a meaning. The rest must be zero."""
+    """The bits of `same` that the protocol uses. The other bits of `same` must be zero."""
 
 
 class Template:
@@ -98,7 +98,7 @@ class Template:
 def lasting(batch: MessageBatch, row: int, end: int) -> int:
     """Return the first row of a run that is long enough for the fast path, or `end` if there is none.
 
-    Short runs between votes, as in an election storm, are cheaper to process in full than to set up templates for.
+    For short runs between votes, as in an election storm, full processing is cheaper than setting up templates.
     """
     first = row
     while row < end and row - first < _LASTING:
@@ -110,10 +110,10 @@ def lasting(batch: MessageBatch, row: int, end: int) -> int:
 
 
 def template(message: Message, going_on: frozenset[str]) -> Template | None:
-    """Return the template for messages that differ from `message` only in the fields `going_on`.
+    """Return the template for messages that differ from `message` only in the fields listed in `going_on`.
 
-    Unused bytes must be zero to match, except those in and after the entries, which are not compared. Returns None if a
-    field that must not change has no column in a batch.
+    A message matches only if its unused bytes are zero. Unused bytes in and after the entries are not checked. Returns
+    None if a field that must not change has no column in a batch.
     """
     preamble, header = message.preamble, message.header
     make = _template_once if len(header) <= _SHORT else _template
@@ -127,7 +127,7 @@ def _template(preamble: Preamble, header: bytes, going_on: frozenset[str]) -> Te
 
 
 _template_once = lru_cache(maxsize=16)(_template)
-"""A leader sends identical headers to all followers, and they send identical results."""
+"""Build a template and cache it: a leader sends identical headers to all followers, which send identical results."""
 
 
 @cache

@@ -43,7 +43,10 @@ class Span(NamedTuple):
     begin: int
     record: int
     stop: int
-    """End of the on-page part of the record. The overflow page number, if any, follows."""
+    """The end offset of the part of the record that is stored on this page.
+
+    The overflow page number, if any, follows.
+    """
     end: int
 
 
@@ -75,7 +78,7 @@ class Btree:
         return cells
 
     def head(self) -> slice:
-        """Return the range of the page that holds its header and its cell pointer array."""
+        """Return the byte range that holds the page header and the cell pointer array."""
         return slice(self._head - (12 if self.is_interior else 8), self._head + 2 * self._cells)
 
     def children(self) -> list[int]:
@@ -89,7 +92,7 @@ class Btree:
             raise MalformedError("a cell starts beyond the end of its page") from None
 
     def cells(self) -> Iterator[Cell]:
-        """Iterate over the cells in key order. Raises MalformedError if one exceeds the page, or they overlap."""
+        """Iterate over the cells in key order. Raises MalformedError if cells overlap or extend beyond the page."""
         return map(self._cell, self.spans())
 
     def last(self) -> Cell:
@@ -151,7 +154,7 @@ def values(record: bytes, encoding: str = "utf-8") -> Iterator[Value]:
 
 
 def columns(record: bytes) -> Iterator[tuple[int, int, int]]:
-    """Yield the serial type, start and end of each column. The offsets can exceed a truncated record."""
+    """Yield the serial type, start and end of each column. The offsets can point past the end of a truncated record."""
     try:
         at, types_at = _varint(record, 0)
         end = at

@@ -1,4 +1,4 @@
-"""Decode and encode the messages of dqlite's client protocol, driven by its table."""
+"""Decode and encode the messages of dqlite's client protocol, as defined in `client_table`."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ _VALUES = {1: struct.Struct("<q"), 2: struct.Struct("<d"), 9: struct.Struct("<q"
 _TEXTS, _BLOB, _NULL = (3, 10), 4, 5
 _WITH_TEXT = frozenset(REQUEST_NUMBERS[name] for name in ("PREPARE", "EXEC_SQL", "QUERY_SQL"))
 _SHORTEST = 4
-"""SQL of up to this many characters, such as END, cannot be distinguished from a number."""
+"""SQL text of up to this many characters, such as END, cannot be distinguished from a number."""
 _ERRORS = "surrogateescape"
 """Clients can send text that is not UTF-8. This error handler preserves such bytes on re-encoding."""
 _FORMS: dict[tuple[bool, int], tuple[ClientForm, ...]] = {
@@ -89,7 +89,7 @@ def _decode(*, is_request: bool, type_: int, schema: int, body: bytes) -> Fields
 
 
 def decode_cut(is_request: bool, type_: int, schema: int, body: bytes) -> Fields:
-    """Decode a truncated message: its complete fields, and the captured part of a text field."""
+    """Decode the complete fields of a truncated message, and the captured part of a truncated text field."""
     form = next((form for form in _FORMS.get((is_request, type_), ()) if form.schema == schema), None)
     fields: Fields = {}
     at = 0
@@ -119,7 +119,7 @@ def decode_start(type_: int, schema: int, body: bytes, n_fields: int) -> Fields:
 def is_statement(data: bytes) -> bool:
     """Whether bytes from the middle of a stream are exactly one request that contains SQL text.
 
-    The length must match exactly, because a client sends nothing more until it has a response.
+    The length must match exactly, because a client sends nothing more until it has received the response.
     """
     if len(data) < HEAD.size:
         return False
@@ -203,12 +203,15 @@ def _check_count(count: int) -> None:
 
 
 def _error_offset(body: bytes) -> int:
-    """Return the offset of a FAILURE's code. The code contains NULs, and of the message only the last word does."""
+    """Return the offset of the error code in a FAILURE.
+
+    The code is the last word that contains a NUL, not counting the final word, which terminates the message text.
+    """
     return body.rindex(0, 0, len(body) - _WORD) // _WORD * _WORD
 
 
 def _read_rows(body: bytes, at: int, found: Fields, end: int = -1) -> tuple[tuple[tuple[Value, ...], ...], int]:
-    """Read rows up to offset `end`, or else up to their end mark."""
+    """Read rows up to offset `end` if it is given, and otherwise up to the end marker."""
     n_columns = len(found["columns"])
     head = -(-n_columns // (2 * _WORD)) * _WORD
     rows: list[tuple[Value, ...]] = []

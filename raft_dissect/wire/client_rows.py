@@ -12,7 +12,7 @@ from raft_dissect.wire.errors import MalformedError
 COMPILED = not __file__.endswith(".py")
 
 MAX_COLUMNS = 32767
-"""The most columns that any build of SQLite allows. A response with more is malformed."""
+"""The maximum number of columns in any build of SQLite. A response with more columns is malformed."""
 _WORD = 8
 _TEXT, _ISO_8601, _BLOB = 3, 10, 4
 """The value types of variable size."""
@@ -36,7 +36,7 @@ def whole_rows_in(body: bytes) -> int:
 
 
 def _count(body: bytes) -> tuple[int, int]:
-    """Return the number of complete rows and the word after them, which is the end mark if the body is complete."""
+    """Return the number of complete rows and the word after them, which is the end marker if the body is complete."""
     rows = 0
     end = 0
     try:
@@ -83,7 +83,7 @@ def _word(body: bytes, at: int) -> int:
 
 
 def _skip_text(body: bytes, at: int) -> int:
-    """Return the offset of the word after a NUL-terminated text."""
+    """Return the offset of the word after a NUL-terminated string."""
     if COMPILED:
         while body[at]:
             at += 1

@@ -10,7 +10,7 @@ little-endian, and variable-size fields are zero-padded to a multiple of 8 bytes
 - `parameters`: a 1-byte count, one type byte per parameter, then the values. `parameters32` has a 4-byte count.
 - `rows`: for each row, a 4-bit type per column (low nibble first), then the values. The preceding list of names gives
   the number of columns. A word from `ROWS_ENDS` ends the rows.
-- `rows_before_error`: rows without an end mark. They end at the error code, which is the last word that contains a NUL,
+- `rows_before_error`: rows without an end marker. They end at the error code, i.e. the last word that contains a NUL,
   not counting the final word of the body.
 """
 
@@ -42,7 +42,7 @@ class ClientMessageType(NamedTuple):
     meaning: str
     forms: tuple[ClientForm, ...]
     answer: str = ""
-    """For a request: the name of its response on success."""
+    """For a request, the name of the response that indicates success."""
 
 
 CLIENT_HEAD: tuple[Field, ...] = (
@@ -62,10 +62,10 @@ VALUE_TYPES: dict[int, str] = {
     10: "ISO 8601",
     11: "boolean",
 }
-"""Types of parameters and of columns. `text`, `blob` and `ISO 8601` are of variable size, all others have 8 bytes."""
+"""Types of parameters and columns. `text`, `blob` and `ISO 8601` have a variable size; all others take 8 bytes."""
 
 MAX_BODY = 16 << 20
-"""Maximum body size in bytes that is read; a longer one gets a diagnostic. The protocol itself has no limit."""
+"""Maximum number of body bytes that are read. A longer body produces a diagnostic. The protocol itself has no limit."""
 
 ROWS_DONE, ROWS_GO_ON = 0xFFFFFFFFFFFFFFFF, 0xEEEEEEEEEEEEEEEE
 ROWS_ENDS: dict[int, str] = {ROWS_DONE: "done", ROWS_GO_ON: "more rows follow in another response"}
@@ -87,12 +87,15 @@ FAILURES: dict[int, str] = {
 """Descriptions of FAILURE codes: SQLite's result codes, and dqlite's own from 1001 on."""
 BUSY, NOT_LEADER, LEADERSHIP_LOST = 5, 10250, 10506
 CONSTRAINT_TRIGGER = 1811
-"""The code of RAISE() in a trigger, whose message is arbitrary text."""
+"""The result code of RAISE() in a trigger. The accompanying error message is arbitrary text."""
 _OWN_CODES = range(1001, 1024)
 
 
 def primary_code(code: int) -> int:
-    """SQLite's primary result code, which is the low byte of an extended one. dqlite's own codes are unchanged."""
+    """Return SQLite's primary result code (the low byte of an extended code).
+
+    dqlite's own codes are returned unchanged.
+    """
     return code if code in _OWN_CODES else code & 0xFF
 
 

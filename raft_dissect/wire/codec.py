@@ -30,7 +30,7 @@ class Preamble(NamedTuple):
     header_length: int
     """Size of the header in bytes."""
     reserved_zero: bool
-    """Whether the reserved bytes are zero, as every release writes them."""
+    """Whether the reserved bytes are zero, as they are in every release."""
 
 
 class EntryHeader(NamedTuple):
@@ -38,7 +38,7 @@ class EntryHeader(NamedTuple):
 
     term: int
     type: int
-    """1 command, 2 barrier, 3 change."""
+    """The entry type: 1 = command, 2 = barrier, 3 = configuration change."""
     size: int
     """Size of the entry's data in bytes."""
 
@@ -58,9 +58,9 @@ class Header(NamedTuple):
     configuration: tuple[ConfigurationServer, ...] | None = None
     """The configuration of InstallSnapshot; None if it is malformed or incomplete."""
     payload_length: int | None = 0
-    """Payload size in bytes; None if the header fields that give it were not captured."""
+    """Payload size in bytes; None if the header fields that determine it were not captured."""
     dialect: Dialect | None = None
-    """None if both dialects would write the same bytes."""
+    """The preamble dialect; None if both dialects would produce the same bytes."""
 
 
 class DecodedMessage(NamedTuple):
@@ -74,7 +74,7 @@ class DecodedMessage(NamedTuple):
 
 
 class _Plan:
-    """A form of the wire table, prepared for decoding and encoding."""
+    """A header form from the wire table, precompiled for decoding and encoding."""
 
     __slots__ = (
         "bits",
@@ -108,7 +108,7 @@ class _Plan:
 
 
 def _meanings(field: Field) -> list[dict[str, bool]]:
-    """Return a lookup table from the value of a field's named bits to its flags."""
+    """Return a lookup table that maps each value of a bit field to its named flags."""
     words = range(1 << len(field.bits))
     return [{name: bool(word >> bit & 1) for bit, name in enumerate(field.bits)} for word in words]
 
@@ -184,7 +184,7 @@ def _count_entries(header: bytes) -> int:
 
 
 def _data_length(header: bytes) -> int:
-    """The size of the snapshot of a complete InstallSnapshot header."""
+    """Return the snapshot size from a complete InstallSnapshot header."""
     start = _PLANS[INSTALL_SNAPSHOT][0].head.size
     conf_length = int.from_bytes(header[start - 8 : start], "little")
     if len(header) < start or start + conf_length + 8 > len(header):
@@ -200,9 +200,10 @@ def decode_header(
 ) -> Header:
     """Decode a header, which may be truncated.
 
-    `header_length` is the size in bytes from the preamble (default: the length of `header`). `layout` is used if the
-    bytes match it; otherwise the newest matching layout is. Like real receivers, the decoder reads an oversized header
-    as the longest known form. Raises MalformedError if a complete header is inconsistent or too short for its type.
+    `header_length` is the size in bytes from the preamble (default: the length of `header`). If the bytes match
+    `layout`, that layout is used; otherwise the decoder uses the newest layout that matches. Like real receivers, the
+    decoder reads an oversized header as the longest known form. Raises MalformedError if a complete header is
+    inconsistent or too short for its type.
     """
     if header_length is None:
         header_length = len(header)
@@ -245,7 +246,7 @@ def _select(type_: int, version: int, header_length: int, header: bytes, layout:
 
 
 def _longest(plans: tuple[_Plan, ...], type_: int, version: int, header_length: int) -> _Plan:
-    """For a length that no release writes, return the longest form that fits, preferring the same version."""
+    """For a header length that no release uses, return the longest form that fits, preferably of the same version."""
     fitting = [plan for plan in plans if plan.fixed <= header_length]
     if not fitting:
         raise MalformedError(f"a header of {header_length} bytes is too short for {table.MESSAGE_NAMES[type_]}")
@@ -255,7 +256,7 @@ def _longest(plans: tuple[_Plan, ...], type_: int, version: int, header_length: 
 
 
 def _select_variable(plans: tuple[_Plan, ...], header: bytes) -> _Plan:
-    """Return the form whose tail fills the bytes after the variable part, or else the newest."""
+    """Return the form whose trailing fields exactly fill the bytes after the variable part, or else the newest form."""
     head = plans[0].head.size
     if len(plans) > 1 and len(header) >= head:
         left = len(header) - head - int.from_bytes(header[head - 8 : head], "little")
@@ -312,9 +313,9 @@ def _data_size(entries: Iterable[EntryHeader]) -> int:
 
 
 def plain_head(type_: int, version: int, header_length: int) -> struct.Struct | None:
-    """Return a struct that unpacks a header straight into the values of `Header.fields`.
+    """Return a struct that unpacks a header directly into the values of `Header.fields`.
 
-    Returns None if the header has flags or booleans, or a length that no release writes. For AppendEntries, the struct
+    Returns None if the header has flags or booleans, or a length that no release uses. For AppendEntries, the struct
     covers the fields before the entries.
     """
     if type_ == APPEND_ENTRIES:
@@ -361,9 +362,9 @@ def decode_message(data: bytes, offset: int = 0, layout: str | None = None) -> D
 def is_consistent(preamble: Preamble, header: bytes) -> bool:
     """Whether some release could have written this preamble and header, ignoring unused bytes.
 
-    This check finds message boundaries in the middle of a stream, so it is stricter than decoding. It requires zero
-    reserved bytes, a matching version and length, known flags, non-zero terms, and valid entries and configurations. A
-    truncated `header` is checked as far as it goes.
+    This check is used to find message boundaries in the middle of a stream, so it is stricter than decoding. It
+    requires reserved bytes that are zero, a matching version and length, known flags, non-zero terms, and valid entries
+    and configurations. If `header` is truncated, only the captured part is checked.
     """
     type_, version, header_length, reserved_zero = preamble
     if not (reserved_zero and is_plausible(type_, version, header_length)):
@@ -387,7 +388,7 @@ def is_consistent(preamble: Preamble, header: bytes) -> bool:
 
 
 def is_plausible(type_: int, version: int, header_length: int) -> bool:
-    """Whether some release writes this type with this version byte and a header of this many bytes."""
+    """Whether any release sends this message type with this version byte and this header length."""
     if version not in _VERSIONS.get(type_, ()) or header_length > table.MAX_HEADER_LENGTH:
         return False
     if type_ == APPEND_ENTRIES:
@@ -415,9 +416,9 @@ def _flags_known(plan: _Plan, header: bytes) -> bool:
 
 
 def writers(preamble: Preamble, header: bytes) -> frozenset[str]:
-    """Return the layouts that could have written a message, judging by its header's form and unused bytes.
+    """Return the layouts that could have produced a message, based on its header form and its unused bytes.
 
-    Zero bytes exclude no layout, because uninitialized memory can also be zero.
+    Unused bytes that are zero do not rule out any layout, because uninitialized memory can also be zero.
     """
     type_, version, header_length, _ = preamble
     plans = _PLANS.get(type_, ())
@@ -444,11 +445,11 @@ def encode_message(
     configuration: Iterable[ConfigurationServer] = (),
     data: bytes = b"",
 ) -> bytes:
-    """Encode a message as the releases of `layout` do, with all unused bytes zero.
+    """Encode a message as the releases with this `layout` do, with all unused bytes set to zero.
 
-    `fields` are as in `Header.fields`; missing ones are 0. `entries` are the (term, type, data) of AppendEntries.
-    `configuration` and `data` are the servers and the snapshot of InstallSnapshot. Lengths and counts are computed.
-    Raises KeyError if the layout lacks this message, and struct.error if a value is out of range.
+    `fields` are as in `Header.fields`; missing fields default to 0. `entries` holds (term, type, data) for each entry
+    of an AppendEntries. `configuration` and `data` are the servers and the snapshot of an InstallSnapshot. Lengths and
+    counts are computed. Raises KeyError if the layout lacks this message, and struct.error if a value is out of range.
     """
     plan = _plan_of(type_, layout)
     values = dict(fields)

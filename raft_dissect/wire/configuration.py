@@ -26,7 +26,7 @@ class ConfigurationServer(NamedTuple):
     address: str
     """The advertised address, usually host:port. Invalid UTF-8 is shown as backslash escapes."""
     role: int
-    """0 standby, 1 voter, 2 spare; releases before v0.9.13 wrote a boolean here, which reads the same."""
+    """0 = standby, 1 = voter, 2 = spare. Releases before v0.9.13 wrote a boolean here, with compatible values."""
 
     @property
     def role_name(self) -> str | int:
@@ -60,7 +60,10 @@ def configuration_length(data: bytes) -> int:
 
 
 def _decode_cached(data: bytes) -> tuple[tuple[ConfigurationServer, ...], int]:
-    """Each follower is sent the same bytes, and the analysis and several audit rules decode every copy."""
+    """Decode a configuration, and cache the result.
+
+    Each follower is sent the same bytes, and the analysis and several audit rules decode every copy.
+    """
     return _decode_recent(bytes(data)) if len(data) <= _MAX_CACHED else _decode(data)
 
 
@@ -93,7 +96,7 @@ def _decode_server(data: bytes, offset: int) -> tuple[ConfigurationServer, int]:
 
 
 def encode_configuration(servers: Iterable[ConfigurationServer]) -> bytes:
-    """Encode a configuration, format 1, padded with zeros to a multiple of 8 bytes as cowsql/raft v0.22.1 does."""
+    """Encode a configuration in format 1, zero-padded to a multiple of 8 bytes as in cowsql/raft v0.22.1."""
     encoded = [_ID.pack(s.id) + s.address.encode() + b"\0" + bytes([s.role]) for s in servers]
     return pad(_HEAD.pack(CONFIGURATION_FORMAT, len(encoded)) + b"".join(encoded))
 

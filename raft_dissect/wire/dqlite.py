@@ -15,20 +15,20 @@ FORMAT = 1
 HEAD = struct.Struct("<BB6x")
 """The command header: format and type."""
 FRAMES = struct.Struct("<QIBxHIHxx")
-"""After the file name of FRAMES: transaction, truncate, is_commit, unused, page count, page size."""
+"""The fields after the file name in FRAMES: transaction, truncate, is_commit, unused, page count, page size."""
 _COUNT = struct.Struct("<Q")
 SIZES = struct.Struct("<QQ")
-"""After each file name in a snapshot: the sizes in bytes of the main file and of the WAL."""
+"""The fields after each file name in a snapshot: the sizes in bytes of the main file and of the WAL."""
 SNAPSHOT = struct.Struct("<QQ")
 """The snapshot header: format and number of databases."""
 COMMANDS: dict[int, str] = {1: "OPEN", 2: "FRAMES", 3: "UNDO", 4: "CHECKPOINT"}
 
 
 class Command(NamedTuple):
-    """One dqlite command. Fields that its type does not have keep their defaults."""
+    """One dqlite command. Fields that do not apply to the command type keep their defaults."""
 
     type: int
-    """1 OPEN, 2 FRAMES, 3 UNDO, 4 CHECKPOINT."""
+    """The command type: 1 = OPEN, 2 = FRAMES, 3 = UNDO, 4 = CHECKPOINT."""
     filename: str = ""
     tx_id: int = 0
     truncate: int = 0
@@ -44,7 +44,7 @@ class Database(NamedTuple):
 
     filename: str
     main: bytes
-    """The SQLite database file; without the WAL it may be incomplete before dqlite v1.17.0."""
+    """The SQLite database file. Before dqlite v1.17.0, it may be incomplete without the WAL."""
     wal: bytes
     """The SQLite WAL file, empty since dqlite v1.17.0."""
 
@@ -89,7 +89,7 @@ def _need(data: bytes, size: int) -> None:
 
 
 def encode_command(command: Command) -> bytes:
-    """Encode the data of a command entry as dqlite since v1.9.1 does."""
+    """Encode the data of a command entry in the format that dqlite has used since v1.9.1."""
     head = HEAD.pack(FORMAT, command.type)
     if COMMANDS[command.type] == "UNDO":
         return head + _COUNT.pack(command.tx_id)

@@ -6,8 +6,8 @@ from __future__ import annotations
 class MalformedError(ValueError):
     """The bytes are complete, but invalid.
 
-    `offset` is the position in bytes from the start of the structure being decoded. Missing bytes do not make a message
-    malformed: for those the decoders return None or a partial result.
+    `offset` is the position in bytes from the start of the structure being decoded. A truncated message is not
+    malformed: in that case the decoders return None or a partial result.
     """
 
     def __init__(self, detail: str, offset: int = 0) -> None:

@@ -13,9 +13,12 @@ _RAFT = struct.Struct("<QQQ")
 _DQLITE = struct.Struct("<QIBBHQ")
 _CLIENT = struct.Struct("<QIBBH")
 _MAX_PROTOCOL = 256
-"""Larger values are not plausible as a protocol version, even an unknown one."""
+"""The largest value that is plausible as a protocol version, including versions that are not known yet."""
 _MAX_ADDRESS = 4096
-"""Maximum address size in bytes. No release has a limit, but none above NI_MAXHOST + NI_MAXSERV = 1057 resolves."""
+"""Maximum address size in bytes.
+
+No release enforces a limit, but an address longer than NI_MAXHOST + NI_MAXSERV = 1057 bytes cannot be resolved.
+"""
 MAX_HTTP_HEAD = 64 * 1024
 """Maximum bytes searched for the end of an HTTP header."""
 
@@ -31,7 +34,10 @@ class Handshake(NamedTuple):
     length: int
     """Size on the wire in bytes."""
     stale: bytes = b""
-    """The padding after the address's NUL, unless it is all zero. It is uninitialized memory of the sender."""
+    """The padding after the address's terminating NUL, unless it is all zero.
+
+    It holds the sender's uninitialized memory.
+    """
 
 
 class Opening(NamedTuple):
@@ -69,8 +75,8 @@ _RECORD_KINDS = range(20, 25)
 def recognise(data: bytes, missing: int = 0) -> Opening:
     """Identify a stream's protocol from its first bytes. Returns `unknown` rather than guessing.
 
-    `missing` bytes are known to follow `data`, but were not captured. If a handshake's address extends into them, the
-    address is returned empty.
+    `missing` is the number of bytes that are known to follow `data` but were not captured. If a handshake's address
+    extends into those bytes, the returned address is empty.
 
     The first 24 bytes of a dqlite CLIENT request look like a Raft handshake. An address is therefore accepted only if
     it has the announced length, ends with a NUL, and is valid UTF-8 without control characters.
@@ -182,9 +188,9 @@ def _with_address(data: bytes, cut: Handshake, start: int, missing: int) -> Open
 
 
 def broken_handshake(data: bytes) -> BrokenHandshake | Literal["more"] | None:
-    """Describe the defect of a handshake that `recognise` rejects; `more` if more bytes are needed.
+    """Describe the defect of a handshake that `recognise` rejects, or return `more` if more bytes are needed.
 
-    Much other data has the same shape, so the caller must check that a valid message follows.
+    Unrelated data often looks like a broken handshake, so the caller must check that a valid message follows.
     """
     (protocol,) = struct.unpack_from("<Q", data.ljust(8, b"\0"))
     if protocol >= _MAX_PROTOCOL and protocol not in _PROTOCOLS:

@@ -18,7 +18,7 @@ CANONICAL, COWSQL, DQLITE = "canonical/raft", "cowsql/raft", "dqlite"
 
 
 class Versions(NamedTuple):
-    """A half-open range of releases of one lineage. An empty bound is unlimited."""
+    """A half-open range of releases in one lineage. An empty bound leaves that end of the range open."""
 
     lineage: str
     first: str = ""
@@ -50,7 +50,7 @@ class Versions(NamedTuple):
 
 @cache
 def layouts_of(*versions: Versions) -> frozenset[str]:
-    """Return the labels of the layouts that only these releases write."""
+    """Return the labels of the layouts that are used only by these releases."""
     return frozenset(
         layout.label
         for layout in LAYOUTS
@@ -60,7 +60,7 @@ def layouts_of(*versions: Versions) -> frozenset[str]:
 
 @cache
 def layouts_of_some(*versions: Versions) -> frozenset[str]:
-    """Return the labels of the layouts that these releases share with others."""
+    """Return the labels of the layouts that are used both by these releases and by other releases."""
     written = frozenset(
         layout.label
         for layout in LAYOUTS
@@ -70,7 +70,7 @@ def layouts_of_some(*versions: Versions) -> frozenset[str]:
 
 
 def listed(words: Sequence[str]) -> str:
-    """Join words as in a sentence: "a, b, and c"."""
+    """Join words into an English list: "a, b, and c"."""
     *others, last = words or ("",)
     return f"{', '.join(others)}{',' if len(others) > 1 else ''} and {last}" if others else last
 

@@ -9,9 +9,9 @@ PAGE_SIZES = frozenset(1 << bits for bits in range(9, 17))
 HEADER_SIZE = 100
 """Size in bytes of the database header at the start of page 1."""
 WAL_HEADER = struct.Struct(">8xI4x8s8x")
-"""Page size and salts."""
+"""The page size and the salts in the WAL header."""
 FRAME_HEADER = struct.Struct(">II8s8x")
-"""Page number, page count if the frame commits and else 0, and salts."""
+"""The fields of a WAL frame header: page number, page count (0 unless this is a commit frame), and salts."""
 
 _MAGIC = b"SQLite format 3\0"
 _SIZE = slice(16, 18)
@@ -56,10 +56,10 @@ def text_encoding(first: bytes) -> str:
 
 
 def is_deleted(first: bytes) -> bool:
-    """Whether this is the first page that dqlite's `PRAGMA delete_database` writes: no pages and an empty schema."""
+    """Whether this is page 1 as written by dqlite's `PRAGMA delete_database`, with no pages and an empty schema."""
     return page_count(first) == 0 and first.startswith(_EMPTY_LEAF, HEADER_SIZE)
 
 
 def is_pointer_map(first: bytes, number: int) -> bool:
-    """Whether a page is a pointer map, which only databases with auto-vacuum have."""
+    """Whether a page is a pointer-map page. Such pages exist only in databases with auto-vacuum."""
     return any(first[_LARGEST_ROOT]) and (number - 2) % (len(first) // _POINTER_SIZE + 1) == 0

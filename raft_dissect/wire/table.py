@@ -31,7 +31,7 @@ Kind = Literal[
 
 - `uint`: an integer. `boolean`: an integer, true if not zero. `bits`: one boolean per named bit.
 - `count`: the number of entries or servers that follow. `length`: the size of another part.
-- `unused`: bytes without a meaning, which may contain uninitialized memory of the sender.
+- `unused`: bytes that the protocol does not use, which may contain uninitialized memory of the sender.
 - `entries`: 16 bytes per entry. `configuration`, `address`: variable-size structures.
 
 The remaining kinds belong to dqlite's client protocol; see `client_table`.
@@ -56,7 +56,7 @@ class Layout(NamedTuple):
 
     label: str
     dialect: Dialect
-    """Which of the two preambles it uses; cowsql/raft before v0.20.0 writes the canonical one."""
+    """Which of the two preamble formats the layout uses. cowsql/raft before v0.20.0 uses that of canonical/raft."""
     releases: tuple[Releases, ...]
     change: str
     """The difference from the previous layout."""
@@ -73,13 +73,13 @@ class Field(NamedTuple):
     meaning: str
     kind: Kind = "uint"
     bits: tuple[str, ...] = ()
-    """For `bits`: the name of each bit, from bit 0 on."""
+    """For `bits`, the name of each bit, starting with bit 0."""
     items: tuple[Field, ...] = ()
     """For `list`: the fields of each item."""
 
 
 class Form(NamedTuple):
-    """One shape of a message header: the layouts that write it, their version byte and its fields."""
+    """One variant of a message header: the layouts that use it, their version byte, and the header fields."""
 
     layouts: tuple[str, ...]
     version: int
@@ -87,7 +87,7 @@ class Form(NamedTuple):
 
 
 class MessageType(NamedTuple):
-    """One RPC message: its number in the preamble, its name and its header's forms, oldest first."""
+    """One RPC message type: its number in the preamble, its name, and its header forms, oldest first."""
 
     number: int
     name: str
@@ -415,7 +415,7 @@ MESSAGE_NAMES: dict[int, str] = {message.number: message.name for message in MES
 MESSAGE_NUMBERS: dict[str, int] = {message.name: message.number for message in MESSAGES}
 RESERVED: frozenset[int] = frozenset(message.number for message in MESSAGES if not message.forms)
 VERSIONS: frozenset[int] = frozenset(form.version for message in MESSAGES for form in message.forms)
-"""The version bytes that releases write."""
+"""The values of the version byte that known releases send."""
 APPEND_ENTRIES = 1
 APPEND_ENTRIES_RESULT = 2
 REQUEST_VOTE = 3
@@ -426,6 +426,12 @@ TIMEOUT_NOW = 6
 PREAMBLE_LENGTH = sum(field.size for field in PREAMBLE)
 ENTRY_LENGTH = sum(field.size for field in ENTRY)
 MAX_HEADER_LENGTH = 16 * 1024 * 1024
-"""Our limit on header size in bytes: four times the 4 MiB of dqlite main. Earlier decoders have no limit."""
+"""The maximum header size that raft-dissect accepts, in bytes.
+
+This is four times the 4 MiB limit on dqlite's main branch. Earlier decoders have no limit.
+"""
 MOST_HEADER, MOST_PAYLOAD = 4 * 1024 * 1024, 500 * 1024 * 1024
-"""Receiver limits in bytes, in dqlite after v1.17.3 and v1.18.6. Exceeding one closes the connection."""
+"""The size limits in bytes that receivers enforce in dqlite after v1.17.3 and v1.18.6.
+
+A receiver closes the connection if a message exceeds either limit.
+"""

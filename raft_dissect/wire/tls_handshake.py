@@ -1,4 +1,4 @@
-"""The clear-text parts of a TLS handshake: alerts, and up to TLS 1.2 the validity of certificates."""
+"""The cleartext parts of a TLS handshake: alerts and, up to TLS 1.2, the validity periods of certificates."""
 
 from __future__ import annotations
 
@@ -41,7 +41,7 @@ class Validity(NamedTuple):
 
 
 def validity(messages: bytes) -> Validity | None:
-    """Return the validity of the first certificate in one side's handshake messages; None if there is none to read."""
+    """Return the validity period of the first certificate in one side's handshake; None if none is readable."""
     at = 0
     while at < len(messages) and messages[at] != _CERTIFICATE:
         at += 4 + int.from_bytes(messages[at + 1 : at + 4], "big")

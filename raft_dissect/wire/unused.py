@@ -47,7 +47,7 @@ _ENTRIES = _size(table.MESSAGES[table.APPEND_ENTRIES - 1].forms[0].fields) - 8
 """Offset of the entries in AppendEntries. Every other field except the trailer precedes them."""
 _COUNT = slice(_ENTRIES - 8, _ENTRIES)
 _CONFIGURATION = _size(table.MESSAGES[table.INSTALL_SNAPSHOT - 1].forms[0].fields) - 8
-"""Offset of the configuration in InstallSnapshot. Only the snapshot length follows it."""
+"""Offset of the configuration in InstallSnapshot. The only field after the configuration is the snapshot length."""
 _LENGTH = slice(_CONFIGURATION - 8, _CONFIGURATION)
 ((_FIRST, _LAST),) = _unused_span(table.ENTRY)
 _RESERVED = {
@@ -59,9 +59,9 @@ _RESERVED = {
 
 _WORD = 8
 _TEXT = 6
-"""This many consecutive printable characters count as text."""
+"""Minimum number of consecutive printable characters that count as text."""
 _POINTERS = range(0x5500_0000_0000, 0x8000_0000_0000)
-"""Where Linux puts the heap, libraries and stacks of 64-bit programs."""
+"""The address range in which Linux maps the heap, libraries and stacks of 64-bit programs."""
 _FEW = 16
 """Maximum number of entries for which `unused_mask` computes a mask."""
 
@@ -111,7 +111,7 @@ def configuration_padding(data: bytes) -> bytes:
 
 
 def looks_like_text(data: bytes) -> bool:
-    """Whether the start of some unused bytes has a run of printable characters."""
+    """Whether the first 256 bytes of `data` contain a run of printable characters."""
     run = 0
     for byte in data[:256]:
         run = run + 1 if 32 <= byte < 127 else 0
@@ -121,5 +121,5 @@ def looks_like_text(data: bytes) -> bool:
 
 
 def looks_like_pointer(data: bytes) -> bool:
-    """Whether unused bytes are one word that holds a memory address."""
+    """Whether `data` is a single word that looks like a memory address."""
     return len(data) == _WORD and int.from_bytes(data, "little") in _POINTERS
