@@ -31,6 +31,8 @@ def concluded(
     may be omitted.
     """
     recent_ns = 0 if since_ns is None else since_ns - thresholds.RECENT_NS
+    if _vantage_is_flooded(facts, evidence):
+        evidence.vantage = None
     facts = facts._replace(vantage=evidence.vantage, sees_tcp=evidence.sees_tcp, rosters=rosters(facts, evidence))
     if evidence.has_drops:
         facts = drops.without_dropped_responses(facts, evidence)
@@ -54,6 +56,20 @@ def concluded(
         return settled(facts, last_gap, evidence)
     facts = facts._replace(backlogs=tuple(drops.observed_backlogs(facts, evidence)))
     return drops.with_observed_leaderless(settled(facts, last_gap, evidence), evidence)
+
+
+def _vantage_is_flooded(facts: ClusterFacts, evidence: Evidence) -> bool:
+    """Whether the capture only seems to be from a leader, because a switch floods the packets for that lost host.
+
+    A capture at the leader would show it sending to several followers, and its host would not be silent.
+    """
+    name = evidence.vantage
+    signs = [sign for sign in facts.unreached if sign.receiver == name]
+    if name is None or not signs or evidence.lifecycle or all(led.leader != name for led in facts.leaders):
+        return False
+    followers = {link.receiver for link in evidence.links(name) if link.sender == name}
+    is_silent = evidence.packets(name).first_from(signs[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
+    return is_silent and len(followers) == 1 and any(sign.sender not in followers for sign in signs)
 
 
 def _is_congestion(sign: Unreached, facts: ClusterFacts) -> bool:
