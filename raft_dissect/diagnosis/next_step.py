@@ -5,7 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.state.quorum import FEW
-from raft_dissect.diagnosis.kinds import lasts
+from raft_dissect.diagnosis.kinds import KINDS, lasts
 from raft_dissect.diagnosis.words import bring_back, server, servers
 
 if TYPE_CHECKING:
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Absence, AbsenceKind, ClusterFacts, ServerName
     from raft_dissect.cluster.state.health import Health
     from raft_dissect.cluster.state.quorum import Quorum
-    from raft_dissect.diagnosis.findings import Finding
+    from raft_dissect.diagnosis.findings import Effect, Finding
 
 _ABSENCES: dict[AbsenceKind, str] = {
     "down": "is down: start it",
@@ -124,7 +124,10 @@ def first_sentence(text: str) -> str:
 
 def _with_reason(finding: Finding) -> str:
     """Return a finding's statement without its evidence, followed by its advice."""
-    return f"{first_sentence(finding.text).partition(': ')[0]}: {first_sentence(finding.advice)}"
+    # A cause that is over counts as ongoing while one of its effects recurs, so that effect is the reason.
+    parts: tuple[Finding | Effect, ...] = (finding, *finding.effects)
+    text = next((part.text for part in parts if part.ended is None and KINDS[part.kind].tracks_end), finding.text)
+    return f"{first_sentence(text).partition(': ')[0]}: {first_sentence(finding.advice)}"
 
 
 def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Finding]) -> str:

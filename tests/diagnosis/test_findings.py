@@ -42,6 +42,7 @@ from tests.support.build.empty_facts import NOTHING, SEEN, at
 from tests.support.build.heartbeats import beat
 from tests.support.build.scripts import VOTER, Script, change, command, configuration
 from tests.support.captures import packets
+from tests.support.drive.command import run
 from tests.support.drive.runs import InBlocks, facts_of
 
 
@@ -532,3 +533,10 @@ def test_no_kind_of_finding_explains_itself() -> None:
 
     for kind in KINDS:
         assert not any(kind in explained(other) for other in KINDS[kind].explains)
+
+
+def test_health_gives_the_recurring_fault_as_its_reason_and_not_one_that_is_over() -> None:
+    """The capture's leaders are killed one after another, up to its end."""
+    line = run("health", "s2-cowsql-0.22.1.pcap").out
+    assert "leadership changed 3 times" in line
+    assert "no leader for" not in line
