@@ -6,6 +6,7 @@ from collections import Counter
 from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.network.reach import MAX_TIMES
+from raft_dissect.cluster.thresholds import STARTING_NS
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import capital, quorum_impact, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
@@ -77,8 +78,17 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
         advice=advice,
         servers=tuple(dict.fromkeys((name, *_observers(facts, name)))),
         evidence=tuple(absence.place for absence in times[:10]),
-        ended=last.ended and max(last.ended, last.reached or last.ended),
+        ended=None if _may_recur(facts, times) else last.ended and max(last.ended, last.reached or last.ended),
     )
+
+
+def _may_recur(facts: ClusterFacts, times: Sequence[Absence]) -> bool:
+    """Whether a server that exited again soon after a restart has not been up for long, as in a slow restart loop."""
+    last, end = times[-1], facts.end
+    if len(times) < 2 or last.kind != "down" or last.ended is None or end is None:
+        return False
+    uptime = seconds_between(times[-2].ended or last.begun, last.begun)
+    return max(uptime, seconds_between(last.ended, end)) < STARTING_NS / SECOND_NS
 
 
 def _unwatched(absence: Absence, last: Place) -> Finding:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import pytest
 
 from raft_dissect import analyze, wire
+from raft_dissect.diagnosis import diagnose
 from tests.support import captures
 from tests.support.build.absences import (
     RETRIES,
@@ -361,3 +362,20 @@ def test_a_leader_that_was_replaced_during_a_short_stall_was_hung() -> None:
     """By the log of the run, leader 2 was stopped for 2.5 s."""
     first = analyze(PCAPS / "s7-stall-canon-0.18.1.pcap").clusters[0].absences[0]
     assert (first.server, first.kind, first.seconds) == (2, "hung", pytest.approx(2.5, abs=0.1))
+
+
+def test_a_cluster_is_degraded_just_after_a_servers_second_crash() -> None:
+    """Server 2 is down for 6 s, up for 2 s, down for 6 s, and has been up for 2 s when the capture ends."""
+    script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 7000)
+    script = without_server_2(beat(script, 7000, 9000, 2, 3).at(9000).kill(2), 9000, 15_000)
+    found = facts(beat(script, 15_000, 17_000, 2, 3), *refused(*range(1500, 7000, 1000), *range(9500, 15_000, 1000)))
+    assert [finding.ended for finding in diagnose([found]) if finding.kind == "server_down"] == [None]
+
+
+def test_a_server_that_is_still_starting_is_not_hung() -> None:
+    """Server 2 accepts its leader's connection at 6 s, and has not responded when the capture ends at 12 s."""
+    script = without_server_2(beat(Script(), 0, 1000, 2, 3).at(1000).kill(2), 1000, 6000)
+    beat(script, 6000, 12_000, 3)
+    acknowledged = [(time, numbered(TO_SERVER_2.ack(0), time)) for time in range(6050, 12_000, 100)]
+    found = missing(facts(script, *refused(1500, 2500, 3500, 4500), *opened(5900), *acknowledged))
+    assert [kind for _, kind, _, _ in found] == ["down", "unresponsive"]

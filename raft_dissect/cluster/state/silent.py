@@ -52,7 +52,7 @@ class _Server:
         `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if that is another packet.
         """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
-        if self._is_starting(begun, ended or self._end):
+        if self._is_starting(asked or shown, ended or self._end):
             return Absence(self._name, "unresponsive", shown, begun, ended)
         # Much later packets show only that the server recovered, whether from a pause or from a network fault.
         soon_ns = (asked or shown).time_ns + thresholds.CAMPAIGN_NS
@@ -68,10 +68,12 @@ class _Server:
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
         since_ns = until.time_ns - thresholds.STARTING_NS
-        if not self._facts.estimated or begun.time_ns < since_ns:
-            return False
-        gaps = self._evidence.process(self._name).gaps(since_ns, begun.time_ns)
-        return any(gap.since is not None and gap.until is not None and gap.until <= begun for gap in gaps)
+        gaps = self._evidence.process(self._name).gaps(since_ns, begun.time_ns) if begun.time_ns >= since_ns else ()
+        started = next(
+            (gap.until for gap in reversed(list(gaps)) if gap.since and gap.until and gap.until < begun), None
+        )
+        # A readable message proves that the start was complete. An encrypted one may be only the handshake.
+        return started is not None and (self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns))
 
     def _receives(self, begun: Place, ended: Place | None) -> bool:
         """Whether the requests provably arrived. One that is known only from a system call may have been lost."""
