@@ -25,7 +25,7 @@ from tests.support.build.packets import ACK, RST, Address, Connection
 from tests.support.build.scripts import Script, address
 from tests.support.build.tcp_fields import numbered, windowed
 from tests.support.build.tls_captures import TLS_1_3, Sealing, sealed
-from tests.support.paths import PCAPS, SITUATIONS
+from tests.support.paths import PCAPS, SITUATIONS, TEST_DATA
 
 
 def test_no_server_is_missing_while_all_respond() -> None:
@@ -379,3 +379,10 @@ def test_a_server_that_is_still_starting_is_not_hung() -> None:
     acknowledged = [(time, numbered(TO_SERVER_2.ack(0), time)) for time in range(6050, 12_000, 100)]
     found = missing(facts(script, *refused(1500, 2500, 3500, 4500), *opened(5900), *acknowledged))
     assert [kind for _, kind, _, _ in found] == ["down", "unresponsive"]
+
+
+def test_an_outage_counts_although_tracing_of_the_server_began_with_its_restart() -> None:
+    """Server 10.77.0.3 is killed at 14.3 s, and `--process NAME` finds it when it starts again at about 30 s."""
+    (found,) = analyze(TEST_DATA / "reported" / "follower-traced-after-restart.inside.pcapng.xz").clusters
+    (absence,) = found.absences
+    assert (absence.kind, found.server(absence.server).host) == ("down", "10.77.0.3")

@@ -24,7 +24,8 @@ _SAME_MOMENT_NS = 10_000_000
 def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Absence]:
     """Return the periods in which a server was down. Those that ended before `since_ns` may be omitted."""
     exits = list(_exits(name, evidence))
-    if not exits and any(server == name for server, _ in evidence.lifecycle):
+    traced = None if exits else next((event for server, event in evidence.lifecycle if server == name), None)
+    if traced is not None and traced.kind != "started":
         return []  # a traced process is running until its exit is recorded
     server = _Server(facts, name, evidence, since_ns)
     # Several kinds of evidence may show one outage. Later ones in this tuple are stronger, and take precedence.
@@ -34,6 +35,7 @@ def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: in
         absence
         for absence in found.values()
         if not any(known.overlaps(absence.begun, absence.ended or evidence.end) for known in exits)
+        and (traced is None or absence.begun < traced.place)
     ]
     return sorted([*exits, *inferred], key=lambda absence: absence.begun)
 
