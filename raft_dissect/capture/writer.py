@@ -209,7 +209,7 @@ class CaptureWriter:
             self._running.append(event.hosts)
 
     def _attachments(self) -> bytes:
-        """Return the `attached` events that begin each later file of a rotation, to make the file self-contained."""
+        """Return the `attached` events to write at the start of each rotated file, so that it is self-contained."""
         place = Place(self._last_ns, 0)
         return b"".join(self._format.process_record(ProcessEvent("attached", place, hosts)) for hosts in self._running)
 

@@ -197,7 +197,7 @@ class Clusters(Generic[L]):
         return lambda: cluster.root.analysis
 
     def find(self, stream: Stream) -> tuple[int, L] | None:
-        """Return the current index and the listener of an open stream's cluster; None if it has none."""
+        """Return the index and the listener of an open stream's cluster; None if the stream has no cluster yet."""
         cluster = self._clusters.get(stream)
         if cluster is None:
             return None

@@ -156,8 +156,8 @@ def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
     rejection = _conflict(facts, absence)
     if rejection is not None and absence.ended is None:
         return (
-            f"it stopped responding when it received entries after index {rejection.last_log_index}, "
-            "where its log ends, although its host still sends TCP ACKs",
+            "its host still sends TCP ACKs, but its process does not respond. It stopped on receiving entries beyond "
+            f"its last log index ({rejection.last_log_index})",
             f"Check the log of {name}: Raft shuts down when its log contradicts the leader's. If its data is from "
             "another cluster or predates a recovery, remove the member and join it again.",
         )

@@ -62,7 +62,7 @@ def test_writes_are_limited_to_the_requested_period() -> None:
     records = run("messages", "--json", "--type", "AppendEntries", "--from", "02:42:28", SNAPSHOT).records
     commands = {entry["index"] for record in records for entry in record["entries"] if entry["type"] == "command"}
     report = run("report", SNAPSHOT, "--from", "02:42:28").out
-    assert f"of the first {len(commands)} entries" in report
+    assert f"the first {len(commands)} log entries" in " ".join(report.split())
 
 
 def written(*commands: bytes) -> dict[tuple[str, str | None], Written]:

@@ -41,7 +41,7 @@ SAID = {
     "lxd-leader-killed": ("server_down", "Server 1 has been down", "loses quorum"),
     "crash-loop": ("restart_loop", "Server 2", "5 restarts", "about 1"),
     "snapshot-loop": ("repeated_snapshots", "takes 7.2", "resends it after 80", "16 (938 KiB)", "installed: 1"),
-    "other-history": ("silent_follower", "Server 2", "entries after index 24", "still sends TCP ACKs"),
+    "other-history": ("silent_follower", "Server 2", "last log index (24)", "still sends TCP ACKs"),
     "two-voters": ("server_down", "Server 1 has been down", "refuses connections"),
     "four-voters": ("no_leader", "servers 1 and 3 are down", "A quorum needs 3 of the 4 servers"),
     "quorum-lost-known-voters": ("no_leader", "servers 1 and 2 are down", "needs 2 of the 3 voters", "4 and 5"),
