@@ -1,4 +1,4 @@
-"""Findings about links that deliver nothing, or no large packets: firewalls, partitions and MTU problems."""
+"""Findings about links that drop all packets, or all large packets: firewalls, partitions and MTU problems."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def blocked_links(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _isolated(mutual: Sequence[LinkFault], fault: LinkFault) -> set[ServerName]:
-    """Return the end of a link that lost the most peers, or both ends if they lost equally many."""
+    """Return the endpoint of a link that lost more peers, or both endpoints if they lost the same number."""
     peers = {name: {f.receiver for f in mutual if f.sender == name} for name in (fault.sender, fault.receiver)}
     most = max(map(len, peers.values()))
     return {name for name, lost in peers.items() if len(lost) == most}
@@ -55,7 +55,7 @@ def _until(fault: LinkFault, facts: ClusterFacts) -> Place:
 
 
 def _concurrent(faults: Sequence[LinkFault], facts: ClusterFacts) -> Iterator[list[LinkFault]]:
-    """Group the faults that began before any of them ended; `faults` must be in chronological order."""
+    """Group faults that all began before any fault in the group ended; `faults` must be in chronological order."""
     together: list[LinkFault] = []
     for fault in faults:
         if together and fault.place > min(_until(other, facts) for other in together):

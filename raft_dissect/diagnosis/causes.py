@@ -13,7 +13,7 @@ if TYPE_CHECKING:
 _AFTERMATH_NS = 2_000_000_000
 """An effect must begin within this time of its cause."""
 _RECURRING = ("broken_connections", "restless_leadership")
-"""Kinds that are ongoing only because their cause recurs. They may be grouped under a cause that has ended."""
+"""Kinds that are ongoing only because their cause recurs. Such findings may be grouped under a cause that has ended."""
 
 
 def folded(findings: Sequence[Finding]) -> list[Finding]:
@@ -37,7 +37,7 @@ def folded(findings: Sequence[Finding]) -> list[Finding]:
 def flattened(roots: Sequence[Finding]) -> tuple[Finding, ...]:
     """Return the root causes, followed by each of their effects as a finding with `caused_by`.
 
-    Scripts look for a kind in the list of findings, and must find it whether or not another finding explains it.
+    Scripts search the list of findings by kind, so a finding must be listed even if another finding explains it.
     """
     effects = (
         Finding(**effect._asdict(), cluster=root.cluster, caused_by=index)
@@ -70,7 +70,10 @@ def _root(finding: Finding, causes: Mapping[str, Sequence[Finding]]) -> Finding:
 
 
 def _apart(cause: Finding, finding: Finding) -> tuple[int, int]:
-    """Return the nanoseconds from a cause's period, and from its start, to the start of a finding."""
+    """Return how far a finding's start lies outside the cause's period, and its offset from the cause's start.
+
+    Both values are in nanoseconds.
+    """
     if not cause.evidence or not finding.evidence:
         return 0, 0
     since = finding.evidence[0].time_ns - cause.evidence[0].time_ns

@@ -1,4 +1,4 @@
-"""Findings about aborted TLS handshakes between members: which side aborts, how often, and why if that is readable."""
+"""Findings about aborted TLS handshakes between members: which side aborts, how often and, if visible, why."""
 
 from __future__ import annotations
 
@@ -22,7 +22,10 @@ _MAX_NOTES = 3
 
 
 def aborted_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield one finding for the members whose handshakes still fail, one for those that have recovered, and notes."""
+    """Yield one finding for members whose handshakes still fail, and one for members that have recovered.
+
+    Handshakes that may come from other programs on the members' hosts are reported as notes.
+    """
     found = mistrusts(facts, evidence)
     for lasts in (True, False):
         if pairs := [mistrust for mistrust in found if mistrust.of_members and (mistrust.ended is None) == lasts]:

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Endpoint, Place
 
 _LONG_SECONDS = 1.0
-"""A statement that takes at least this long is a warning."""
+"""A statement that takes at least this long is reported as a warning."""
 _LONGEST_TEXT = 120
-"""Maximum number of characters shown of a statement."""
+"""Maximum number of characters of a statement to display."""
 
 
 def client_waits(facts: ClusterFacts, waited: Waited | None) -> Iterator[Finding]:
@@ -98,7 +98,7 @@ def _where_it_went(statement: Statement, name: ServerName) -> tuple[str, str]:
 
 
 def _who_wrote(holder: Holder, ended: Place) -> str:
-    """Describe the clients that were writing meanwhile. Each database has its own lock."""
+    """Describe the clients that were writing while the statement waited. Each database has its own lock."""
     wrote = duration(holder.seconds(holder.until or ended))
     perhaps = "" if holder.is_certain else ", perhaps to the same database"
     return f"meanwhile client {holder.stream.source} was writing for {wrote}{perhaps}"

@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 def clocks_differ(
     clocks: Sequence[ClockDifference], files: Sequence[str], clusters: Sequence[ClusterFacts]
 ) -> Iterator[Finding]:
-    """Report each clock that differs from the clock of the other files."""
+    """Report each host clock that is offset from the clock of the other capture files."""
     corrected = {file for clock in clocks for file in clock.files}
     others = [path for file, path in enumerate(files) if file not in corrected]
     for clock in clocks:

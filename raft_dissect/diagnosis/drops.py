@@ -1,4 +1,4 @@
-"""Withholds the findings that a capture's own drops can cause. `cluster/state/drops.py` does the same for the facts."""
+"""Suppress findings that may be artifacts of capture drops. `cluster/state/drops.py` does the same for the facts."""
 
 from __future__ import annotations
 
@@ -18,11 +18,11 @@ _FROM_MISSING_PACKETS = frozenset(
         *("former_member", "unseen_voters", "one_sided"),
     }
 )
-"""Kinds that rest on a response that is late or missing."""
+"""Kinds of findings that are inferred from a late or missing response."""
 
 
 def may_be_artifact(finding: Finding, evidence: Evidence) -> bool:
-    """Whether the capture dropped packets at the time of a finding that rests on missing packets."""
+    """Whether a finding is inferred from missing packets, and the capture was dropping packets at the time."""
     if finding.kind not in _FROM_MISSING_PACKETS:
         return False
     places = (*finding.evidence, *filter(None, [finding.ended]))

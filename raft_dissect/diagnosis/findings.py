@@ -16,11 +16,11 @@ SEVERITIES: tuple[Severity, ...] = ("problem", "warning", "note")
 """Most severe first."""
 
 MANY = 10
-"""Occurrences that are reported individually. More than this many are merged into one finding."""
+"""Maximum number of occurrences that are reported individually. Any more, and they are merged into one finding."""
 
 
 class Effect(NamedTuple):
-    """A consequence of a finding. Without that cause it would be a finding of its own."""
+    """A consequence of a finding. It would be reported as a separate finding if its cause had not been detected."""
 
     kind: str
     """One of `KINDS` in `kinds.py`."""
@@ -44,19 +44,19 @@ class Finding(NamedTuple):
     """The recommended next step."""
     servers: tuple[ServerName, ...]
     evidence: tuple[Place, ...]
-    """The packets that prove it, oldest first; empty if the evidence is the absence of packets."""
+    """The packets that support the finding, oldest first; empty if the evidence is a lack of packets."""
     cluster: int = 0
     """Index of the cluster within the report."""
     ended: Place | None = None
-    """When it ended; None if no end was seen."""
+    """The packet at which the fault ended; None if no end was seen."""
     effects: tuple[Effect, ...] = ()
-    """Its consequences, in order of detection."""
+    """The consequences of this finding, in order of detection."""
     caused_by: int | None = None
-    """Index of its root cause in `Report.findings`; None for a root cause."""
+    """Index of this finding's root cause in `Report.findings`; None if it is itself a root cause."""
 
 
 def last_unless_recurring(times: Sequence[Place], end: Place | None) -> Place | None:
-    """Return the end of a recurring fault: its last occurrence, or None if the next one is not overdue at `end`."""
+    """Return the last occurrence of a recurring fault as its end; None if the next one is not yet overdue at `end`."""
     recent = times[-MANY:]
     interval_ns = (recent[-1].time_ns - recent[0].time_ns) / max(len(recent) - 1, 1)
     return None if end is None or end.time_ns - recent[-1].time_ns <= 2 * interval_ns else recent[-1]

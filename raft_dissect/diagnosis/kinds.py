@@ -50,13 +50,13 @@ class Kind(NamedTuple):
     explains: tuple[str, ...] = ()
     """The kinds that count as effects of this one if they concern the same servers at the same time."""
     of_capture: bool = False
-    """Whether it describes the capture rather than the cluster. Such findings are listed last."""
+    """Whether the kind describes the capture rather than the cluster. Such findings are listed last."""
     tracks_end: bool = False
     """Whether a finding without `ended` is ongoing. Ongoing findings come first, and make `health` degraded."""
     observed_by: Callable[[ClusterFacts, Evidence], Iterator[Finding]] | None = None
     """The detector that also reads evidence below the Raft layer (TCP, TLS, ARP, processes)."""
     topics: tuple[str, ...] = ()
-    """Names of the troubleshooting topics in `topics.py` that `explain` prints for it."""
+    """Names of the troubleshooting topics in `topics.py` that `explain` prints for this kind."""
 
 
 _OF_MISSING = (
@@ -445,7 +445,7 @@ KINDS: dict[str, Kind] = {
         topics=("capture",),
     ),
 }
-"""Every kind of finding, in order of detection. If two kinds can explain a third, the earlier one wins."""
+"""Every kind of finding, in order of detection. If two kinds can explain a third, the earlier kind takes precedence."""
 FINDERS = tuple(dict.fromkeys(kind.found_by for kind in KINDS.values() if kind.found_by is not None))
 OBSERVERS = tuple(kind.observed_by for kind in KINDS.values() if kind.observed_by is not None)
 

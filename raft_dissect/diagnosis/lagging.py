@@ -1,4 +1,4 @@
-"""Findings about lagging followers: the lag and its trend or, inside TLS, the traffic volumes that show it."""
+"""Findings about lagging followers: the lag and its trend or, for encrypted traffic, the volumes that indicate lag."""
 
 from __future__ import annotations
 

@@ -29,14 +29,17 @@ _DISTANT_SECONDS = 0.02
 _NOTABLE_SECONDS = 0.05
 """Minimum median latency for a note."""
 _SLOW_SECONDS = 0.1
-"""A median that is slow if even the fastest write took `_NOTABLE_SECONDS`. Under contention, some writes stay fast."""
+"""Median latency that counts as slow if even the fastest write took `_NOTABLE_SECONDS`.
+
+The condition excludes contention, under which some writes stay fast.
+"""
 _VERY_SLOW_SECONDS = 0.3
-"""A median that is slow even if some writes were fast."""
+"""Median latency that counts as slow even if some writes were fast."""
 _SLOW_TIMES = 3.0
-"""A follower is slow if its median is this many times that of the others."""
+"""A follower is slow if its median latency is this many times that of the other followers."""
 _MIN_SAMPLES = 20
 _MIN_SECONDS = 3.0
-"""Minimum duration of the samples for a sustained effect."""
+"""Minimum time that the samples must span for an effect to count as sustained."""
 _LOSS_RATE = 0.02
 """Minimum fraction of retransmitted segments that can explain late acknowledgements."""
 _OUTAGE_SHARE = 0.1
@@ -55,9 +58,9 @@ class _Follower(NamedTuple):
     p95: float
     """The 95th percentile over all requests, including heartbeats."""
     round_trip: Spread | None
-    """None if the capture has no TCP acknowledgements, as when it was made from system calls alone."""
+    """The round-trip time; None if the capture has no TCP ACKs, as when it was recorded from system calls alone."""
     is_disturbed: bool
-    """Whether packet loss, an outage or catching up delayed some of its acknowledgements."""
+    """Whether packet loss, an outage or a catch-up delayed some of the follower's acknowledgements."""
 
     @property
     def name(self) -> ServerName:
@@ -75,18 +78,21 @@ class _Follower(NamedTuple):
 
     @property
     def is_always_slow(self) -> bool:
-        """Whether the follower itself delayed every write. Its fastest response bounds an unknown round-trip time."""
+        """Whether the follower itself delayed every write.
+
+        If the round-trip time is unknown, the follower's fastest response serves as its upper bound.
+        """
         network = self.round_trip or self.pair.ack_seconds or _NO_TIME
         return self.fastest - network.min >= _NOTABLE_SECONDS
 
     @property
     def is_reliable(self) -> bool:
-        """Whether the median describes the follower, not a disturbance."""
+        """Whether the median reflects the follower's own performance rather than a temporary disturbance."""
         return self.is_always_slow or not self.is_disturbed
 
     @property
     def is_slow(self) -> bool:
-        """Whether its latency is worth more than a note. Without round-trip times, packet loss would be invisible."""
+        """Whether the latency warrants more than a note. Without round-trip times, packet loss cannot be ruled out."""
         if self.is_always_slow:
             return self.own >= _SLOW_SECONDS
         return self.round_trip is not None and self.seconds - self.network.p95 >= _VERY_SLOW_SECONDS
@@ -107,7 +113,7 @@ def slow_writes(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Follower | None:
-    """Return a follower's latency; None if too little was measured, or if it got a backlog in large batches."""
+    """Return a follower's latency; None if there are too few samples, or if it received a backlog in large batches."""
     stores, responses = pair.store_seconds, pair.ack_seconds
     if stores is None or responses is None or stores.samples < _MIN_SAMPLES:
         return None
@@ -129,13 +135,16 @@ def _measure(facts: ClusterFacts, pair: ReplicationFact, paths: _Paths) -> _Foll
 
 
 def _round_trip(path: PathFact | None) -> Spread:
-    """Return the median round-trip time. A few samples are ignored: a capture without ACKs yields one at each close."""
+    """Return the median round-trip time, unless there are only a few samples.
+
+    Even a capture without ACKs yields one sample each time a connection closes.
+    """
     measured = None if path is None else path.round_trip_seconds
     return measured if measured is not None and measured.samples >= _MIN_SAMPLES else _NO_TIME
 
 
 def _was_interrupted(facts: ClusterFacts, pair: ReplicationFact) -> bool:
-    """Whether the leader or the follower was missing, or the follower was catching up, for much of their time."""
+    """Whether outages of either server, or the follower's catch-ups, cover much of the pair's replication period."""
     spans = [
         (absence.begun, absence.ended) for absence in facts.absences if absence.server in (pair.leader, pair.follower)
     ]
@@ -160,9 +169,9 @@ def _awaited(facts: ClusterFacts, pairs: Sequence[ReplicationFact], followers: S
 
 
 def _bottleneck(awaited: Sequence[_Follower], followers: Sequence[_Follower], measured: float | None) -> Finding | None:
-    """Return the finding that explains why writes are slow; None if they are not, or if the cause is unknown.
+    """Return the finding that explains why writes are slow; None if they are not slow, or if the cause is unknown.
 
-    `measured` is the median time that clients waited for a write, which overrules the estimates.
+    `measured` is the median write latency seen by clients, which takes precedence over the estimates.
     """
     first = awaited[0]
     least, most = first.pair.commit_at_least_seconds, first.pair.commit_at_most_seconds
@@ -198,7 +207,7 @@ def _severity(is_slow: bool, measured: float | None) -> Severity:
 def _slow_leader_disk(
     first: _Follower, least: Spread, followers: Sequence[_Follower], measured: float | None
 ) -> Finding | None:
-    """Blame the leader for late commits, unless it may have waited for a follower that is disturbed or not visible."""
+    """Attribute slow commits to the leader, unless it may have been waiting for a disrupted or uncaptured follower."""
     is_always_slow = least.min - first.seconds >= _NOTABLE_SECONDS
     is_visible = len(followers) > 1 and all(follower.round_trip and not follower.is_disturbed for follower in followers)
     if not is_always_slow and not is_visible:

@@ -36,7 +36,7 @@ _LONG_SECONDS = 5.0
 _OUTAGE_SECONDS = 60.0
 """Periods of this length are reported separately from the short gaps of a cluster with frequent elections."""
 _LARGE_SHARE = 0.1
-"""Fraction of the time without a leader at which many short gaps become a problem."""
+"""Fraction of time without a leader at which many short leaderless periods are rated as a problem."""
 _NEAR_NS = 2_000_000_000
 """Maximum time between a cause and the leader's last message."""
 
@@ -59,7 +59,7 @@ _EVEN = {
     2: " With a third voter the cluster would tolerate one failure.",
     4: " Four voters tolerate only one failure, the same as three.",
 }
-"""Remarks on an even number of voters."""
+"""Remarks for clusters with an even number of voters, keyed by that number."""
 _LEADER_ABSENCES: dict[AbsenceKind, tuple[str, str]] = {
     "down": (
         "{leader} went down",
@@ -149,7 +149,7 @@ def _merged(facts: ClusterFacts, times: Sequence[Leaderless]) -> Finding:
 
 
 def around(facts: ClusterFacts, interval: Leaderless) -> tuple[Leadership | None, Leadership | None]:
-    """Return the leaders before and after a period without one."""
+    """Return the leaders before and after a leaderless period."""
     return facts.leader_at(interval.first), next(
         (leadership for leadership in facts.leaders if leadership.first == interval.last), None
     )
@@ -249,7 +249,7 @@ def _leader_missing(facts: ClusterFacts, interval: Leaderless, leader: Leadershi
 
 
 def _explains(absence: Absence, interval: Leaderless) -> bool:
-    """Whether an absence explains a leader's silence. A follower notices some faults only when it next sends."""
+    """Whether an absence explains a leader's silence. A follower notices some faults only when it next sends data."""
     first_ns = interval.first.time_ns
     until_ns = min(first_ns + RECONNECT_NS, interval.last.time_ns + _NEAR_NS)
     return absence.overlaps(Place(first_ns - _NEAR_NS // 2, 0), Place(until_ns, 0))
@@ -288,7 +288,7 @@ def _disrupted(facts: ClusterFacts, interval: Leaderless, leader: Leadership | N
 
 
 def _ends(absence: Absence, place: Place) -> bool:
-    """Whether a server had just returned at `place`, or had returned and not been reached yet."""
+    """Whether a server had just recovered at the packet `place`, or had recovered but not yet been contacted."""
     if absence.ended is None:
         return False
     reached = absence.reached or absence.ended
@@ -296,7 +296,7 @@ def _ends(absence: Absence, place: Place) -> bool:
 
 
 def _symptoms(facts: ClusterFacts, interval: Leaderless, leader: Leadership | None) -> Cause:
-    """Without a known cause, describe how the period began and the elections in it."""
+    """Describe how a leaderless period with no known cause began, and the elections held during it."""
     rounds = [election for election in between(facts.elections, interval.first, interval.last) if not election.pre_vote]
     split = sum(election.outcome == "split" for election in rounds)
     votes = f" ({len(rounds)} election rounds{f', {split} split' if split else ''})" if len(rounds) > 1 else ""

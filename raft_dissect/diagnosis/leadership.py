@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _REFUSED_ROUNDS = 3
 """Minimum number of rounds without a granted vote for a candidate to be reported."""
 _SLOW_VOTE = 0.5
-"""Fraction of the retry interval that a round trip may take. A split vote needs a second round trip."""
+"""Maximum round-trip time as a fraction of the retry interval. A split vote needs a second round trip."""
 _CHANGES = 3
 _SHORT_TERM_SECONDS = 60.0
 
@@ -114,7 +114,7 @@ def election_storms(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report candidates that all voters repeatedly refused while another server led."""
+    """Report candidates that all voters repeatedly rejected while another server was the leader."""
     rounds: dict[ServerName, list[Election]] = {election.candidate: [] for election in facts.elections}
     for election in _led_by_others(facts):
         if not election.granted and election.refused:
@@ -136,7 +136,7 @@ def refused_candidates(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _led_by_others(facts: ClusterFacts) -> Iterator[Election]:
-    """Yield the elections that began while another server led."""
+    """Yield the elections that began while another server was the leader."""
     later = deque(facts.leaders)
     leading: list[Leadership] = []
     for election in facts.elections:
@@ -148,7 +148,7 @@ def _led_by_others(facts: ClusterFacts) -> Iterator[Election]:
 
 
 def frequent_leader_changes(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report frequent leader changes; leadership transfers alone are only a note."""
+    """Report frequent leader changes. If all of them are leadership transfers, the finding is only a note."""
     of_term: dict[int, Leadership] = {}
     for leadership in facts.leaders:
         of_term.setdefault(leadership.term, leadership)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def packet_loss(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield the lossy links; those that share a host are one finding about that host."""
+    """Yield a finding for each lossy link. Links that share a host are merged into one finding about that host."""
     faults = [fault for fault in facts.link_faults if fault.kind == "loss"]
     while faults:
         links = {frozenset((fault.sender, fault.receiver)) for fault in faults}

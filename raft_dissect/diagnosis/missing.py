@@ -1,4 +1,4 @@
-"""One finding for each server that is or was missing: how, the evidence, and the impact on the quorum."""
+"""One finding for each server that is or was missing, with the failure mode, the evidence and the impact on quorum."""
 
 from __future__ import annotations
 
@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 RESTART_SECONDS = 5.0
-"""A server that is back within this time was restarted, which is a note."""
+"""A server that is back within this time is considered restarted, which is reported as a note."""
 _STALL_SECONDS = 5.0
-"""A shorter silence that is over is a note: an overloaded host causes those, and the cluster does not notice."""
+"""A shorter silence that has ended is only a note. Overloaded hosts cause such pauses without affecting the cluster."""
 _KINDS: dict[AbsenceKind, str] = {
     "down": "server_down",
     "gone": "server_gone",
@@ -83,7 +83,7 @@ def _finding(facts: ClusterFacts, times: Sequence[Absence]) -> Finding:
 
 
 def _may_recur(facts: ClusterFacts, times: Sequence[Absence]) -> bool:
-    """Whether a server that exited again soon after a restart has not been up for long, as in a slow restart loop."""
+    """Whether a server that exited soon after a restart has only recently come back, as in a slow restart loop."""
     last, end = times[-1], facts.end
     if len(times) < 2 or last.kind != "down" or last.ended is None or end is None:
         return False
@@ -170,7 +170,7 @@ def _hung(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
 
 
 def _conflict(facts: ClusterFacts, absence: Absence) -> Rejection | None:
-    """Return the server's last rejection of entries, if it fell silent right after it."""
+    """Return the server's last rejection of entries, if the server fell silent right afterwards."""
     rejections = [
         rejection
         for rejection in facts.rejections

@@ -26,9 +26,9 @@ _HIGH_RTT_SECONDS = 0.2
 _ZERO_WINDOW_SECONDS = 0.5
 """Minimum duration of a reported zero window. A normal backlog closes the window for milliseconds."""
 _MIN_BROKEN = 5
-"""A stop, a removal or an address change ends fewer connections between two servers than this."""
+"""Minimum number of broken connections between two servers. A shutdown, removal or address change breaks fewer."""
 _JUST_BEFORE_NS = 1_000_000_000
-"""Connections that end this shortly before a known outage are attributed to it."""
+"""Connections that end within this time before a known outage are attributed to that outage."""
 
 
 def failed_connections(facts: ClusterFacts) -> Iterator[Finding]:

@@ -39,7 +39,7 @@ _OF_CLIENTS = {
     "stale_clients": "clients still wait for the former leader",
     "upgrade_pending": "an upgrade is incomplete",
 }
-"""Findings that need an action of their own, whatever else is wrong with their servers."""
+"""Kinds of findings that need their own action, regardless of other faults on the same servers."""
 _OF_LINKS = ("partition", "retransmissions", "lost_one_way")
 _HINDERED = (
     "repeated_snapshots",
@@ -56,7 +56,7 @@ _SLOW = ("slow_leader_disk", "slow_disks")
 
 
 def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) -> str | None:
-    """Return what to do next, or None if nothing is known to be wrong; `findings` are the cluster's, worst first."""
+    """Return the recommended action; None if no fault is known. `findings` are the cluster's findings, worst first."""
     members = health.members
     lasting = [finding for finding in findings if lasts(finding) and not _spares_voters(finding, members)]
     if health.state == "no_leader":
@@ -107,7 +107,10 @@ def about_slow_writes(findings: Sequence[Finding]) -> str | None:
 
 
 def capture_at(facts: ClusterFacts, health: Health) -> str:
-    """Return where to capture to see the other followers. A leader retries a missing one at least every two minutes."""
+    """Return advice on where to capture in order to see the other followers.
+
+    A leader retries a missing follower at least every two minutes.
+    """
     assert health.leader is not None
     leader = health.leader.leader
     if facts.vantage == leader:

@@ -1,4 +1,4 @@
-"""The finding for a server that sees no leader and misses several peers, while the cluster's state is unknown."""
+"""The finding for a server that sees no leader and has lost several peers, while the cluster's state is unknown."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def peers_down(facts: ClusterFacts) -> Iterator[Finding]:
-    """Yield a finding if no leader is in sight and several peers are missing, unless that proves a lost quorum."""
+    """Yield a finding if no leader is visible and several peers are missing, unless the quorum is provably lost."""
     found = health(facts)
     missing = [absence for absence in facts.absences if absence.ended is None and absence.server != facts.vantage]
     names = tuple(absence.server for absence in missing)

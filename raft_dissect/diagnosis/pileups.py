@@ -20,13 +20,16 @@ _IDLE_NS = 3 * SECOND_NS
 _MIN_LEAKED = 40
 """Minimum number of idle connections opened during the capture. A connection pool keeps fewer."""
 _MIN_SECONDS = 5
-"""Minimum number of distinct seconds in which they were opened. A pool is filled at once."""
+"""Minimum number of distinct seconds in which the idle connections were opened. A pool opens them all at once."""
 _TOO_MANY = 300
-"""Idle connections that are always dangerous. go-dqlite needs three of its usual 1024 file descriptors for each."""
+"""Number of idle connections that is always dangerous.
+
+go-dqlite uses three file descriptors per connection, and the usual limit is 1024.
+"""
 
 
 def pileups(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield a finding for each host whose idle connections to a server grow in number, or are very many."""
+    """Yield a finding for each host that has a growing or very large number of idle connections to a server."""
     missing = {absence.server for absence in facts.absences if absence.ended is None}
     for client, name, route in evidence.visits:
         if len(route.open) < _MIN_LEAKED or facts.server(name) is None or not missing.isdisjoint((client, name)):

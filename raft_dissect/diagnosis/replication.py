@@ -21,8 +21,8 @@ _CATCH_UP_SECONDS = 5.0
 def is_silent(facts: ClusterFacts, pair: ReplicationFact) -> bool:
     """Whether a follower sent no response, and the capture would have shown one.
 
-    That requires that the follower's host acknowledged the requests, and that the capture contains other followers'
-    responses to the same leader.
+    A response would have been visible if the follower's host acknowledged the requests, and the capture contains other
+    followers' responses to the same leader.
     """
     if pair.answered:
         return False
@@ -68,7 +68,7 @@ def never_caught_up(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def lost_entries(facts: ClusterFacts) -> Iterator[Finding]:
-    """Report followers that returned without entries that they had acknowledged, and that may have been committed."""
+    """Report followers that came back having lost acknowledged entries, which may have been committed."""
     for catch_up in facts.catch_ups:
         if catch_up.lost:
             again = (

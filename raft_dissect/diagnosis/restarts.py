@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.evidence import Evidence
 
 _START_SECONDS = 0.05
-"""No process restarts faster. A shorter outage means that a proxy accepted the connection."""
+"""Minimum time that a process takes to restart. A shorter outage means that a proxy accepted the connection."""
 _LOOP = 3
 """Minimum number of outages in a restart loop."""
 _LOOP_UPTIME_SECONDS = 60.0
@@ -37,7 +37,10 @@ def _outages(facts: ClusterFacts) -> dict[ServerName, list[Absence]]:
 
 
 def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
-    """Return the outages in which the process provably did not run; a firewall can also end all its connections."""
+    """Return the outages in which the process was provably not running.
+
+    Losing all connections is not proof, because a firewall can cause that too.
+    """
     known = facts.server(outages[0].server)
     proven = Spans((place.time_ns, place.time_ns) for place in (known.restarts if known else ()))
     return [
@@ -51,7 +54,7 @@ def _restarts(facts: ClusterFacts, outages: Sequence[Absence]) -> list[Absence]:
 
 
 def _cost_the_leadership(facts: ClusterFacts, outage: Absence) -> bool:
-    """Whether a leader closed its connections and was replaced. One that kept running would reconnect at once."""
+    """Whether a leader closed its connections and was replaced. A leader that kept running would reconnect at once."""
     for gap in facts.leaderless:
         if gap.ended_by == "elected" and 0 <= outage.begun.time_ns - gap.first.time_ns <= FOLLOWING_NS:
             leader = facts.leader_at(gap.first)

@@ -22,7 +22,7 @@ _RECENT_NS = 60 * SECOND_NS
 """Stalls and vote requests are counted over the last minute."""
 _MIN_STALLS = 5
 _MIN_STALLED_SHARE = 0.3
-"""A busy host stalls now and then; a starved process does for much of the time."""
+"""Minimum fraction of time spent stalled. A busy host stalls occasionally, a starved process much of the time."""
 _MIN_CAMPAIGNS = 4
 
 
@@ -45,7 +45,7 @@ def _followers(leader: Leadership, evidence: Evidence) -> list[ServerName]:
 
 
 def _is_disturbed(name: ServerName, since_ns: int, facts: ClusterFacts) -> bool:
-    """Whether packets from or to a server were lost since a time."""
+    """Whether packets from or to a server have been lost since the given time."""
     failures: tuple[LinkFault | Unreached, ...] = (*facts.link_faults, *facts.unreached)
     return any(name in (failure.sender, failure.receiver) and failure.last.time_ns >= since_ns for failure in failures)
 
@@ -95,7 +95,7 @@ def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evide
 
 
 def ignored_candidates(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Yield the servers whose vote requests the leader answers, without ever sending them a heartbeat."""
+    """Yield the servers whose vote requests the leader answers, but to which it never sends a heartbeat."""
     leader, end_ns = _current_leader(facts), evidence.end.time_ns
     if leader is None:
         return

@@ -21,7 +21,10 @@ _SLOW_SECONDS = 1.0
 _REPEATED = 3
 """Minimum number of snapshots from one leader to one follower that counts as repeated."""
 _BURST_SECONDS = 0.05
-"""Maximum gap between duplicates that a burst of rejections triggers. A retry waits at least a heartbeat interval."""
+"""Maximum gap between duplicate snapshots triggered by a burst of rejections.
+
+A real retry waits at least one heartbeat interval.
+"""
 
 
 def _by_pair(facts: ClusterFacts) -> dict[tuple[ServerName, ServerName], list[Snapshot]]:
@@ -173,7 +176,7 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
 
 
 def _may_limit_size(releases: str) -> bool:
-    """Whether one of these releases limits the snapshot size. An unknown release may do so."""
+    """Whether one of these releases may limit the snapshot size. An unknown release is assumed to have a limit."""
     return not releases or any(
         release.startswith("dqlite ") and release.endswith("main") for release in releases.split(", ")
     )

@@ -376,4 +376,4 @@ TOPICS: dict[str, Topic] = {
         ),
     ),
 }
-"""By the name that `explain` takes, in the order of the manual."""
+"""The topics, keyed by the name that `explain` accepts, in the order in which the manual lists them."""

@@ -1,7 +1,7 @@
-"""Members of LXD or Incus that wait for the others to be upgraded.
+"""Findings about LXD or Incus members that are waiting for the other members to be upgraded.
 
-A starting member stores its schema version and its number of API extensions in the table `nodes`, and serves no
-requests while another member's are lower. The leader reads that table for each of its heartbeats, every 10 s.
+At startup, a member stores its schema version and its number of API extensions in the `nodes` table. It serves no
+requests while another member has lower values. The leader reads that table for each of its heartbeats, every 10 s.
 """
 
 from __future__ import annotations
@@ -32,7 +32,7 @@ class _Member(NamedTuple):
 
 
 def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report members with different versions in the latest result from the table `nodes`. No row value is shown."""
+    """Report members whose versions differ in the latest query result from `nodes`. Row values are never shown."""
     responses = sorted(response for _, clients in evidence.clients for response in clients.member_rows)
     lists = ((place, _members(response)) for place, response in reversed(responses) if place <= evidence.end)
     place, members = next(((place, members) for place, members in lists if len(members) > 1), (None, []))
@@ -58,7 +58,7 @@ def pending_upgrades(facts: ClusterFacts, evidence: Evidence) -> Iterator[Findin
 
 
 def _members(response: bytes) -> list[_Member]:
-    """Return the rows of a response; none if it did not fit into one segment."""
+    """Return the rows of a response, or no rows if the response did not fit into one segment."""
     from raft_dissect.wire.client_codec import decode_response  # imported late for startup time
 
     try:
@@ -75,7 +75,7 @@ def _members(response: bytes) -> list[_Member]:
 
 
 def _described(facts: ClusterFacts, evidence: Evidence, members: Sequence[_Member]) -> tuple[str, list[ServerName]]:
-    """Name the members that the packets show as servers, and only count the others."""
+    """Name the members that appear as servers in the capture, and give only a count of the others."""
     known = {server.name for server in facts.servers} | {absence.server for absence in facts.absences}
     names = [name for member in members if member.address and (name := evidence.name_at(member.address)) in known]
     others = len(members) - len(names)

@@ -1,4 +1,4 @@
-"""Which servers the capture shows, so that findings do not mistake missing packets for silence."""
+"""Determine which servers are visible in the capture, so that uncaptured packets are not mistaken for silence."""
 
 from __future__ import annotations
 

@@ -25,13 +25,13 @@ _QUEUED_NS = 100_000_000
 _TCP_GIVES_UP_NS = 1000 * SECOND_NS
 """Linux retransmits for about 925 s by default, and then closes the connection without sending a packet."""
 _HUNG_STALE_NS = 30 * SECOND_NS
-"""A hung server may still respond, so its clients get more time."""
+"""A hung server may still respond, so its clients are given more time before they count as stale."""
 _MAX_LISTED = 3
 _ALWAYS_QUICK = frozenset(("BEGIN", "COMMIT", "END", "ROLLBACK", "SAVEPOINT", "RELEASE"))
 
 
 def blocking_statements(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report statements that kept the leader from sending heartbeats: dqlite does both on one thread."""
+    """Report statements that blocked the leader's heartbeats. dqlite runs SQL and sends heartbeats on one thread."""
     gaps: list[Leaderless | LeaderUnknown] = [*facts.leaderless, *facts.leader_unknown]
     for name, clients in evidence.clients:
         stalls = [gap for gap in gaps if (led := facts.leader_at(gap.first)) is not None and led.leader == name]
@@ -93,7 +93,10 @@ def _is_running(
 
 
 def _can_block(wait: Wait, *, is_running: bool) -> bool:
-    """Whether a statement can have blocked the leader. A usually quick one more likely met a paused process."""
+    """Whether a statement can have blocked the leader.
+
+    If a statement is usually fast, a paused process is the more likely explanation for the stall.
+    """
     from raft_dissect.clients.observed import sql_of  # imported late for startup time
 
     sql = sql_of(wait.request.body)
@@ -135,9 +138,9 @@ class _Waiting(NamedTuple):
     client: Endpoint
     asked: Place
     is_read: bool
-    """False if only the sizes of TLS records show a request."""
+    """False if the request is only inferred from the sizes of TLS records."""
     is_open: bool
-    """Whether the capture would show that the client had closed it."""
+    """Whether the connection is known to be open, because a close by the client would be visible in the capture."""
 
 
 def stale_clients(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
@@ -168,7 +171,7 @@ def stale_clients(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
 def _would_show(host: str, leader: Leadership, evidence: Evidence) -> bool:
     """Whether the capture would show that a host's clients have reconnected to the leader.
 
-    A switch floods the retransmissions to a vanished host to all others, so seeing those proves nothing.
+    A switch floods retransmissions addressed to a vanished host to all other hosts, so seeing them proves nothing.
     """
     routes = (
         route for client, name, route in evidence.visits if name == leader.leader and host in evidence.hosts(client)
@@ -181,7 +184,10 @@ def _hung(facts: ClusterFacts) -> set[ServerName]:
 
 
 def _unanswered(facts: ClusterFacts, evidence: Evidence) -> Iterator[tuple[ServerName, _Waiting]]:
-    """Yield the connections that await a missing server. A client's FIN shows only if that host still acknowledges."""
+    """Yield the connections that are waiting for a response from a missing server.
+
+    A client's FIN is visible only if the server's host still acknowledges segments.
+    """
     hung = _hung(facts)
     missing = {absence.server for absence in facts.absences if absence.ended is None}
     for name, clients in evidence.clients:

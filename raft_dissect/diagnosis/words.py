@@ -1,4 +1,4 @@
-"""Phrases that the texts of several findings share."""
+"""Phrases shared by the texts of several findings."""
 
 from __future__ import annotations
 
@@ -57,7 +57,7 @@ def seconds_between(first: Place, last: Place) -> float:
 
 
 def quorum_impact(facts: ClusterFacts, name: ServerName) -> str:
-    """Return a sentence, after a space, on what a missing server means for the quorum; empty if that is unknown."""
+    """Return a sentence, with a leading space, on how a missing server affects the quorum; empty if that is unknown."""
     found = health(facts)
     members = found.members
     if name in members.others:
@@ -70,7 +70,7 @@ def quorum_impact(facts: ClusterFacts, name: ServerName) -> str:
 
 
 def pre_vote_hint(facts: ClusterFacts) -> str:
-    """Return a sentence, after a space, that recommends pre-vote; empty if it is in use. dqlite always enables it."""
+    """Return a sentence, with a leading space, that recommends pre-vote; empty if it is in use, as always in dqlite."""
     is_dqlite = any(known.family == "dqlite" for known in facts.servers)
     if is_dqlite or any(election.pre_vote for election in facts.elections):
         return ""
@@ -78,7 +78,7 @@ def pre_vote_hint(facts: ClusterFacts) -> str:
 
 
 def bring_back(members: Quorum) -> str:
-    """Return the advice that names the missing voters needed for a quorum."""
+    """Return advice on which missing voters must be brought back to restore the quorum."""
     names = tuple(sorted((absence.server for absence in members.missing), key=str))
     enough = members.lacking if members.all_vote and members.lacking else len(names)
     which = servers(names) if enough == len(names) else servers(names, "or")

@@ -1,4 +1,4 @@
-"""Whether writes succeed, and why clients' writes keep failing: a held lock, the storage, or the wrong server."""
+"""Findings about failing client writes: a held lock, a storage error, or requests sent to the wrong server."""
 
 from __future__ import annotations
 
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
 _MIN_FAILURES = 3
 _NOTABLE_HOLD_NS = 100_000_000
-"""A lock that was held for this long is worth a note, even if it refused only one statement."""
+"""A lock held for this long is reported as a note, even if it caused only one statement to fail."""
 _MAX_CANDIDATES = 3
 _OF_WRITES = ("writes_failing", "locked_database", "blocking_statement", "stale_clients")
 _DISK = "Check the disk of {0} with `df -h` and `dmesg`, and the size of the database."
@@ -33,11 +33,11 @@ _ADVICE = {
     13: "Check the free space on {0} with `df -h`, and the database's `PRAGMA max_page_count`.",
     26: "Check the log of {0}, and restore the database from a backup.",
 }
-"""By SQLite's primary result code."""
+"""Advice, keyed by SQLite's primary result code."""
 
 
 def writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quorum: bool | None) -> bool | None:
-    """Return whether writes succeed at the end of the facts; None if the capture does not show it.
+    """Return whether writes succeed at the end of the analyzed period; None if the capture does not show it.
 
     `lasting` are the ongoing root causes. `has_quorum` is whether a leader has a quorum; None if that is unknown.
     """
@@ -54,7 +54,7 @@ def writes_succeed(facts: ClusterFacts, lasting: Sequence[Finding], *, has_quoru
 
 
 def locked_databases(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report locks that kept all writers out for seconds. Ordinary contention is at most a note."""
+    """Report locks that blocked all writers for seconds. Ordinary contention is at most a note."""
     for name, clients in evidence.clients:
         runs = [run for run in clients.all_runs() if run.fault == "locked"]
         found = [finding for run in runs if (finding := _held_lock(facts, evidence, name, clients, run)) is not None]
@@ -179,7 +179,7 @@ def _contention(name: ServerName, clients: ServerActivity) -> Iterator[Finding]:
 
 
 def failing_writes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
-    """Report writes that keep failing for a reason other than a lock or an error of the application."""
+    """Report writes that keep failing for a reason other than a lock or an application error."""
     runs = sorted(((run, name) for name, clients in evidence.clients for run in clients.all_runs()), key=_first)
     episodes: list[list[tuple[FailureRun, ServerName]]] = []
     for run, name in runs:
@@ -204,7 +204,10 @@ def _latest(episode: Sequence[tuple[FailureRun, ServerName]]) -> Refusal:
 
 
 def _is_misdirected(facts: ClusterFacts, name: ServerName, run: FailureRun) -> bool:
-    """Whether clients kept writing to a server long after another one was elected. An election explains the rest."""
+    """Whether clients kept writing to a server long after another server was elected.
+
+    Failures over a shorter time are explained by the election itself.
+    """
     leader = facts.acting_leader(run.latest.place.time_ns)
     if leader is None or leader.leader == name or run.times < _MIN_FAILURES or run.succeeded:
         return False

@@ -1,1 +1,1 @@
-"""Conclusions from the other facts: absences, quorum and health."""
+"""Conclusions derived from the other cluster facts: server absences, quorum and health."""

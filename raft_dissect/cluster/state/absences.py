@@ -1,14 +1,14 @@
-"""Which servers were missing, when, and how. No other module makes that decision.
+"""Determine which servers were missing, when, and how. No other module makes that decision.
 
-Each kind is a gap in one sort of sign of life that holds a failed attempt of the matching sort:
+An absence is a period in which one type of activity stopped, and an attempt to elicit that activity failed:
 
 - `down`: no process, while the host refuses connections (`down.py`).
-- `gone`: no packet from the host, while TCP retransmits or ARP asks.
+- `gone`: no packet from the host, despite TCP retransmissions or ARP requests.
 - `cut_off`: a link to its leader is blocked, while its host is up (`links.py`).
 - `hung`: no Raft message, while its host acknowledges the requests (`silent.py`).
 - `unresponsive`: no response, and the capture cannot show why; or every TLS handshake fails (`handshakes.py`).
 
-Where they overlap, the earlier kind in this list explains the later one.
+Where two kinds overlap, the one listed first takes precedence.
 """
 
 from __future__ import annotations
@@ -122,7 +122,7 @@ def _is_explained(absence: Absence, outages: Iterable[Outage], evidence: Evidenc
 
 
 def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
-    """Yield an absence for each blocked link, attributed to the server that it separates from the cluster."""
+    """Yield an absence for each blocked link, attributed to the server that the link cuts off from the cluster."""
     blocked = [fault for fault in facts.link_faults if fault.kind != "loss" and not fault.raft_flows]
     for fault in blocked:
         until = fault.ended or evidence.end
@@ -159,13 +159,13 @@ def _peers(name: ServerName, faults: Iterable[LinkFault]) -> set[ServerName]:
 
 
 def _hub(fault: LinkFault, concurrent: Sequence[LinkFault]) -> ServerName | None:
-    """Return the end of a blocked link that has lost more peers than the other end; None if both lost as many."""
+    """Return the endpoint of a blocked link that has lost more peers than the other endpoint; None if they are tied."""
     lost = {name: len(_peers(name, concurrent)) for name in (fault.sender, fault.receiver)}
     return max(lost, key=lost.__getitem__) if len(set(lost.values())) > 1 else None
 
 
 def _is_alone(name: ServerName, concurrent: Sequence[LinkFault], evidence: Evidence) -> bool:
-    """Whether a server exchanged nothing with any other member once its links had failed."""
+    """Whether a server exchanged no traffic with any other member after its links failed."""
     own = [fault for fault in concurrent if name in (fault.sender, fault.receiver)]
     first_ns = max(fault.place for fault in own).time_ns + thresholds.TOGETHER_NS
     last_ns = min(fault.ended or evidence.end for fault in own).time_ns - thresholds.CAMPAIGN_NS * any(
@@ -182,7 +182,7 @@ def _is_alone(name: ServerName, concurrent: Sequence[LinkFault], evidence: Evide
 def _without_leader(
     fault: LinkFault, hub: ServerName | None, facts: ClusterFacts, evidence: Evidence
 ) -> ServerName | None:
-    """Return the end of a blocked link that lost its leader or its leadership; None if that is unknown."""
+    """Return the endpoint of a blocked link that lost its leader or its leadership; None if that is unknown."""
     ends, until = {fault.sender, fault.receiver}, fault.ended or evidence.end
     before, after = _leader_until(facts, fault.place), _leader_until(facts, until)
     leads = after is not None and until.time_ns - after.last.time_ns <= thresholds.FOLLOWING_NS
@@ -213,7 +213,7 @@ def _leader_until(facts: ClusterFacts, place: Place) -> Leadership | None:
 
 
 def _follows_another(name: ServerName, fault: LinkFault, facts: ClusterFacts, evidence: Evidence) -> Place | None:
-    """Return when a server began to follow a new leader, which it reaches without the blocked link."""
+    """Return the packet at which a server began to follow a new leader that it can reach without the blocked link."""
     leader = _leader_until(facts, evidence.end)
     if leader is None or leader.first < fault.place or leader.leader in (fault.sender, fault.receiver):
         return None
@@ -222,7 +222,7 @@ def _follows_another(name: ServerName, fault: LinkFault, facts: ClusterFacts, ev
 
 
 def _merged(found: Iterable[Absence]) -> list[Absence]:
-    """Merge absences that overlap, or that only a vote request separates."""
+    """Merge absences that overlap or are separated only by a vote request."""
     merged: list[Absence] = []
     for absence in sorted(found, key=lambda absence: absence.begun):
         last = merged[-1] if merged else None

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.hardware import Claim
 
 _MIN_CHANGES = 2
-"""One change of MAC address may be a move. This many changes are a conflict."""
+"""Minimum number of MAC address changes that indicates a conflict. A single change may mean that the server moved."""
 _SETTLED_NS = 60 * thresholds.TOGETHER_NS
 """Linux verifies a neighbour's address within this time, so a conflict that is quiet for longer is over."""
 
@@ -41,7 +41,7 @@ class Conflict(NamedTuple):
 
 
 class AddressChange(NamedTuple):
-    """A server whose MAC address has another IP address now."""
+    """A server whose MAC address is now associated with a different IP address."""
 
     lost: Unreached
     """The latest unanswered ARP requests for its old address."""
@@ -58,7 +58,10 @@ class ClosedPort(NamedTuple):
 
 
 def conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Conflict]:
-    """Yield the addresses whose MAC address changed and whose connections failed. A change alone is harmless."""
+    """Yield the IP addresses whose MAC address changed and whose connections then failed.
+
+    A change of MAC address without failed connections is harmless.
+    """
     for name in _names(facts):
         for host in evidence.hosts(name):
             claims = evidence.claims(host)
@@ -83,7 +86,7 @@ def _changes(claims: Sequence[Claim]) -> list[Claim]:
 
 
 def _broke_connections(name: ServerName, change: Place, failures: Sequence[Unreached], evidence: Evidence) -> bool:
-    """Whether a server was working until a change, and connections from or to it failed right afterwards."""
+    """Whether a server worked until a MAC address change, and its connections failed right afterwards."""
     time_ns = change.time_ns
     is_sudden = any(0 <= sign.place.time_ns - time_ns <= thresholds.CAMPAIGN_NS for sign in failures)
     closed = (end for link in evidence.links(name) for end in link.connections.ended(time_ns))
@@ -98,7 +101,7 @@ def _recovery(name: ServerName, last_change: Place, evidence: Evidence) -> Place
 
 
 def address_changes(facts: ClusterFacts, evidence: Evidence) -> Iterator[AddressChange]:
-    """Yield the IP address changes that MAC addresses prove, and that Raft traffic does not show yet."""
+    """Yield the IP address changes that are evident from MAC addresses but not yet from Raft traffic."""
     unresolved = {sign.receiver: sign for sign in facts.unreached if sign.kind == "unresolved"}
     for name in [name for name in unresolved if all(name != lost.receiver for _, lost in moves(facts))]:
         lost = unresolved[name]
@@ -133,7 +136,7 @@ def closed_ports(facts: ClusterFacts, evidence: Evidence) -> Iterator[ClosedPort
 
 
 def corrected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Return the facts without the absences and link faults that a wrong or closed address explains."""
+    """Return the facts without the absences and link faults that a wrong address or a closed port explains."""
     followed = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
     facts = facts._replace(two_hosts=tuple(double for double in facts.two_hosts if double.server not in followed))
     if not facts.unreached:
@@ -159,7 +162,10 @@ def corrected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
 def _misaddressed(
     facts: ClusterFacts, names: Collection[ServerName], first: Place, last: Place, evidence: Evidence
 ) -> ClusterFacts:
-    """Downgrade misaddressed servers to `unresponsive`, and discard their evidence about their peers."""
+    """Downgrade the absences of misaddressed servers to `unresponsive`, and discard the faults that involve them.
+
+    The absence of a peer is also discarded if only misaddressed servers observed it, unless the peer was down.
+    """
     kept: list[Absence] = []
     for absence in facts.absences:
         if not absence.overlaps(first, last) or absence.evidence == "exited":

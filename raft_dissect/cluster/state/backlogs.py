@@ -77,7 +77,7 @@ def _acknowledged(facts: ClusterFacts) -> Iterator[Backlog]:
 
 
 def from_responses(pairs: Iterable[tuple[ServerName, ServerName, Sequence[Lag]]], end: Place) -> Iterator[Backlog]:
-    """Yield the backlogs of followers whose lag is the only evidence; `pairs` are (leader, follower)."""
+    """Yield the backlogs for which measured lag is the only evidence; `pairs` are (leader, follower)."""
     for leader, follower, lags in pairs:
         behind = list(takewhile(lambda lag: lag.entries >= _BEYOND_PIPELINE, reversed(lags)))[::-1]
         if not behind or end.time_ns - behind[-1].place.time_ns > thresholds.CAMPAIGN_NS:
@@ -106,7 +106,7 @@ def _since_up_to_date(facts: ClusterFacts, pair: ReplicationFact) -> list[Lag]:
 
 
 def _trend(lags: Sequence[Lag]) -> float | None:
-    """Entries per second: the slope of a least-squares line, since batches make the lag a sawtooth."""
+    """Return the lag trend in entries per second. A least-squares fit smooths the sawtooth caused by batching."""
     last_ns = lags[-1].place.time_ns if lags else 0
     recent = [lag for lag in lags if last_ns - lag.place.time_ns <= _TREND_NS]
     if not recent or last_ns - recent[0].place.time_ns < _MIN_TREND_NS:

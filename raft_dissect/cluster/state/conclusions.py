@@ -1,4 +1,4 @@
-"""Derive server, link and cluster state from the evidence, for clear text, TLS without keys and `--process` alike."""
+"""Derive server, link and cluster state from the evidence, whether from plaintext, undecrypted TLS or `--process`."""
 
 from __future__ import annotations
 
@@ -59,9 +59,9 @@ def concluded(
 
 
 def _vantage_is_flooded(facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether the capture only seems to be from a leader, because a switch floods the packets for that lost host.
+    """Whether the capture only appears to be taken at a leader, because a switch floods packets to its vanished host.
 
-    A capture at the leader would show it sending to several followers, and its host would not be silent.
+    A capture taken at the leader would show messages to several followers, and the leader's host would not be silent.
     """
     name = evidence.vantage
     signs = [sign for sign in facts.unreached if sign.receiver == name]
@@ -77,7 +77,7 @@ def _is_congestion(sign: Unreached, facts: ClusterFacts) -> bool:
 
 
 def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:
-    """Whether the loss is a queue overflow on a saturated link. Random loss at this rate would stop the transfer."""
+    """Whether the loss is due to queue overflow on a saturated link. Random loss this high would stall the transfer."""
     return (loss.loss_rate or 0) > 1 / 2 and is_congested(facts, loss.sender, loss.receiver, loss.place)
 
 

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _SAME_MOMENT_NS = 10_000_000
-"""The connections of a process that exits end within this time."""
+"""When a process exits, all its connections close within this time."""
 
 
 def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: int) -> list[Absence]:
@@ -41,9 +41,10 @@ def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: in
 
 
 def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> Place | None:
-    """Return when a server closed all its connections, if the capture cannot show whether it has restarted since.
+    """Return the packet at which a server closed all its connections, if a later restart would not be visible.
 
-    This is not an absence: a former leader that restarts as a follower sends nothing to the other followers.
+    This does not count as an absence, because a former leader that restarts as a follower sends nothing to the other
+    followers.
     """
     if any(server == name for server, _ in evidence.lifecycle):
         return None
@@ -56,7 +57,7 @@ def unwatched_exit(facts: ClusterFacts, name: ServerName, evidence: Evidence) ->
 
 
 def _exits(name: ServerName, evidence: Evidence) -> Iterator[Absence]:
-    """Yield the outages of a traced process, from each exit until it has connections again."""
+    """Yield the outages of a traced process. Each lasts from an exit until the server has connections again."""
     for server, event in evidence.lifecycle:
         if server == name and event.kind == "exited":
             # On a busy host the kernel takes a while to close the old connections, so only a new one counts.
@@ -76,7 +77,7 @@ class _Server:
             for end in link.connections.ended(since_ns)
             if evidence.since_ns <= end.place.time_ns <= evidence.end.time_ns
         )
-        """For each end of one of the server's Raft connections: when, the peer, and whether the server closed it."""
+        """For each Raft connection that ended: the packet, the peer, and whether this server closed it."""
 
     @cached_property
     def _process(self) -> Signs:
@@ -110,7 +111,7 @@ class _Server:
         return dict(self.closings())
 
     def _unwatched(self, refusal: Place, ended: Place | None) -> Place | None:
-        """Return the last refusal if the server may have restarted unnoticed long before the absence ends."""
+        """Return the last refused connection if the server may have restarted unseen long before its absence ends."""
         if (ended or self._evidence.end).time_ns - refusal.time_ns <= thresholds.RECONNECT_NS:
             return None
         # An interface shows the next connection of any client, and a leader keeps reconnecting.
@@ -136,7 +137,7 @@ class _Server:
 
     @cached_property
     def _disconnections(self) -> dict[Gap, Place]:
-        """The periods without any connection to the server, each with the connection end that began it."""
+        """The periods in which the server had no connection, each with the packet of the disconnect that began it."""
         found: dict[Gap, Place] = {}
         until_ns = 0
         for place, _, _ in self._ends:
@@ -155,13 +156,13 @@ class _Server:
         return self._process.gaps(sign.place.time_ns, sign.last.time_ns)
 
     def _back(self, gap: Gap, signs: Sequence[Unreached]) -> Place | None:
-        """Return when the server listened again, or when a new member took its address."""
+        """Return the packet at which the server was listening again, or at which a new member took over its address."""
         last = max(signs, key=lambda sign: sign.last)
         accepted = self._evidence.at_port(self._name, "accepted").first_from(last.last.time_ns)
         return last.back or min(filter(None, (gap.until, accepted)), default=None)
 
     def _last_disconnection(self, gap: Gap, refusal: Place) -> Place | None:
-        """Return when the server lost the connections that it had before a refusal."""
+        """Return the packet at which the server lost the connections that it had before it refused a new one."""
         earliest_ns = refusal.time_ns - thresholds.RECONNECT_NS
         if gap.since is not None:
             earliest_ns = max(earliest_ns, gap.since.time_ns - thresholds.TOGETHER_NS)
@@ -178,13 +179,13 @@ class _Server:
         return self._ends[bisect_left(self._ends, ((first_ns,),)) : bisect_left(self._ends, ((last_ns + 1,),))]
 
     def disconnected(self) -> Iterator[Absence]:
-        """Yield the outages that show only as the end of all the server's connections, without a refusal."""
+        """Yield the outages whose only evidence is that all the server's connections ended, with none refused."""
         for gap, begun in self._exits.items():
             if self._is_watched(begun, gap):
                 yield Absence(self._name, "down", begun, begun, gap.until, evidence="closed")
 
     def closings(self) -> Iterator[tuple[Gap, Place]]:
-        """Yield each period that begins with the server's exit, and the first connection end of that exit."""
+        """Yield each period that begins with the server's exit, and the packet of the exit's first disconnect."""
         for gap, place in self._disconnections.items():
             last_ns = min(place.time_ns + thresholds.TOGETHER_NS, (gap.until or self._evidence.end).time_ns)
             ends = self._between(place.time_ns - thresholds.IN_FLIGHT_NS, last_ns)
@@ -225,14 +226,14 @@ class _Server:
         return all(own) or self._left_its_leader(first, gap)
 
     def _left_its_leader(self, begun: Place, gap: Gap) -> bool:
-        """Whether the server had no connection to a stable leader, which would have reconnected within a second."""
+        """Whether the server stayed disconnected from a stable leader, although leaders reconnect within a second."""
         leader, until = self._facts.leader_at(begun), gap.until
         if leader is None or until is None or leader.leader == self._name:
             return False
         return leader.last >= until and until.time_ns - begun.time_ns >= thresholds.BLOCKED_NS
 
     def _peer_may_have_exited(self, peer: str, place: Place) -> bool:
-        """Whether a peer refused a connection at that moment, or lost its connection to a third server too."""
+        """Whether a peer refused a connection at that moment, or also lost its connection to a third server."""
         evidence = self._evidence
         name = next((server.name for server in self._facts.servers if str(server.name) == peer), peer)
         around = place.time_ns - thresholds.TOGETHER_NS, place.time_ns + thresholds.TOGETHER_NS
@@ -244,7 +245,7 @@ class _Server:
         return any(abs(end.place.time_ns - place.time_ns) <= _SAME_MOMENT_NS for end in ends)
 
     def _is_behind_proxy(self, since: Place, gap: Gap) -> bool:
-        """Whether the server's port kept accepting connections that closed at once, as a proxy without backend does."""
+        """Whether connections to the server were accepted and closed at once, as by a proxy whose backend is down."""
         brief = self._evidence.at_port(self._name, "brief")
         return len(brief.starts(since.time_ns, (gap.until or self._evidence.end).time_ns)) >= thresholds.MIN_REFUSALS
 

@@ -1,7 +1,8 @@
-"""Removes the conclusions that may rest on packets which the capture itself dropped.
+"""Discard conclusions that may be artifacts of packets dropped by the capture itself.
 
-Invariant: silence counts only where the capture was complete. A fault that overlaps a drop is kept only if the capture
-was also complete for a long stretch of it. Refusals, exits and ICMP errors were seen directly, and are always kept.
+Invariant: silence counts as evidence only where the capture was complete. A fault that overlaps capture drops is kept
+only if a long stretch of the fault is free of drops. Refused connections, process exits and ICMP errors are observed
+directly, so they are always kept.
 """
 
 from __future__ import annotations
@@ -40,12 +41,12 @@ def without_dropped_responses(facts: ClusterFacts, evidence: Evidence) -> Cluste
 
 
 def observed_faults(faults: Iterable[LinkFault], evidence: Evidence) -> tuple[LinkFault, ...]:
-    """Return the link faults that drops cannot explain."""
+    """Return the link faults that capture drops cannot explain."""
     return tuple(fault for fault in faults if fault.kind == "rejected" or _observed(fault.place, fault.last, evidence))
 
 
 def observed_absences(absences: Iterable[Absence], evidence: Evidence) -> Iterator[Absence]:
-    """Yield the absences that drops cannot explain, each limited to the time in which it was observed."""
+    """Yield the absences that capture drops cannot explain, each trimmed to the period that was actually observed."""
     for absence in absences:
         period = absence.begun, absence.ended or evidence.end
         if absence.evidence in ("refused", "exited"):
@@ -67,14 +68,14 @@ def is_blind(evidence: Evidence) -> bool:
 
 
 def observed_backlogs(facts: ClusterFacts, evidence: Evidence) -> Iterator[Backlog]:
-    """Yield the lagging followers; after a recent drop, only those that were seen to reject entries."""
+    """Yield the lagging followers. After recent capture drops, yield only those that were seen to reject entries."""
     is_complete = not is_blind(evidence)
     rejecting = {catch_up.follower for catch_up in facts.catch_ups if catch_up.finished is None}
     return (backlog for backlog in facts.backlogs if is_complete or backlog.follower in rejecting)
 
 
 def with_observed_leaderless(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
-    """Return the facts with the times in which the leader's messages may have been dropped in `leader_unknown`."""
+    """Return the facts, marking periods in which the capture may have dropped leader traffic as `leader_unknown`."""
     leaderless = []
     unknown = [
         gap if _observed(gap.first, gap.last, evidence) else gap._replace(cause="dropped")
@@ -91,7 +92,10 @@ def with_observed_leaderless(facts: ClusterFacts, evidence: Evidence) -> Cluster
 
 
 def _observed(first: Place, last: Place, evidence: Evidence) -> tuple[Place, Place] | None:
-    """Trim a period to its first and last long stretch without drops; None if it has drops and no such stretch."""
+    """Trim a period so that it starts and ends with a long stretch without capture drops.
+
+    Return None if the period contains drops and has no such stretch.
+    """
     if not evidence.drops.within(first.time_ns, last.time_ns):
         return first, last
     complete = (

@@ -1,4 +1,4 @@
-"""Detect established connections that deliver nothing while new ones work: a firewall or NAT lost their state."""
+"""Detect established connections that stall while new ones work, because a firewall or NAT lost their state."""
 
 from __future__ import annotations
 
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def with_forgotten(
     faults: Sequence[LinkFault], signs: Sequence[Unreached], evidence: Evidence
 ) -> tuple[LinkFault, ...]:
-    """Return the link faults, marking both directions of a link `forgotten` where lost connection state is proven."""
+    """Return the link faults, with both directions marked `forgotten` if a link provably lost its connection state."""
     proven = [sign for sign in signs if faults and _is_bypassed(sign, evidence)]
     return tuple(
         fault._replace(kind="forgotten")

@@ -1,7 +1,8 @@
-"""The pairs of members between which every TLS handshake is aborted.
+"""Detect pairs of members between which every TLS handshake is aborted.
 
-Any program on a member's host may reject a self-signed certificate. So aborts count only where no handshake between the
-two hosts succeeds meanwhile, and where both hosts abort or the server itself is evidently affected.
+Any program on a member's host may reject a self-signed certificate. Aborted handshakes therefore count only if no
+handshake between the two hosts succeeds in the same period, and either both hosts abort or the server itself is
+evidently affected.
 """
 
 from __future__ import annotations
@@ -50,7 +51,7 @@ class Mistrust(NamedTuple):
     handshakes: Sequence[Aborted]
     """The aborted handshakes, in chronological order."""
     ended: Place | None
-    """The first successful handshake after them."""
+    """The first successful handshake after the aborted ones."""
     of_members: bool = False
     """Whether the handshakes evidently come from the servers, and not from another program on their hosts."""
 
@@ -134,7 +135,7 @@ def _is_trusted(name: ServerName, found: Sequence[Mistrust], facts: ClusterFacts
 
 
 def locked_out(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
-    """Yield the servers that cannot follow the leader, because their handshakes with it are aborted."""
+    """Yield the servers that cannot follow the leader, because their handshakes with the leader are aborted."""
     leader = _leader(facts, evidence)
     for mistrust in mistrusts(facts, evidence) if leader is not None else ():
         is_lasting = mistrust.of_members and mistrust.ended is None

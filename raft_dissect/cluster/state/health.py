@@ -19,15 +19,19 @@ class Health(NamedTuple):
     """The state of a cluster, its leader and its voters."""
 
     state: HealthState
-    """`healthy`: there is a leader, and all voters follow. `degraded`: voters are missing or lag behind the leader.
-    `no_leader`: there is none. `unknown`: the capture does not show the leader, or whether the others follow."""
+    """The overall state of the cluster.
+
+    `healthy`: there is a leader, and all voters follow it. `degraded`: voters are missing or lag behind the leader.
+    `no_leader`: the cluster has no leader. `unknown`: the capture does not show the leader, or does not show whether
+    the other voters follow it.
+    """
     leader: Leadership | None
     """The current leader; None if there is none, or if it is unknown."""
     members: Quorum
 
 
 def health(facts: ClusterFacts, least: int = FEW) -> Health:
-    """Return the health of a cluster at the end of its facts.
+    """Return the health of a cluster at the end of the period that its facts cover.
 
     Without a known configuration, a capture that shows fewer than `least` servers is assumed to be incomplete.
     """
@@ -81,7 +85,7 @@ def _led(facts: ClusterFacts, leader: Leadership, members: Quorum, least: int) -
 
 
 def _follows(facts: ClusterFacts, name: ServerName, leader: Leadership) -> bool:
-    """Whether a server sent something recently, other than a request for votes."""
+    """Whether a server recently sent a message other than a vote request."""
     seen = facts.last_seen(name)
     if seen is None or facts.end is None or facts.end.time_ns - seen.time_ns > FOLLOWING_NS:
         return False

@@ -1,4 +1,4 @@
-"""Decide whether the cluster really had no leader in a period, or the capture point merely could not see one."""
+"""Decide whether the cluster really had no leader in a period, or the leader was just not visible in the capture."""
 
 from __future__ import annotations
 
@@ -35,7 +35,7 @@ def settled(facts: ClusterFacts, last: Leaderless | None, evidence: Evidence | N
 
 
 def _absences_of_observers(facts: ClusterFacts) -> list[Absence]:
-    """The absences that may have blinded the capture."""
+    """Return the absences that may have hidden cluster traffic from the capture point."""
     observers = _observers(facts)
     return [absence for absence in facts.absences if absence.server in observers or absence.evidence == "isolated"]
 
@@ -77,14 +77,14 @@ def _observers(facts: ClusterFacts) -> set[ServerName]:
 
 
 def _is_stall(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether packet loss may just have held back the heartbeats of a leader that stayed in office."""
+    """Whether packet loss may merely have delayed the heartbeats of a server that remained the leader."""
     leader = facts.leader_at(gap.first) if gap.ended_by == "returned" else None
     losses = (fault for fault in facts.link_faults if fault.kind == "loss")
     return leader is not None and is_lossy(losses, {leader.leader}, gap.first, gap.last)
 
 
 def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidence | None) -> bool:
-    """Whether failed servers and blocked links together leave no voter that reaches a majority."""
+    """Whether server failures and blocked links together leave no voter that can reach a majority."""
     blocked = {
         frozenset((fault.sender, fault.receiver))
         for fault in facts.link_faults
@@ -107,7 +107,7 @@ def _no_connected_quorum(facts: ClusterFacts, gap: Leaderless, evidence: Evidenc
 
 
 def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> bool:
-    """Whether all voters are known, because a leader, a candidate or a client's leader search addressed them all."""
+    """Whether all voters are known, because a leader, a candidate or a client seeking the leader contacted them all."""
     if facts.vantage is not None and any(leadership.leader == facts.vantage for leadership in facts.leaders):
         return True
     voters, since_ns = set(quorum(facts, gap.last).voters), gap.first.time_ns + thresholds.TOGETHER_NS
@@ -119,9 +119,10 @@ def _addressed_all(facts: ClusterFacts, gap: Leaderless, evidence: Evidence) -> 
 
 
 def _is_flooded(facts: ClusterFacts, gap: Leaderless) -> bool:
-    """Whether the capture only seems to be from the last leader, because a switch floods packets for a lost host.
+    """Whether the capture only appears to be taken at the last leader, because of unicast flooding by a switch.
 
-    A capture at the leader would contain that host's responses up to the failure.
+    A switch floods the packets addressed to a vanished host. A capture taken at the leader would also contain that
+    host's responses up to the failure.
     """
     leader = facts.leader_at(gap.first)
     return leader is not None and any(
@@ -143,12 +144,16 @@ def _is_witnessed(facts: ClusterFacts, gap: Leaderless) -> bool:
 
 
 def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
-    """Whether a server refused several hosts, which only a capture on its own interface shows."""
+    """Whether a server refused connections from several hosts, which is visible only on its own interface."""
     return len({sign.sender for sign in facts.unreached if sign.receiver == name and sign.kind == "refused"}) > 1
 
 
 def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
-    """Return True if no leader is possible at the end, False if that cannot be seen, None if absences do not decide."""
+    """Decide whether the cluster is leaderless at the end of a period.
+
+    Return True if no leader is possible, False if the capture cannot show whether there is one, and None if the
+    servers' absences are inconclusive.
+    """
     members = quorum(facts, gap.last)
     is_blind = _observer_was_missing(facts, gap, _absences_of_observers(facts))
     if is_blind or not facts.confirmed or _is_flooded(facts, gap):

@@ -1,7 +1,7 @@
 """Detect blocked and lossy links between servers.
 
-A link counts as blocked only while the receiver's host is demonstrably up. Failed attempts towards a silent host mean
-that the host is unreachable, which is an absence.
+A link counts as blocked only while the receiver's host is demonstrably up. If the host is silent, failed attempts to
+reach it are recorded as an absence of the server instead.
 """
 
 from __future__ import annotations
@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 _FAILURES = ("unanswered", "unacknowledged", "unresolved", "unreachable", "rejected")
 _MAX_DOUBLINGS = 16
 _SUSTAINED_NS = 1_500_000_000
-"""TCP stops sending new data within a second unless it is acknowledged, so sending for longer proves delivery."""
+"""A TCP sender stalls within a second if it gets no ACKs, so sending new data for longer proves delivery."""
 
 
 class Outage(NamedTuple):
@@ -75,7 +75,7 @@ def _lossy(sender: ServerName, receiver: ServerName, losses: Sequence[Loss], end
 
 
 def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, last: Place) -> bool:
-    """Whether random loss at a server, or between two, explains a stall from `first` to `last`.
+    """Whether random packet loss at a server, or between two servers, explains a stall from `first` to `last`.
 
     Loss explains a long stall only if other segments kept getting through.
     """
@@ -105,7 +105,7 @@ def outages(signs: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
 
 
 def _recovery(signs: Sequence[Unreached], evidence: Evidence) -> Place | None:
-    """Return the first proof after the last failed attempt that the link delivers again."""
+    """Return the first packet after the last failed attempt that proves that the link works again."""
     last = max(signs, key=lambda sign: sign.last)
     sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
     proofs = [sign.ended or sign.back for sign in signs if sign.last == last.last]
@@ -142,13 +142,16 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
 
 
 def _is_recovery(seen: Place, outage: Outage) -> bool:
-    """Whether a host's first packet in a long outage is its return. Earlier attempts may still time out after that."""
+    """Whether a host's first packet in a long outage marks its recovery.
+
+    Attempts that began before the recovery may still time out after it.
+    """
     was_silent = seen.time_ns - outage.first.time_ns >= thresholds.CAMPAIGN_NS
     return was_silent and outage.ended is not None and outage.ended.time_ns - seen.time_ns <= thresholds.HANDSHAKE_NS
 
 
 def _last_failure_ns(sign: Unreached, end: Place) -> int:
-    """Return the time of the last attempt that is known to have failed. TCP doubles its timeout after each one."""
+    """Return the time of the last attempt known to have failed. TCP doubles its timeout after each retransmission."""
     verdict = sign.ended or end
     if sign.kind != "unresolved" and verdict.time_ns - sign.last.time_ns >= thresholds.IN_FLIGHT_NS:
         return sign.last.time_ns
@@ -217,7 +220,7 @@ def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
 
 
 def silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]:
-    """Yield the links of a leader on which no packet at all passed while it kept running and was replaced.
+    """Yield the links of a leader that carried no packets at all, while the leader kept running and was replaced.
 
     A blackhole route drops packets before they reach the interface, so there are no failed attempts to capture.
     """

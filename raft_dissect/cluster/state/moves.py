@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerFact, ServerName, Unreached
 
 _NOT_THERE = ("refused", "unresolved", "unreachable")
-"""Failures that show that no server is at an address. A firewall could cause all other kinds too."""
+"""Kinds of failure that prove that no server is at an address. All other kinds could be caused by a firewall."""
 
 
 def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
@@ -32,7 +32,7 @@ def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
 
 
 def old_names(facts: ClusterFacts) -> set[ServerName]:
-    """Return the names that are only the former address of a moved server, and not separate members."""
+    """Return the server names that denote the former address of a moved server rather than a separate member."""
     return {lost.receiver for server, lost in moves(facts) if server.name != lost.receiver}
 
 
@@ -53,10 +53,10 @@ def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
 
 
 def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a server requests votes from another host while its own address is unreachable.
+    """Whether a server requests votes from a new host while its configured address is unreachable.
 
-    Without handshakes, this shows as a sender that appeared after the lost server fell silent, and that no server
-    connects to.
+    Without handshakes, such a server looks like a new sender that appeared after the unreachable server fell silent,
+    and that no server connects to.
     """
     if server.host in (None, split(lost.address)[0]) or server.first_seen is None or server.restarts:
         return False
@@ -71,7 +71,7 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
 
 
 def _is_it(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
-    """Whether a sender is the server that others cannot reach: it campaigns, and no leader replicates to it."""
+    """Whether a sender is the unreachable server, given that it campaigns and no leader replicates to it."""
     addresses = reachable_addresses(server)
     if server.first_seen is None or server.first_seen > lost.last or addresses in ([], [lost.address]):
         return False

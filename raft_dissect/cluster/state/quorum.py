@@ -1,4 +1,4 @@
-"""The voters of a cluster, the missing ones among them, and the remaining fault tolerance."""
+"""The voters of a cluster, which of them are missing, and the remaining fault tolerance."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _PAIR = 2
 
 
 class Quorum(NamedTuple):
-    """The voters of a cluster at one time."""
+    """The voters of a cluster at a given time."""
 
     voters: tuple[ServerName, ...]
     is_known: bool
@@ -74,7 +74,7 @@ class Quorum(NamedTuple):
 
 
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
-    """Return the voters at `first`, and those of them that were missing at any time from `first` to `last`."""
+    """Return the voters as of `first`, including which of them were missing at any time from `first` to `last`."""
     roles = _roles(facts, first)
     voters, others = roles or (_participants(facts), ())
     missing: dict[ServerName, Absence] = {}
@@ -99,7 +99,7 @@ def _roles(facts: ClusterFacts, place: Place) -> tuple[tuple[ServerName, ...], t
 
 
 def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
-    """Return the servers that send Raft traffic, followed by those that they address or fail to reach."""
+    """Return the servers that send Raft traffic, followed by the servers that they send to or fail to reach."""
     sending = {server.name for server in facts.servers if server.first_seen is not None}
     addressed = {name for election in facts.elections for name in election.requests}
     addressed |= {absence.server for absence in facts.absences}

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
 
 def rosters(facts: ClusterFacts, evidence: Evidence) -> tuple[Roster, ...]:
-    """Return each member list that differs from the previous one, starting with the user's."""
+    """Return each member list that differs from the previous one, starting with the list given by the user."""
     found: list[Roster] = []
     previous = None
     for listed in evidence.member_lists:
@@ -43,7 +43,10 @@ def _roster(listed: MemberList, facts: ClusterFacts, evidence: Evidence) -> Rost
 
 
 def _still_follows(name: ServerName, facts: ClusterFacts) -> bool:
-    """Whether a server still responds to a leader at the end. A candidate may just have missed its demotion."""
+    """Whether a server still responds to a leader at the end of the capture.
+
+    A candidate may simply not have learned of its demotion.
+    """
     seen = facts.last_seen(name)
     is_recent = seen is not None and facts.end is not None and facts.end.time_ns - seen.time_ns <= FOLLOWING_NS
     return is_recent and all(election.candidate != name for election in facts.elections)

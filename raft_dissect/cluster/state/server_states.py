@@ -23,22 +23,22 @@ State = Literal["leader", "follower", "candidate", "unknown"]
 class ServerState(NamedTuple):
     name: ServerName
     address: str
-    """The advertised address, or else the host that it was seen on."""
+    """The advertised address, or else the host on which the server was seen."""
     state: State
     """`unknown` after 1.5 s without a message from the server, or after 10 s for a candidate."""
     role: str | int | None
-    """Its role in the current configuration, such as voter; None if it is not listed or none was seen."""
+    """The server's role in the current configuration, such as voter; None if unlisted or no configuration was seen."""
     term: int | None
-    """The highest term that its messages prove."""
+    """The highest term that the server is known to have reached."""
     last_index: int | None
     commit: int | None
-    """The commit index that it has learned from its leader."""
+    """The commit index that the server has learned from its leader."""
     behind: int | None
-    """Lag in entries behind the end of the leader's log; None for the leader, or if unknown."""
+    """The number of entries by which the server trails the leader's log; None for the leader, or if unknown."""
     heard_ns: int | None
-    """When the leader last sent to this server; for the leader, when it last sent to any follower."""
+    """The time of the leader's last message to this server; for the leader, of its last message to any follower."""
     seen_ns: int | None
-    """When it last sent a message or tried to connect to another server."""
+    """The time at which the server last sent a message or tried to connect to another server."""
 
 
 class PairState(NamedTuple):
@@ -52,14 +52,14 @@ class ClusterState(NamedTuple):
     leader: ServerName | None
     """The current leader; None if it is unknown, or has been silent for more than 1.5 s."""
     term: int | None
-    """The highest term that any server's messages prove."""
+    """The highest term that any server is known to have reached."""
     servers: tuple[ServerState, ...]
     pairs: tuple[PairState, ...]
     traffic: tuple[Traffic, ...]
     commits: tuple[tuple[ServerName, Histogram], ...]
     """For each leader, a lower bound of the commit latency in nanoseconds."""
     number: int = 0
-    """The cluster's index in order of first appearance, from 0, as in its events."""
+    """The cluster's zero-based index in order of first appearance. Events use the same index."""
     parts: frozenset[int] = frozenset([0])
     """The stable indexes of this cluster and of the clusters that were merged into it."""
 
@@ -67,7 +67,7 @@ class ClusterState(NamedTuple):
 SILENT_NS = 1_500_000_000
 """A server's state is unknown after this long without a message. Heartbeats are sent every 100 to 500 ms."""
 _CAMPAIGN_NS = 10_000_000_000
-"""`SILENT_NS` for a candidate, which retries after its election timeout: at most 6 s in dqlite."""
+"""The equivalent of `SILENT_NS` for a candidate, which retries after its election timeout (at most 6 s in dqlite)."""
 
 
 class Present:
@@ -114,7 +114,7 @@ class Present:
         return self._server(server)._replace(state="leader", commit=commit_index, heard_ns=leader_term.last_ns)
 
     def _other(self, server: Server, end: int, progress: Progress | None) -> ServerState:
-        """Return the state of a server other than the leader; `end` is the last leader's last index, or -1."""
+        """Return the state of a non-leader; `end` is the last log index of the most recent leader, or -1."""
         state = self._server(server)
         if progress is not None and progress.sent_ns >= 0:
             state = state._replace(heard_ns=progress.sent_ns)
@@ -133,7 +133,7 @@ class Present:
         return "follower" if speaks and self._trackers.leaders.current(server) is None else "unknown"
 
     def _asks(self, server: Server, term: int) -> bool:
-        """Whether a server campaigns for a term after `term`, and has neither won it nor moved on to a later one."""
+        """Whether a server is campaigning for a term after `term`, and has neither won nor moved on to a later term."""
         trackers = self._trackers
         asked = trackers.elections.campaigns(server)
         return asked > term and asked >= trackers.terms.current(server) and not trackers.leaders.leads(server, asked)

@@ -24,7 +24,7 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Ab
 
 
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
-    """Whether a leader responded to a vote request, and has since sent heartbeats only to other servers."""
+    """Whether a leader responded to this server's vote request, but has since sent heartbeats only to other servers."""
     sent, asked_ns = evidence.raft_from(leader, name), asked.time_ns
     has_failed = any(sign.receiver == name and sign.last >= asked for sign in facts.unreached)
     # A server in a restart loop asks for votes at each start, and is gone again before it gets many heartbeats.
@@ -43,13 +43,16 @@ class _Server:
 
     @cached_property
     def _working(self) -> Signs:
-        """When the server sent Raft traffic or served a client. This is slow with many clients: check `_raft` first."""
+        """The times at which the server sent Raft traffic or served a client.
+
+        This is slow to compute with many clients, so check `_raft` first.
+        """
         return self._raft | self._evidence.at_port(self._name, "served")
 
     def _absence(self, shown: Place, begun: Place, ended: Place | None, asked: Place | None = None) -> Absence:
-        """Classify a silence: the process hung if its host kept sending packets, else the cause is unknown.
+        """Classify a silent period as a hung process if the host kept sending packets, and otherwise as unexplained.
 
-        `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if that is another packet.
+        `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if it differs from `shown`.
         """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
         if self._is_starting(asked or shown, ended or self._end):
@@ -76,7 +79,7 @@ class _Server:
         return started is not None and (self._facts.estimated or not self._raft.within(started.time_ns, begun.time_ns))
 
     def _receives(self, begun: Place, ended: Place | None) -> bool:
-        """Whether the requests provably arrived. One that is known only from a system call may have been lost."""
+        """Whether the requests provably arrived. A request seen only in a system call may have been lost in transit."""
         evidence = self._evidence
         if evidence.at_port(self._name, "stalled").within(begun.time_ns, (ended or self._end).time_ns):
             return True
@@ -153,7 +156,10 @@ class _Server:
         return is_idle or any(gap.first == last and gap.ended_by != "capture_end" for gap in self._facts.leaderless)
 
     def _returned(self, gap: Gap, idle: Gap | None) -> Place | None:
-        """Return when a former leader recovered. At a follower, that shows only when it serves a client again."""
+        """Return the packet at which a former leader recovered.
+
+        A capture at a follower shows the recovery only when the former leader serves a client again.
+        """
         leader = self._facts.leaders[-1].leader
         is_addressed = self._evidence.raft_from(leader, self._name).last_until(self._end.time_ns)
         if gap.since is not None and is_addressed is not None and is_addressed > gap.since and gap.until:
@@ -194,7 +200,7 @@ class _Server:
             yield vanished
 
     def _has_idle_connection(self) -> bool:
-        """Whether the server has only idle, acknowledged connections to the capturing server, so none is blocked."""
+        """Whether the connections from the capturing server are all idle and acknowledged, and so not blocked."""
         observer = self._facts.vantage
         routes = () if observer is None else self._evidence.routes(observer, self._name)
         held = [connection for route in routes for connection in route.open if connection.is_established]
@@ -205,7 +211,7 @@ class _Server:
         return self._evidence.raft_to(self._name).within(*around) is not None
 
     def _is_led(self, since: Place) -> bool:
-        """Whether an established leader sent to the server after `since`."""
+        """Whether an established leader sent a message to the server after `since`."""
         leaders = {leader.leader for leader in self._facts.leaders if leader.seconds >= 1 and leader.last >= since}
         return any(self._evidence.raft_from(leader, self._name).first_from(since.time_ns) for leader in leaders)
 
@@ -232,7 +238,7 @@ class _Server:
         return None if is_doubtful else first
 
     def _repeated(self, requests: Signs, gap: Gap) -> Place | None:
-        """Return the first unanswered request if another followed. A single one may be stale, and rightly ignored."""
+        """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
         first = self._unanswered(requests, gap)
         return first if first is not None and requests.first_from(first.time_ns + thresholds.NEW_REQUEST_NS) else None
 
@@ -252,7 +258,7 @@ class _Server:
         return True
 
     def _shares_host(self, other: ServerFact) -> bool:
-        """Whether an unidentified server on the same host may be this one, and account for its responses."""
+        """Whether an unidentified server on the same host may really be this server, and account for its responses."""
         hosts = self._evidence.hosts(self._name)
         is_anonymous = other.known_by is None and other.first_seen is not None and other.name != self._name
         return is_anonymous and other.host in hosts
@@ -263,7 +269,7 @@ class _Server:
         return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)
 
     def _vanished(self, spoke: Place) -> Absence | None:
-        """Return an absence if the server's Raft traffic stopped, and then even its host's keep-alives."""
+        """Return an absence if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
         evidence, name = self._evidence, self._name
         if self._end.time_ns - spoke.time_ns < thresholds.VANISHED_NS:
             return None
@@ -297,7 +303,7 @@ class _Server:
                 yield Absence(self._name, "hung", sign.place, sign.place, gap.until)
 
     def campaigning(self) -> Iterator[Absence]:
-        """Yield an absence if the server keeps requesting votes while another leads: heartbeats do not reach it."""
+        """Yield an absence if the server keeps requesting votes because the leader's heartbeats do not reach it."""
         facts = self._facts
         leader = max(facts.leaders, key=lambda leadership: leadership.term, default=None)
         if leader is None or leader.leader == self._name or leader.ended_by != "capture_end":

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.network.unread import Unread
 
 _FEW = 2
-"""With up to this many servers, a capture at any of them contains all traffic."""
+"""In a cluster of up to this many servers, a capture at any server contains all traffic."""
 
 _BELIEVED_NS = 6_000_000_000
 """How long a voter may still report a leader after its last heartbeat: dqlite's longest election timeout."""
@@ -55,7 +55,7 @@ class Visibility:
         """Cache key: the inputs of `cause` other than elections and leaders."""
 
     def cause(self, gap: Leaderless) -> LeaderUnknownCause | None:
-        """Return why the capture may lack a leader's traffic in a period; None if it would show any leader."""
+        """Return the reason why a leader's traffic may be missing in a period; None if any leader would be visible."""
         if len(self._senders) < _FEW:
             return "one_sender"
         if self._unread and self._is_unread(gap):
@@ -105,7 +105,10 @@ class Visibility:
 
 
 def _changes(times: Sequence[int], timeout_ns: int) -> Iterator[tuple[int, int]]:
-    """Yield when a candidate begins (1) and ceases (-1) to be without a leader: one timeout around each request."""
+    """Yield the times at which a candidate becomes leaderless (1) and stops being leaderless (-1).
+
+    A candidate counts as leaderless for one election timeout around each of its vote requests.
+    """
     end: int | None = None
     for time in times:
         if end is None or time - timeout_ns > end:
@@ -118,11 +121,11 @@ def _changes(times: Sequence[int], timeout_ns: int) -> Iterator[tuple[int, int]]
 
 
 def _has_leader(election: Election) -> bool:
-    """Whether a voter refused because it has a leader, as it does for one election timeout after a heartbeat."""
+    """Whether a voter refused its vote because it had received a heartbeat within the last election timeout."""
     return any(refusal.reason == "has_leader" for refusal in election.refused)
 
 
 def ends_of_all(traffic: Sequence[Traffic | PathFact]) -> set[ServerName]:
-    """Return the servers that are an endpoint of all traffic. If there is exactly one, it is the capture point."""
+    """Return the servers that send or receive every packet. If there is exactly one, it is the capture point."""
     ends = [{flow.sender, flow.receiver} for flow in traffic]
     return set.intersection(*ends) if ends else set()

@@ -1,4 +1,4 @@
-"""When a write last succeeded, and how long clients wait for one."""
+"""The time of the last successful write, and the write latency that clients experience."""
 
 from __future__ import annotations
 
