@@ -51,7 +51,7 @@ class PacketSource(Protocol):
     """A source of packet blocks, such as a live capture. A block is valid until the next item is requested."""
 
     def blocks(self) -> Iterator[PacketBlock | CaptureProblem | TimePassed | ProcessEvent]:
-        """Yield packet blocks, capture problems, process events, and `TimePassed` during silence."""
+        """Yield packet blocks, capture problems and process events, and `TimePassed` while no packets arrive."""
 
     def close(self) -> None:
         """Release the source. No more items will be requested."""
@@ -64,8 +64,8 @@ Source = Path | Iterable[Path] | Iterable[Packet] | PacketSource
 class Dissection:
     """One pass of the stream engine over a capture.
 
-    Iterating yields every event: messages, streams that open and close, and diagnostics for missing or damaged data. It
-    can be iterated over only once. Errors, and the arguments that both have, are as for `messages`.
+    Iterating yields every event: messages, streams that open and close, and diagnostics for missing or damaged data. A
+    dissection can be iterated over only once. See `messages` for the exceptions and the shared arguments.
     """
 
     def __init__(
@@ -252,7 +252,7 @@ class Dissection:
             self._items.close()
 
     def _take(self, item: Item, beats: Beats | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
-        """Feed one item, and emit the ticks before and inside it."""
+        """Feed one item to the engine, and emit the ticks that fall before or within the item."""
         if beats is None:
             yield self._feed(item), item.time_ns if isinstance(item, TimePassed) else None
         elif isinstance(item, PacketBlock):
@@ -279,7 +279,7 @@ class Dissection:
             yield self._feed(passed), passed.time_ns
 
     def _inside(self, batch: MessageBatch) -> MessageBatch:
-        """Return the batch unchanged inside the period; before it, only the events that identify servers."""
+        """Return the batch unchanged within the period. Before the period, keep only events that identify servers."""
         if not self._is_before_period:
             return batch
         return MessageBatch.of([event for _, event in batch.others if _identifies(event)])
@@ -328,7 +328,7 @@ class Dissection:
         return Decryption(log, self._ports)
 
     def _unwrapped(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield the items, with the link types and tunnels unwrapped that only tshark knows."""
+        """Yield the items, after unwrapping the link types and tunnels that only tshark supports."""
         examined = 0
         for item in items:
             if self._unwrapping is None and isinstance(item, PacketBlock) and examined < FEW:
@@ -342,7 +342,7 @@ class Dissection:
                 yield from self._unwrapping.feed(item)
 
     def _in_clear(self, items: Iterable[Item]) -> Iterator[Item]:
-        """Yield the items, with the TLS connections decrypted for which there are secrets."""
+        """Yield the items, after decrypting the TLS connections whose secrets are available."""
         if self._unwrapping is not None or self._may_unwrap:
             items = self._unwrapped(items)
         for item in items:
@@ -378,7 +378,7 @@ class Dissection:
         return MessageBatch.of(engine.feed_process(item) if isinstance(item, ProcessEvent) else engine.feed(item))
 
     def _count_removed(self) -> None:
-        """Add the bytes that earlier stages removed from the packets back to the statistics."""
+        """Correct the statistics for the bytes that earlier stages removed from the packets."""
         for stage in (self._unwrapping, self._decryption):
             if stage is not None:
                 self._engine.statistics.bytes += stage.take_removed()
@@ -393,7 +393,7 @@ class Dissection:
 
 
 def _identifies(event: Event) -> bool:
-    """Whether an event identifies a server, or shows which traced processes run."""
+    """Whether an event identifies a server, or shows which traced processes are running."""
     if isinstance(event, ProcessEvent):
         return event.kind != "connect_failed"
     return isinstance(event, (StreamOpened, MemberList))

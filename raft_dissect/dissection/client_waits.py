@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 _MOST_BLOCKS = 4
 """Maximum blocks of packets kept for replay, each of at most 1 MiB."""
 _MOST_PACKETS = 10_000
-"""Maximum packets replayed per capture, so that a report is hardly slower."""
+"""Maximum packets replayed per capture, so that replays barely slow down a report."""
 _BEFORE_NS = 50_000_000
 """A replay starts this long before the request, to include the statement's PREPARE."""
 
@@ -57,7 +57,7 @@ class LongWaits:
                 self._statements += _waited_for(wait, _statements(parts, self._ports))
 
     def waited(self, clients: ClientActivity) -> Waited:
-        """Return the long waits so far, and for each server the statement that met the longest lock."""
+        """Return the long waits so far and, for each server, the statement that met the longest-held lock."""
         contended = [server.locked for server in clients.servers.values()]
         refusals = [(refusal, times) for times, refusal, _ in contended if refusal is not None]
         if not refusals:
@@ -115,7 +115,7 @@ def _waited_for(wait: ClientWait, statements: Iterable[Statement]) -> Iterator[S
 
 
 def _copy(block: PacketBlock) -> PacketBlock:
-    """Return a copy of the block that stays valid when its reader continues."""
+    """Return a copy of the block that stays valid after the reader advances."""
     size = len(block)
     columns = PacketColumns()
     while columns.room < size:

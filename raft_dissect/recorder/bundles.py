@@ -23,20 +23,20 @@ _REMOVED = ".removed"
 
 
 def bundles_in(folder: Path) -> list[Path]:
-    """The bundles in `incidents/` or `pending/`, oldest first. One that the user has renamed is no longer ours."""
+    """Return the bundles in `incidents/` or `pending/`, oldest first. Bundles that the user has renamed are ignored."""
     paths = folder.iterdir() if folder.exists() else ()
     return sorted(path for path in paths if _NAME.fullmatch(path.name) and path.is_dir())
 
 
 def remove_reports(bundle: Path) -> None:
-    """Delete what an interrupted attempt to finish a pending bundle has left."""
+    """Delete the files left by an interrupted attempt to finish a pending bundle."""
     for path in bundle.iterdir():
         if path.name not in (CAPTURE, MANIFEST, MEMBERS):
             path.unlink()
 
 
 class Bundles:
-    """Keeps all bundles, finished or not, within a number and a size by deleting the oldest. Methods raise OSError."""
+    """Limits the number and size of all bundles, finished or not, by deleting the oldest. Methods raise OSError."""
 
     def __init__(self, directory: Directory, max_count: int, max_size: int) -> None:
         self.directory = directory
@@ -54,16 +54,16 @@ class Bundles:
         self._trim(0, 0)
 
     def path(self, name: str) -> Path:
-        """Where a bundle is now."""
+        """Return the current path of a bundle."""
         pending = self.directory.pending / name
         return pending if pending.exists() else self.directory.incidents / name
 
     def names(self) -> list[str]:
-        """Those of all bundles, oldest first."""
+        """Return the names of all bundles, oldest first."""
         return sorted(self._sizes)
 
     def create(self, time_ns: int, kind: str) -> Path:
-        """Start a pending bundle, which is `in_use`."""
+        """Create a pending bundle, and add it to `in_use`."""
         self.directory.space().require(1)
         self._scan()
         stem = f"{time_in_name(time_ns)}-{kind}"
@@ -75,7 +75,7 @@ class Bundles:
         return self.directory.pending / name
 
     def reserve(self, name: str, size: int) -> None:
-        """Make room for so many more bytes in a bundle."""
+        """Make room for a bundle to grow by the given number of bytes."""
         self.directory.space().require(size)
         self._trim(size, 0)
         if sum(self._sizes.values()) + size > self._max_size:
@@ -83,7 +83,7 @@ class Bundles:
         self._sizes[name] += size
 
     def publish(self, name: str) -> Path:
-        """Move a whole bundle into `incidents/`."""
+        """Move a finished bundle into `incidents/`."""
         target = self.directory.incidents / name
         with suppress(FileExistsError):
             create_folder(self.directory.incidents)  # the user may have deleted it with all bundles
@@ -93,14 +93,14 @@ class Bundles:
         return target
 
     def count_repeats(self, name: str, repeats: int) -> None:
-        """Add to the number of repeats in a bundle that is not `in_use`, if it still exists."""
+        """Increase the repeat count of a bundle that is not `in_use`, if it still exists."""
         bundle = self.path(name)
         if manifest := read_manifest(bundle):
             manifest.repeats += repeats
             manifest.write(bundle, self.directory.pending)
 
     def remove(self, name: str) -> None:
-        """Delete a bundle, so that it is whole or absent at any time."""
+        """Delete a bundle atomically, so that a partial bundle is never visible."""
         bundle, removed = self.path(name), self.directory.pending / _REMOVED
         if bundle.exists():
             shutil.rmtree(removed, ignore_errors=True)
@@ -109,13 +109,13 @@ class Bundles:
         self._sizes.pop(name, None)
 
     def _scan(self) -> None:
-        """The user may have deleted bundles. Those in use keep what was reserved for them."""
+        """Rescan the bundles, since the user may have deleted some. Bundles in use keep their reserved space."""
         found = (*bundles_in(self.directory.incidents), *bundles_in(self.directory.pending))
         reserved = {name: size for name, size in self._sizes.items() if name in self.in_use}
         self._sizes = {bundle.name: folder_size(bundle) for bundle in found} | reserved
 
     def _trim(self, size: int, number: int) -> None:
-        """Delete the oldest bundles until so many more bytes and bundles fit."""
+        """Delete the oldest bundles until the given number of additional bytes and bundles fit."""
         for name in self.names():
             if sum(self._sizes.values()) + size <= self._max_size and len(self._sizes) + number <= self._max_count:
                 return

@@ -1,7 +1,7 @@
-"""Chunks, the unit in which captures are stored: gzip members whose header has their size and their times.
+"""Captures are stored in chunks: gzip members whose header records their size and time range.
 
-Any sequence of chunks is a valid gzip file. A file can be indexed without decompressing it, and a chunk that a crash
-has torn is recognised.
+Any sequence of chunks is a valid gzip file. A file can be indexed without decompressing it, and a chunk that was only
+partly written before a crash (a torn chunk) is detected.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ class Extent(NamedTuple):
     first_ns: int = 0
     last_ns: int = 0
     dropped: int = 0
-    """Packets that the capture lost in this time."""
+    """Number of packets that the capture dropped during this period."""
 
     @property
     def span_ns(self) -> int:

@@ -18,7 +18,10 @@ _RAFT_FILE = re.compile(r"open-\d+|dqlite-lock")
 
 
 def database_devices(processes: Iterable[str]) -> dict[int, str]:
-    """The data directories of some processes by device. They are named as for `--process`; this requires root."""
+    """Return the data directories of the given processes, by device. Requires root.
+
+    The processes are specified in the same way as for `--process`.
+    """
     found = {}
     for pid in _pids(processes):
         with suppress(OSError):

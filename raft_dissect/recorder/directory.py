@@ -17,17 +17,17 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 FORMAT = 1
-"""The version of the ring and of the manifests; see docs/compatibility.md."""
+"""The format version of the ring and the manifests; see docs/compatibility.md."""
 MIN_SIZE = 8 << 20
 _PRIVATE_FOLDER, _PRIVATE_FILE = 0o700, 0o600
 _BLOCK = 4096
 _BOOKKEEPING = 128 * 1024
-"""Bytes for the folders, the format file and a manifest that is being replaced."""
+"""Bytes reserved for the folders, the format file and a manifest that is being replaced."""
 _MIN_RESERVE, _MAX_RESERVE = 1 << 20, 1 << 30
 
 
 class Budget(NamedTuple):
-    """How the bound on the whole directory is divided, in bytes."""
+    """The division of the directory's size limit, in bytes."""
 
     total: int
 
@@ -37,33 +37,33 @@ class Budget(NamedTuple):
 
     @property
     def bundles(self) -> int:
-        """For all bundles, finished or not, except the reports that are being written."""
+        """The budget for all bundles, finished or not, excluding reports that are being written."""
         return self.total * 3 // 8
 
     @property
     def capture(self) -> int:
-        """For the capture of one bundle."""
+        """The budget for the capture of one bundle."""
         return self.total // 8
 
     @property
     def reports(self) -> int:
-        """For the reports of one bundle."""
+        """The budget for the reports of one bundle."""
         return self.total // 8
 
 
 class Space(NamedTuple):
-    """Bytes of a file system."""
+    """The space on a file system, in bytes."""
 
     free: int
     reserve: int
-    """What the recorder leaves to others: 5 %, but at least 1 MiB and at most 1 GiB."""
+    """The space that the recorder leaves free: 5 %, but at least 1 MiB and at most 1 GiB."""
 
     @property
     def usable(self) -> int:
         return self.free - self.reserve
 
     def require(self, size: int) -> None:
-        """Raise OSError unless so many bytes can be written."""
+        """Raise OSError unless the given number of bytes can be written."""
         if on_disk(size) > self.usable:
             raise OSError(errno.ENOSPC, "the disk is almost full")
 
@@ -85,9 +85,9 @@ class Directory:
         return Space(found.f_bavail * found.f_frsize, reserve)
 
     def hand_over(self, uid: int, gid: int) -> None:
-        """As root, create what is missing for the user who will record. Raises UnavailableError.
+        """As root, create the missing directories for the recording user. Raises UnavailableError.
 
-        An existing directory changes its owner only if it is private and empty, as `mktemp -d` leaves it.
+        The owner of an existing directory is changed only if the directory is private and empty, as after `mktemp -d`.
         """
         with self._explained():
             with suppress(FileExistsError):
@@ -112,7 +112,10 @@ class Directory:
 
     @contextmanager
     def locked(self) -> Iterator[None]:
-        """Create the layout, and keep other recorders out. Raises UnavailableError, or CaptureError for its format."""
+        """Create the layout, and lock out other recorders.
+
+        Raises UnavailableError, or CaptureError if the directory's format is not supported.
+        """
         with self._explained():
             for folder in (self.path, self.ring, self.incidents, self.pending):
                 folder.mkdir(_PRIVATE_FOLDER, exist_ok=True)
@@ -160,7 +163,7 @@ class Directory:
 
 
 def on_disk(size: int) -> int:
-    """Bytes that a file of some size occupies."""
+    """Return the disk space in bytes that a file of the given size occupies."""
     return -(-size // _BLOCK) * _BLOCK
 
 
@@ -184,7 +187,7 @@ def create_folder(path: Path) -> None:
 
 
 def append(descriptor: int, size: int, data: bytes) -> None:
-    """Append to a file of `size` bytes, or leave it as it was and raise OSError."""
+    """Append to a file that is `size` bytes long. On failure, leave the file unchanged and raise OSError."""
     written = 0
     try:
         while written < len(data):
@@ -196,7 +199,7 @@ def append(descriptor: int, size: int, data: bytes) -> None:
 
 
 def replace_file(path: Path, data: bytes, scratch: Path | None = None) -> None:
-    """Write a private file atomically, by way of a temporary one in `scratch` or beside it."""
+    """Write a private file atomically, using a temporary file in `scratch` or next to the target."""
     temporary = (scratch or path.parent) / f".{path.name}"
     temporary.unlink(missing_ok=True)
     try:

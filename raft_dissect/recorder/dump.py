@@ -1,4 +1,4 @@
-"""Reads the end of a ring as captures, whether or not a recorder is writing it."""
+"""Exports the most recent part of a ring as captures, whether or not a recorder is running."""
 
 from __future__ import annotations
 
@@ -24,9 +24,9 @@ class Stretch:
         self._segments = segments
         self.end_ns = segments[-1][0].extent.last_ns
         self.extent = Extent()
-        """What `chunks` has yielded."""
+        """The extent of the data that `chunks` has yielded so far."""
         self.damaged: list[Segment] = []
-        """The segments of which `chunks` could not read everything."""
+        """The segments that `chunks` could not read completely."""
 
     def chunks(self) -> Iterator[bytes]:
         """Yield the pieces of a gzip-compressed pcapng file."""
@@ -41,9 +41,9 @@ class Stretch:
 
 @contextmanager
 def open_stretches(directory: Directory, last_ns: int | None) -> Iterator[list[Stretch]]:
-    """Open the whole segments that hold the last so much recorded time, newest stretch first. Raises OSError.
+    """Open the segments that cover the requested recent duration, newest stretch first. Raises OSError.
 
-    They stay readable if a running recorder deletes them.
+    The open segments stay readable even if a running recorder deletes them.
     """
     with ExitStack() as stack:
         opened, span_ns = [], 0

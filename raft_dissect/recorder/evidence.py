@@ -1,4 +1,4 @@
-"""Records the bundle of an open incident: the ring's chunks from before the trouble, then each new one."""
+"""Records the bundle of an open incident: first the ring's chunks from before the incident, then each new chunk."""
 
 from __future__ import annotations
 
@@ -20,14 +20,14 @@ if TYPE_CHECKING:
     from raft_dissect.recorder.ring import Segment
 
 LEAD_IN_NS = 60 * SECOND_NS
-"""How long before the first evidence of its trigger a bundle begins, at least, if the ring reaches back so far."""
+"""Minimum time by which a bundle precedes the first evidence of its trigger, if the ring reaches back that far."""
 _SMALL_FILES = 128 * 1024
-"""Bytes for the folder, the manifest and the member list."""
+"""Bytes reserved for the folder, the manifest and the member list."""
 _COPY_STEP = 1 << 20
 
 
 class Evidence:
-    """The pending bundle of the open incident. Its manifest is on disk throughout, so it survives a crash."""
+    """The pending bundle of the open incident. Its manifest is always on disk, so the bundle survives a crash."""
 
     def __init__(self, bundles: Bundles, manifest: Manifest, time_ns: int, max_size: int) -> None:
         """`max_size` bounds the capture, in bytes. Raises OSError."""
@@ -38,7 +38,7 @@ class Evidence:
         self._size = 0
 
     def begin(self, run: Sequence[Segment], since_ns: int, members: bytes | None) -> None:
-        """Copy the ring from a time on, up to half of the bound. Raises OSError, and then leaves nothing."""
+        """Copy the ring from the given time on, up to half the size limit. On OSError, no files are left behind."""
         try:
             self._bundles.reserve(self.name, _SMALL_FILES)
             self._file = create_file(self._path / CAPTURE)
@@ -53,7 +53,7 @@ class Evidence:
             raise
 
     def add(self, chunk: Chunk | None) -> None:
-        """Append a chunk. The capture ends at a lost one, None, because a gap would look like an outage."""
+        """Append a chunk. A lost chunk (None) ends the capture, because a gap would look like an outage."""
         if self._manifest.truncated:
             return
         self._manifest.truncated = True
@@ -95,7 +95,7 @@ class Evidence:
 
 
 def _lead_in(run: Sequence[Segment], since_ns: int, room: int) -> Sequence[Segment]:
-    """The latest segments. The last is always among them, because the next chunk continues it."""
+    """Return the latest segments. The last one is always included, because the next chunk continues it."""
     first, size = len(run) - 1, run[-1].extent.size
     while first and run[first].extent.first_ns > since_ns and size + run[first - 1].extent.size <= room:
         first -= 1

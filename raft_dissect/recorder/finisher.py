@@ -1,4 +1,4 @@
-"""Finishes pending bundles one at a time in a child process, so that the capture neither waits nor grows."""
+"""Finishes pending bundles one at a time in a child process, so the recorder neither blocks nor grows in memory."""
 
 from __future__ import annotations
 
@@ -27,9 +27,9 @@ if TYPE_CHECKING:
 _PR_SET_PDEATHSIG = 1
 _NO_ROOM, _FAILED = 1, 2
 _RETRY_SECONDS = 60.0
-"""After a lack of space; it doubles each time. Other failures are retried at the next start."""
+"""Retry delay after running out of disk space; it doubles each time. Other failures are retried at the next start."""
 _QUICK_SIZE = 1 << 20
-"""Bytes of a capture whose reports take a second or two of CPU time."""
+"""Size in bytes of a capture whose reports take a second or two of CPU time."""
 _EXIT_SECONDS = 20.0
 
 
@@ -39,7 +39,10 @@ class _Job(NamedTuple):
 
 
 class Finisher:
-    """Call `poll` regularly. The child is forked, because the program's file may be unreadable without root."""
+    """Finishes bundles in a child process. Call `poll` regularly.
+
+    The child is forked rather than executed, because the program's file may be unreadable without root.
+    """
 
     def __init__(
         self, bundles: Bundles, room: int, zone: tzinfo, log: Callable[[str], object], published: Callable[[Path], None]
@@ -70,7 +73,7 @@ class Finisher:
             self._start(self._queue.popleft())
 
     def close(self, *, waits: bool) -> None:
-        """With `waits`, finish small bundles. The others stay pending, so that the recorder exits on time."""
+        """Finish small bundles if `waits` is set. The others stay pending, so that the recorder exits on time."""
         deadline = time.monotonic() + _EXIT_SECONDS if waits else 0
         self._queue = deque(name for name in self._queue if waits and self._is_quick(name))
         self._postponed.clear()
@@ -139,7 +142,7 @@ class Finisher:
 
 
 def _child(bundle: Path, parent: int, room: int, zone: tzinfo) -> NoReturn:
-    """It holds neither the lock nor the capture's descriptors, and dies with the recorder."""
+    """Run the child process. It holds neither the lock nor the capture's descriptors, and dies with the recorder."""
     code = _FAILED
     try:
         gc.freeze()  # a collection would copy every inherited page

@@ -1,4 +1,4 @@
-"""Runs the program of `--on-incident` for each new bundle, without a shell and without waiting for it."""
+"""Runs the `--on-incident` program for each new bundle, in the background and without a shell."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _EXIT_SECONDS = 1.0
 
 
 class Hook:
-    """Call `poll` regularly. A program that still runs when the recorder exits is left running."""
+    """Runs the hook programs; call `poll` regularly. The recorder does not kill running programs when it exits."""
 
     def __init__(self, command: Sequence[str], log: Callable[[str], object]) -> None:
         self._command, self._log = command, log
@@ -46,7 +46,7 @@ class Hook:
                     os.killpg(process.pid, signal.SIGKILL)
 
     def close(self) -> None:
-        """Give the programs a moment, because a service manager kills them once the recorder has exited."""
+        """Wait briefly for running programs, because a service manager kills them once the recorder has exited."""
         deadline = time.monotonic() + _EXIT_SECONDS
         while self._deadlines and time.monotonic() < deadline:
             time.sleep(0.02)

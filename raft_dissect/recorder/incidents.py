@@ -20,12 +20,12 @@ ClosedBy = Literal["recovery", "timeout", "shutdown", "crash"]
 
 
 class Signature(NamedTuple):
-    """What a repeat has in common with the original. A warning that returns as a problem is no repeat."""
+    """The key that identifies repeats of a finding. A warning that recurs as a problem is not a repeat."""
 
     kind: str
     severity: str
     subject: str | None
-    """The finding's first server. The others are often only witnesses."""
+    """The finding's first server. The other servers often only observed the fault."""
 
     @classmethod
     def of(cls, finding: FindingRecord) -> Signature:
@@ -36,7 +36,8 @@ class Signature(NamedTuple):
 class Incident:
     """One period of trouble. Findings that begin while it is open belong to it.
 
-    Some kinds, such as a failing disk, show no recovery. They keep it open until the timeout.
+    Some kinds of finding, such as a failing disk, have no observable recovery. They keep the incident open until the
+    timeout.
     """
 
     def __init__(self, now_ns: int) -> None:
@@ -45,7 +46,7 @@ class Incident:
         self._findings = 0
 
     def begin(self, finding: Finding, now_ns: int) -> bool:
-        """Add a finding; return False if there are too many to list it."""
+        """Add a finding. Return False if the list of findings is already full."""
         self._changed_ns = now_ns
         self._findings += 1
         if self._findings > _MAX_FINDINGS:
@@ -54,7 +55,7 @@ class Incident:
         return True
 
     def end(self, finding: Finding, now_ns: int) -> None:
-        """Note a recovery. Its server may have been known by its address when the finding began."""
+        """Record a recovery. The server may have been known only by its address when the finding began."""
         same_kind = [begun for begun in self._lasting if begun.kind == finding.kind]
         same_server = [begun for begun in same_kind if begun.servers[:1] == finding.servers[:1]]
         renamed = [begun for begun in same_kind if any(isinstance(name, str) for name in begun.servers[:1])]
@@ -63,14 +64,14 @@ class Incident:
             self._changed_ns = now_ns
 
     def closes_by(self, now_ns: int) -> ClosedBy | None:
-        """Why the incident is over now; None if it is not."""
+        """Return the reason to close the incident now; None if it stays open."""
         if not self._lasting and now_ns - self._changed_ns >= AFTER_RECOVERY_NS:
             return "recovery"
         return "timeout" if now_ns - self._opened_ns >= MAX_OPEN_NS else None
 
 
 class Folding:
-    """Remembers for an hour which bundle has each signature. Times are those of the wall clock."""
+    """Deduplicates findings by remembering each signature's bundle for an hour of wall-clock time."""
 
     def __init__(self) -> None:
         self._bundles: dict[Signature, tuple[str, int]] = {}
@@ -82,6 +83,6 @@ class Folding:
             del self._bundles[next(iter(self._bundles))]
 
     def bundle_of(self, signature: Signature, time_ns: int) -> str | None:
-        """The name of the bundle that a finding repeats; None if it is new."""
+        """Return the name of the bundle that already holds this finding; None if the finding is new."""
         bundle, since_ns = self._bundles.get(signature, (None, 0))
         return bundle if abs(time_ns - since_ns) < FOLD_NS else None

@@ -1,4 +1,4 @@
-"""The output of `record list`: what the ring holds, and the bundles."""
+"""The output of `record list`: the contents of the ring, and the bundles."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ def _bundle(path: Path) -> dict[str, Any]:
 
 
 def listing_lines(found: dict[str, Any]) -> Iterator[str]:
-    """The same for people."""
+    """Format the listing as human-readable lines."""
     ring = found["ring"]
     if ring["begin"] is None:
         yield "Ring: empty"

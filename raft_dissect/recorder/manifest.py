@@ -26,7 +26,7 @@ class FindingRecord(TypedDict):
     text: str
     servers: list[str]
     time: str | None
-    """When it began."""
+    """The time at which the finding began."""
 
 
 @dataclass(kw_only=True)
@@ -37,9 +37,9 @@ class Manifest:
     version: str = __version__
     trigger: FindingRecord
     findings: list[FindingRecord]
-    """All that began while the incident was open, from the trigger on."""
+    """All findings that began while the incident was open, starting with the trigger."""
     first_finding: FindingRecord | None = None
-    """That of the bundle's report."""
+    """The first finding in the bundle's report."""
     opened: str
     closed: str | None = None
     closed_by: str = "crash"
@@ -50,14 +50,14 @@ class Manifest:
     truncated: bool = False
     """Whether the capture ends early for lack of space."""
     drops: int = 0
-    """Packets that were lost in that period."""
+    """Number of packets dropped during the captured period."""
     content: bool = False
     sources: list[str] = field(default_factory=list)
     ports: list[int] | None = None
     layout: str | None = None
     names: dict[str, str] = field(default_factory=dict)
     files: dict[str, int] = field(default_factory=dict)
-    """The size in bytes of each other file."""
+    """The size in bytes of each file other than the manifest."""
 
     def write(self, bundle: Path, scratch: Path | None = None) -> None:
         """Replace the bundle's manifest atomically. Raises OSError."""
@@ -65,7 +65,7 @@ class Manifest:
 
 
 def read_manifest(bundle: Path) -> Manifest | None:
-    """None if it is missing, damaged or of another format. Keys of a later release are ignored."""
+    """Return the manifest; None if it is missing, damaged or in another format. Unknown keys are ignored."""
     try:
         found = json.loads((bundle / MANIFEST).read_bytes())
         manifest = Manifest(**{key.name: found[key.name] for key in fields(Manifest) if key.name in found})
@@ -84,15 +84,15 @@ def finding_record(finding: Finding, time_ns: int | None) -> FindingRecord:
 
 
 def time_text(time_ns: int) -> str:
-    """A time as RFC 3339 writes it."""
+    """Format a time according to RFC 3339."""
     return datetime.fromtimestamp(time_ns // SECOND_NS, timezone.utc).strftime(_TIME)
 
 
 def time_in_name(time_ns: int) -> str:
-    """A time for a file name, such as 20260131T235959Z."""
+    """Format a time for use in a file name, such as 20260131T235959Z."""
     return time_text(time_ns).replace("-", "").replace(":", "")
 
 
 def parse_time(text: str) -> int:
-    """Nanoseconds since the epoch. Raises ValueError."""
+    """Parse a time into nanoseconds since the epoch. Raises ValueError."""
     return int(datetime.strptime(text, _TIME).replace(tzinfo=timezone.utc).timestamp()) * SECOND_NS

@@ -26,7 +26,7 @@ def members_of(servers: Iterable[ConfigurationServer]) -> tuple[Member, ...]:
 
 
 def members_file(members: Iterable[Member]) -> bytes | None:
-    """The list as JSON with the keys of go-dqlite's cluster.yaml; None unless `--members` would accept it."""
+    """Return the list as JSON with the keys of go-dqlite's cluster.yaml; None if `--members` would reject it."""
     records = [
         {"Address": member.address, "ID": member.id, "Role": member.role and _ROLE_NUMBERS[member.role]}
         for member in members

@@ -35,9 +35,9 @@ _WIDTH = 120
 
 
 def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> None:
-    """Write at most `room` bytes of reports into a bundle, with times in a zone. Raises OSError or CaptureError.
+    """Write at most `room` bytes of reports into a bundle, in the given time zone. Raises OSError or CaptureError.
 
-    It changes the working directory, so that the reports name their capture without a path.
+    This function changes the working directory, so that the reports name their capture without a path.
     """
     os.chdir(bundle)
     extent = _seal_capture()
@@ -53,7 +53,7 @@ def finish_bundle(bundle: Path, manifest: Manifest, room: int, zone: tzinfo) -> 
 
 
 def _seal_capture() -> Extent:
-    """Cut off a chunk that a crash has torn, and flush the rest to the disk."""
+    """Remove a chunk that a crash left incomplete, and flush the capture to disk."""
     extent = Extent()
     with open(CAPTURE, "r+b") as file:
         for chunk in read_chunks(file.fileno()):
@@ -96,7 +96,7 @@ def _contents(manifest: Manifest, zone: tzinfo) -> Iterator[tuple[str, Iterable[
 
 
 def _write(path: Path, pieces: Iterable[str], room: int) -> int:
-    """Write a file of at most `room` bytes; return how many it occupies."""
+    """Write a file of at most `room` bytes, and return its size on disk."""
     size = 0
     with open(create_file(path), "wb") as file:
         for piece in pieces:

@@ -1,4 +1,4 @@
-"""The ring: numbered segment files, of which the oldest are deleted to stay within a duration and a size."""
+"""The ring buffer: numbered segment files. The oldest are deleted to stay within the duration and size limits."""
 
 from __future__ import annotations
 
@@ -22,11 +22,11 @@ if TYPE_CHECKING:
 _NAME = re.compile(r"(\d{10})-(\d{10})\.pcapng\.gz", re.ASCII)
 _SEGMENT_NS = 30 * SECOND_NS
 _MIN_SEGMENTS = 16
-"""A segment takes at most this fraction of the ring's size and duration, so that deleting one loses little."""
+"""The ring's size and duration are split into at least this many segments, so that deleting one loses little."""
 
 
 class Segment(NamedTuple):
-    """One file of the ring, which is a capture of its own."""
+    """One file of the ring. Each is a self-contained capture."""
 
     path: Path
     number: int
@@ -49,9 +49,9 @@ def read_segments(directory: Directory) -> list[Segment]:
 
 
 class Ring:
-    """Appends chunks to the newest segment. Segments of earlier runs count towards both bounds.
+    """Appends chunks to the newest segment. Segments of earlier runs count towards the size and duration limits.
 
-    The duration is recorded time, not age, so that what preceded a crash survives the downtime.
+    The duration limit applies to recorded time, not age, so that the traffic before a crash survives the downtime.
     """
 
     def __init__(self, directory: Directory, keep_ns: int, max_size: int) -> None:
@@ -79,7 +79,7 @@ class Ring:
         return [segment for segment in self._segments if segment.run == self._run]
 
     def is_segment_due(self) -> bool:
-        """Whether the next chunk starts a segment, and so has to start with a file header."""
+        """Whether the next chunk starts a segment, and must therefore begin with a file header."""
         return self._file is None
 
     def append(self, chunk: Chunk) -> None:
@@ -129,7 +129,7 @@ class Ring:
                 os.close(file)
 
     def _trim(self, needed: int) -> None:
-        """Delete the oldest segments until so many more bytes fit, and those that the duration does not need."""
+        """Delete the oldest segments until the new bytes fit, and any segments beyond the duration limit."""
         size, span_ns = self.size + needed, self.span_ns
         while len(self._segments) > (self._file is not None):
             oldest = self._segments[0]

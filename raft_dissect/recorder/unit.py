@@ -66,7 +66,7 @@ _PLAIN = re.compile(r"[\w@+=:,./-]+", re.ASCII)
 
 
 def unit_text(command: Sequence[str], folder: str, user: str) -> str:
-    """A unit that runs a command line as a service that can write only to a folder, which `user` owns."""
+    """Return a unit that runs a command line as a service with write access to only one folder, owned by `user`."""
     return _UNIT.format(
         useradd=f"#   useradd --system --shell /usr/sbin/nologin {USER}\n" if user == USER else "",
         user=_argument(user),
@@ -78,7 +78,7 @@ def unit_text(command: Sequence[str], folder: str, user: str) -> str:
 
 
 def _argument(word: str) -> str:
-    """A word of a command line, in which systemd would expand variables."""
+    """Quote a command-line argument, and escape it so that systemd does not expand variables."""
     return _quoted(word).replace("$", "$$")
 
 

@@ -42,7 +42,7 @@ class Settings(NamedTuple):
 
     keep_ns: int
     max_size: int
-    """Bytes of the whole directory."""
+    """Maximum size in bytes of the whole directory."""
     max_incidents: int
     content: bool
     on_incident: Sequence[str] | None
@@ -54,7 +54,7 @@ class Settings(NamedTuple):
 
 
 class Recorder(View):
-    """Give `source` to the dissection and this view to the loop. The directory must be locked."""
+    """Pass `source` to the dissection, and this view to the live loop. The caller must hold the directory's lock."""
 
     wants_state = False
 
@@ -66,7 +66,7 @@ class Recorder(View):
         running: RunningTime,
         log: Callable[[str], object],
     ) -> None:
-        """`log` takes a line for the user. Raises OSError if what earlier runs left cannot be read or deleted."""
+        """`log` prints a line for the user. Raises OSError if files of earlier runs cannot be read or deleted."""
         budget = Budget(settings.max_size)
         self._settings, self._budget, self._sources = settings, budget, list(capture.files)
         self._clock_ns, self._log = running.clock_ns, log
@@ -77,11 +77,11 @@ class Recorder(View):
         self._hook = None if settings.on_incident is None else Hook(settings.on_incident, log)
         self._folding = _folding_of(self._bundles)
         self._members = () if settings.members is None else settings.members.members
-        """Kept up to date, because a recorder outlives the list that it read at its start."""
+        """The member list. It is kept up to date, because membership can change while the recorder runs."""
         self._open: tuple[Incident, Evidence] | None = None
         self._events: list[ClusterEvent] = []
         self._repeats: Counter[str] = Counter()
-        """By bundle: those that its manifest does not have yet."""
+        """The repeats that have not been written to a manifest yet, by bundle."""
         self._incidents: Counter[str] = Counter()
         self._folded: Counter[str] = Counter()
         self._polled_ns = 0
@@ -147,7 +147,7 @@ class Recorder(View):
             self._folding.remember(signature, self._open[1].name, clock_ns)
 
     def _begin_evidence(self, trigger: FindingRecord, since_ns: int, clock_ns: int) -> Evidence | None:
-        """None if there is no room for a bundle."""
+        """Start recording a bundle. Return None if there is no room for one."""
         self.source.flush()
         settings, run = self._settings, self._ring.current_run()
         if not run:
@@ -201,7 +201,7 @@ class Recorder(View):
 
 
 def _folding_of(bundles: Bundles) -> Folding:
-    """Continue the folding of earlier runs, so that a restart does not bundle a lasting fault again."""
+    """Restore the deduplication state of earlier runs, so that a restart does not bundle an ongoing fault again."""
     folding = Folding()
     for name in bundles.names():
         if manifest := read_manifest(bundles.path(name)):

@@ -1,4 +1,4 @@
-"""Writes a live capture into the ring on its way to the analysis, one chunk a second."""
+"""Writes a live capture to the ring, one chunk per second, while passing it on to the analysis."""
 
 from __future__ import annotations
 
@@ -21,11 +21,11 @@ if TYPE_CHECKING:
     from raft_dissect.recorder.ring import Ring
 
 _CHUNK_NS = SECOND_NS
-"""A crash loses at most this much."""
+"""Maximum duration of a chunk, which limits the data lost in a crash."""
 _CHUNK_SIZE = 128 * 1024
-"""Compressed bytes at which a chunk ends earlier."""
+"""Compressed size in bytes at which a chunk is ended early."""
 _RECORDS_SIZE = 256 * 1024
-"""Bytes of packets between two checks of that size."""
+"""Bytes of packet data between two checks of the compressed size."""
 
 
 class RingWriter:
@@ -40,11 +40,11 @@ class RingWriter:
         self._chunk: ChunkBuilder | None = None
         self._written_ns = 0
         self._running: list[tuple[str, ...]] = []
-        """The addresses of each followed process that has not exited."""
+        """The addresses of each traced process that has not exited."""
         self.is_writing = True
         """Whether the latest chunk was stored."""
         self.follower: Callable[[Chunk | None], None] | None = None
-        """Gets each stored chunk, and None for one that was lost."""
+        """A callback that receives each stored chunk, or None for a lost chunk."""
 
     def blocks(self) -> Iterator[LiveItem]:
         """Yield the items of the capture, each after it was recorded."""

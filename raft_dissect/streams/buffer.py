@@ -11,7 +11,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _NONE: deque[tuple[int, int, Place]] = deque(maxlen=0)
-"""Shared by all empty buffers, which is nearly all of them, because an empty deque takes 760 bytes."""
+"""Shared by all empty buffers, because nearly all buffers are empty and an empty deque takes 760 bytes."""
 
 
 class Buffer:
@@ -79,7 +79,7 @@ class Buffer:
         return position == self.end or any(segment[0] == position for segment in self._segments)
 
     def packets(self, size: int) -> list[tuple[int, Place]]:
-        """Return the order and place of each packet that carried some of the first `size` bytes."""
+        """Return the order and `Place` of each packet that carried some of the first `size` bytes."""
         end = self.position + size
         return [(order, place) for position, order, place in self._segments if position < end]
 

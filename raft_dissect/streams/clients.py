@@ -39,7 +39,7 @@ class ClientFramer(Framer):
 
     @property
     def is_easy(self) -> bool:
-        """As for `Framer`. A large backlog needs the slow path, which enforces the memory limits."""
+        """Like `Framer.is_easy`, but a large backlog needs the slow path, which enforces the memory limits."""
         return self.buffered < _MAX_EASY_BYTES if self.state == CLIENT else super().is_easy
 
     @property
@@ -111,7 +111,7 @@ class ClientFramer(Framer):
             self._speaker.data(chunk)
 
     def _read_so_far(self) -> list[Chunk]:
-        """Drain the buffer into its original chunks, without a client's protocol word."""
+        """Drain the buffer into its original chunks, omitting a client's initial protocol version."""
         self._buffer.drop(_PROTOCOL if self.kind == "dqlite_client" else 0)
         chunks = []
         while self._buffer:
@@ -133,7 +133,7 @@ class ClientFramer(Framer):
             self._follow()
 
     def _follow(self) -> None:
-        """Send all further bytes to the client protocol parser; directly from the fast path once the kind is known."""
+        """Send further bytes to the client protocol parser. Once the kind is known, the fast path does so directly."""
         self.state = CLIENT
         if self.kind != "unknown":
             self.listener = self._speaker

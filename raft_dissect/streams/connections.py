@@ -64,11 +64,11 @@ class Connection:
         self.reset: Place | None = None
         self.closed = False
         self.client: Direction | None = None
-        """The side that opened it, once its SYN was seen."""
+        """The side that opened the connection, once its SYN has been seen."""
         self.asked = self.again = first
         """The first and the last SYN of the client."""
         self.attempts = 0
-        """The client's SYNs, without duplicates in the capture."""
+        """Number of SYNs from the client, excluding capture duplicates."""
         self.answered = False
         """Whether anything shows that the client's SYN was answered."""
         self.awaited = False
@@ -76,13 +76,13 @@ class Connection:
         self.given_up = False
         """Whether the `unanswered` event was emitted."""
         self.ended_as: tuple[TransportEventKind, Place] | None = None
-        """The kind and place of its first FIN or RST."""
+        """The kind (FIN or RST) and packet position of the first segment that closed the connection."""
         self.ending = False
-        """Whether that end was emitted, which happens only for Raft."""
+        """Whether the end of the connection was emitted as an event, which happens only for Raft."""
         self.lingers = False
-        """Whether a timer is set to forget it."""
+        """Whether a timer is set to forget the connection."""
         self.is_on_wire = False
-        """Whether real packets have carried its data."""
+        """Whether real (not synthesized) packets have carried data of this connection."""
 
     def note_origin(self, segment: Segment) -> None:
         """Mark both streams as synthesized from the first synthesized packet until the next real one."""
@@ -140,7 +140,7 @@ class Connection:
 
     @property
     def _is_probed(self) -> bool:
-        """Whether nothing but the client's keep-alives was seen, so that the observer must see the first response."""
+        """Whether only the client's keep-alives were seen, in which case the observer must see the first response."""
         observed = self.there.stream.observed
         if observed is None or observed.is_acknowledged or observed.found is None:
             return False
@@ -197,7 +197,7 @@ def begins_anew(direction: Direction, segment: Segment) -> bool:
 
 
 def _answers_again(direction: Direction, segment: Segment) -> bool:
-    """Whether this is a second SYN-ACK for the same SYN, from a server that restarted after its first was lost."""
+    """Whether this is a second SYN-ACK for the same SYN, from a server that restarted after the first was lost."""
     server, client = direction.reassembly, direction.peer.reassembly
     answers = bool(segment.flags & ACK) and client.origin == client.position(segment.acknowledgement)
     return answers and not client.has_data and not server.has_data

@@ -45,12 +45,12 @@ CLIENT = 7  # not Raft: possibly a dqlite client, whose messages were requested
 NEVER = 2**63 - 1
 """Nanoseconds since the Unix epoch: later than all capture times."""
 MIN_RTO_NS = 200_000_000
-"""Linux's shortest retransmission timeout; two captured copies of one packet are closer together."""
+"""Linux's minimum retransmission timeout. Capture duplicates of a packet are closer together than this."""
 
 # Private names are C constants in the compiled build.
 _NEVER, _UNKNOWN, _NO_STAMP, _PAYLOAD, _OTHER, _MIN_RTO_NS = NEVER, UNKNOWN, NO_STAMP, PAYLOAD, OTHER, MIN_RTO_NS
 _PAUSE_NS = 20_000_000
-"""The least time between the starts of two round-trip samples: more samples cost time and add little."""
+"""Minimum interval between the starts of two round-trip samples. More samples would cost time and add little."""
 _new_tuple = tuple.__new__
 """Creates a named tuple without the Python call of its constructor."""
 
@@ -80,7 +80,7 @@ class ReassemblyState:
         self.acknowledged = UNKNOWN
         """The highest position that the receiver has acknowledged."""
         self.pending_bytes = 0
-        """The memory of the bytes that cannot be delivered yet; 0 exactly if there are none."""
+        """Memory used by the bytes that cannot be delivered yet; 0 if and only if there are none."""
 
 
 class FramerState:
@@ -104,7 +104,7 @@ class FramerState:
         """Receives the bytes of a confirmed dqlite client connection, if client messages were requested."""
 
     def passes(self, data: bytes, order: int, place: Place) -> bool:
-        """Take bytes that are not Raft or end inside a payload. Return False for bytes that need framing."""
+        """Consume bytes that are not Raft or that end inside a payload. Return False for bytes that need framing."""
         if self.state != _PAYLOAD or len(data) >= self.remaining:
             return self.state == _OTHER
         self.remaining -= len(data)
@@ -131,7 +131,7 @@ class Host:
 
     @property
     def back(self) -> Place:
-        """Its first packet after the last outage."""
+        """The host's first packet after its last outage."""
         return Place(self.back_ns, self.back_frame, self.back_file)
 
     def hear(self, place: Place) -> None:
@@ -206,14 +206,14 @@ class Direction:
         self.host = Host()
         """The sender."""
         self.activity = Activity()
-        """When it sent new payload."""
+        """The times at which this direction sent new payload."""
         self.records: RecordFollower | None = None
-        """Follows its TLS records, if it has any and they are wanted."""
+        """Tracks the TLS records, if this direction has any and they were requested."""
         self.first_position = 0
         """Position of the first payload that was captured."""
         self.segments_at_loss = 0
         self.ease = NOTHING
-        """Which of its segments the fast path may take."""
+        """Which segments of this direction the fast path may process."""
         self.may_reorder = False
         """Whether the fast path may also take its out-of-order segments, and ACKs of bytes that are missing."""
         self.fin = UNKNOWN
@@ -221,10 +221,10 @@ class Direction:
         self.last_ns, self.last_frame, self.last_file = place
         """The last packet with payload."""
         self.passed = False
-        """Whether the fast path skipped that packet inside a message, without updating the message's place."""
+        """Whether the fast path skipped that packet inside a message, without updating the message's `Place`."""
         self.ended = False
         self.limited = False
-        """Whether a `limit` diagnostic was emitted for it."""
+        """Whether a `limit` diagnostic was emitted for this direction."""
         self.held = 0
         """Its buffered bytes, as included in the engine's total."""
         self.waiting = False
@@ -247,7 +247,7 @@ class Direction:
         self.shut: Shut | None = None
         """The last zero window."""
         self.speaks = False
-        """Whether it has sent payload since the other side last did, on a connection that is not Raft."""
+        """Whether this side was the last to send payload, on a connection that is not Raft."""
         self.session: Session | None = None
         """The state of the connection, once it is known to be a dqlite client's."""
         self.in_member_list = False
@@ -258,7 +258,7 @@ class Direction:
         """When the current or the previous timed segment was sent."""
         self.timed_frame, self.timed_file = place.frame, place.file
         self.timed_from = 1
-        """The earliest time of the next sample; NEVER during a sample. Packets without a time never reach 1."""
+        """Earliest time for the next sample; NEVER during a sample. Untimed packets (time < 1) are never sampled."""
         self.unacknowledged: Unacknowledged | None = None
         """The segment that is being retransmitted."""
         self.usual_flags = ACK
@@ -281,14 +281,14 @@ class Direction:
             self.timed_from = _NEVER if is_synthesized else 1
 
     def catch_up(self) -> None:
-        """Move the current message's place to the last packet that the fast path has skipped."""
+        """Advance the current message's packet position to the last packet that the fast path has skipped."""
         if self.passed:
             self.passed = False
             if self.framer.message is not None:
                 self.framer.message.place = self.last
 
     def remember(self, identification: int, stamp: int) -> None:
-        """Record the packet that was sent last, so that later ones can be distinguished from copies."""
+        """Record the most recently sent packet, to distinguish retransmissions from capture duplicates."""
         if identification:
             self.identification = identification
         else:
@@ -343,7 +343,7 @@ class Direction:
 
 
 def within_payloads(directions: dict[bytes, Direction]) -> list[Direction]:
-    """Return the directions that are inside the payload of a message, which are few of many thousands."""
+    """Return the directions that are in the middle of a message payload, typically a few among thousands."""
     found = []
     for direction in directions.values():
         if direction.framer.state == _PAYLOAD:

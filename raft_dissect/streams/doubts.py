@@ -11,13 +11,13 @@ if TYPE_CHECKING:
     from raft_dissect.wire import Handshake, Preamble
 
 MAX_SOUGHT_HEADER = 4 * 1024 * 1024
-"""Maximum header size in bytes accepted during resynchronization. dqlite main always refuses longer ones."""
+"""Maximum header size in bytes accepted during resynchronization. dqlite's main branch rejects longer headers."""
 FIRST_LOOK = 1024
 """Bytes of a long header that are checked first."""
 LARGE_PAYLOAD = 1024 * 1024
 """Payload size in bytes above which a corrupt length would swallow much of the stream."""
 _MAX_FIXED_HEADER = 4096
-"""Maximum accepted size in bytes of a fixed-size header. The longest real one has 40."""
+"""Maximum accepted size in bytes of a fixed-size header. The longest real one is 40 bytes."""
 
 _CLIENT_HEAD = sum(field.size for field in table.DQLITE_HANDSHAKE[1:5])
 
@@ -64,7 +64,7 @@ def message_starts_at(content: bytearray, start: int) -> bool | None:
 def confirms_handshake(handshake: Handshake, content: bytearray) -> bool | None:
     """Whether a handshake without a preceding SYN is genuine; None if more bytes are needed.
 
-    SQL parameters can look like one, and two of their values would then be shown as a server's id and address.
+    SQL parameters can look like a handshake, and two of their values would then be shown as a server's id and address.
     """
     _, colon, port = handshake.address.rpartition(":")
     return bool(colon and port.isdecimal()) or message_starts_at(content, handshake.length)

@@ -61,14 +61,14 @@ LINGER_NS = 240_000_000_000
 This is twice the maximum segment lifetime (RFC 9293, section 3.4.1).
 """
 MAX_HELD = 32 * 1024 * 1024
-"""Bytes that all streams together may buffer while they wait for missing data."""
+"""Maximum total bytes that all streams may buffer while they wait for missing data."""
 MAX_CONNECTIONS = 50_000
-"""Connections that are tracked at a time, at about 4 KiB each. A port scan opens many that carry nothing."""
+"""Maximum number of tracked connections, at about 4 KiB each. A port scan opens many empty ones."""
 
 _MOST_BEATS = 500
-"""Ticks of capture time that one batch may span."""
+"""Maximum number of ticks of capture time that one batch may span."""
 _MOST_WAITING = 6
-"""Timers per connection at which those of closed connections are purged; an open one has at most four."""
+"""Timers per connection above which stale timers are purged. An open connection has at most four."""
 
 
 class Engine:
@@ -133,7 +133,7 @@ class Engine:
         )
         self._fast.max_held = MAX_HELD
         self.turns = self._fast.turns
-        """Follows dqlite's clients without decoding their messages."""
+        """Tracks dqlite client activity without decoding the messages."""
         self.observations.clients = self.turns.activity
         self.sample(samples)
         self._directions = self._fast.directions
@@ -148,12 +148,12 @@ class Engine:
         self._has_process = False
 
     def sample(self, room: int) -> None:
-        """Keep the payloads of the next messages with new entries, up to so many bytes together."""
+        """Keep the payloads of the next messages with new entries, up to the given total number of bytes."""
         self._options.samples.room = room
         self._fast.samples = self._options.samples if room else None
 
     def feed(self, packet: Packet) -> Sequence[Event]:
-        """Take one packet on the slow path, and return the events that it completes."""
+        """Process one packet on the slow path, and return the events that it completes."""
         self._count_packets(1, len(packet.data), packet.time_ns)
         self._fast.now = max(self._fast.now, packet.time_ns)
         self._packet(packet)
@@ -161,12 +161,12 @@ class Engine:
         return self._take_events()
 
     def feed_block(self, block: PacketBlock) -> MessageBatch:
-        """Take many packets, and return their events. The batch is valid until the engine is fed again."""
+        """Process a block of packets, and return their events. The batch is valid until the engine is fed again."""
         batch, _ = self.feed_until(block, NEVER)
         return batch
 
     def feed_until(self, block: PacketBlock, until_ns: int, every_ns: int = 0) -> tuple[MessageBatch, int]:
-        """Take the packets before a time. Return their events, and the index of the first packet that is left.
+        """Process the packets before the given time. Return their events and the first unprocessed packet's index.
 
         If `every_ns` is given, that time is a tick of this interval. The batch then continues over further ticks while
         only whole, consecutive messages or expected heartbeats arrive, and no timer expires.
@@ -198,14 +198,14 @@ class Engine:
         return self._take_events()
 
     def feed_process(self, event: ProcessEvent) -> Sequence[Event]:
-        """Take a process event, and return it after the events of the timers that expire by its time."""
+        """Return the events of the timers that expire before a process event, followed by the event itself."""
         self._has_process = True
         earlier = self.pass_time(event.time_ns)
         self.recorded_until(event.time_ns)
         return [*earlier, event]
 
     def recorded_until(self, time_ns: int) -> None:
-        """Extend a recording of processes to a time: it also covers the time in which they sent nothing."""
+        """Extend a process trace to the given time, so that it covers the period in which the processes were idle."""
         if self._has_process:
             self._count_packets(0, 0, time_ns)
             self._fast.now = self.statistics.last_ns = max(self._fast.now, time_ns)
@@ -246,15 +246,15 @@ class Engine:
         return found
 
     def tls_ports(self) -> Counter[int]:
-        """Count the TLS connections to each port. Unlike `statistics`, this includes the open ones.
+        """Count the TLS connections to each port. Unlike `statistics`, this includes open connections.
 
-        Ports with readable Raft are left out, because their TLS connections carry something else.
+        Ports with readable Raft are left out, because their TLS connections carry another protocol.
         """
         found, read = self._ports_by_content()
         return Counter({port: count for port, count in found.items() if port not in read})
 
     def unread_beside_raft(self) -> int:
-        """Count the TLS connections to ports with readable Raft; they may hide some of its messages."""
+        """Count the TLS connections to ports with readable Raft. These connections may hide Raft messages."""
         found, read = self._ports_by_content()
         return sum(count for port, count in found.items() if port in read)
 
@@ -289,14 +289,14 @@ class Engine:
             statistics.first_ns = time_ns
 
     def _take_slowly(self, index: int) -> None:
-        """Take a packet of the current block that the fast path has declined."""
+        """Process a packet of the current block that the fast path has declined."""
         assert self._block is not None
         self._fast.end_at_beat()
         self._packet(self._block.packet(index))
         self._fill()
 
     def _framed(self, direction: Direction, is_odd: bool) -> None:
-        """Finish bytes that the fast path has given to a framer; `is_odd` if they are implausible."""
+        """Follow up after the fast path has passed bytes to a framer. `is_odd` means that they are implausible."""
         self._fast.end_at_beat()
         if is_odd:
             self._doubt(direction)
@@ -305,7 +305,7 @@ class Engine:
         self._fill()
 
     def _reordered(self, direction: Direction) -> None:
-        """Finish an out-of-order segment that the fast path has given to the reassembly."""
+        """Follow up after the fast path has passed an out-of-order segment to the reassembly."""
         self._fast.end_at_beat()
         place = direction.last
         self._enforce_limits(direction, place)
@@ -314,7 +314,7 @@ class Engine:
         self._fill()
 
     def _doubt(self, direction: Direction) -> None:
-        """Verify the checksum of a direction's last packet, which the fast path has taken."""
+        """Verify the checksum of a direction's last packet, which the fast path has processed."""
         block = self._block
         assert block is not None
         segment = decode_segment(block.packet(direction.last_frame - block.frame + block.begin))
@@ -410,13 +410,13 @@ class Engine:
         connection.ease()
 
     def _await_answer(self, connection: Connection) -> None:
-        """Set a timer for when the sender of a SYN will have given up, unless one is set already."""
+        """Set a timer for the time by which the sender of a SYN will have given up, unless one is already set."""
         if not connection.awaited and not connection.given_up:
             connection.awaited = True
             self._set_timer(self._transport.given_up_ns(connection), connection, None)
 
     def _wait_for(self, connection: Connection, direction: Direction | None) -> None:
-        """Set a timer to skip the holes of a direction or, without one, to end a connection that was reset."""
+        """Set a timer to skip the holes of a direction or, if no direction is given, to end a reset connection."""
         now = self._fast.now
         grace = LOSING_GRACE_NS if direction is not None and now <= self._losing_until else GRACE_NS
         self._set_timer(now + grace, connection, direction)
@@ -443,10 +443,10 @@ class Engine:
         self._fast.due = min(waiting, lingering, NEVER)
 
     def _stray(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """Take a segment whose sequence number cannot belong to this connection.
+        """Process a segment whose sequence number cannot belong to this connection.
 
-        A late segment of the previous connection is ignored, and so is a single one. Two consecutive ones start a new
-        connection whose SYN was not captured.
+        Late segments of the previous connection and isolated stray segments are ignored. Two consecutive stray segments
+        start a new connection whose SYN was not captured.
         """
         sequence, stray, stray_place = segment.sequence, direction.stray, direction.stray_place
         if not segment.length or (direction.former != UNKNOWN and follows(direction.former, sequence, -FAR)):
@@ -491,7 +491,7 @@ class Engine:
             self._events.append(found)
 
     def _relieve(self, place: Place) -> None:
-        """Skip the holes of the streams that buffer most, until half of MAX_HELD is free."""
+        """Skip the holes of the streams with the largest buffers, until half of MAX_HELD is free."""
         for direction in sorted(self._directions.values(), key=lambda direction: direction.held, reverse=True):
             if self._fast.held <= MAX_HELD // 2:
                 break
@@ -624,7 +624,7 @@ class Engine:
         return None if host is None else host.heard_ns or None
 
     def _forget(self, place: Place) -> None:
-        """Evict half of the connections, first the closed ones, then those that are not Raft."""
+        """Evict half of the connections, starting with closed ones and then those that do not carry Raft."""
         known = sorted(self._connections(), key=worth)
         for connection in known[: len(known) // 2]:
             self._drop(connection, "limit")

@@ -1,7 +1,7 @@
 """Pair the requests on a client connection with their responses.
 
-A client sends nothing more until it has a response, so a response belongs to the last request before it. This is judged
-by packet order, whichever direction is reassembled first.
+A client sends nothing more until it has a response, so a response belongs to the last request before it. Packet order
+decides, regardless of which direction is reassembled first.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ class ClientConnection:
         self._gaps: deque[ClientGap] = deque(maxlen=_MAX_GAPS)  # held until the client side is known
 
     def pair(self, speaker: Speaker) -> None:
-        """Pair what can be paired, after `speaker` has completed a message."""
+        """Pair the queued requests and responses, after `speaker` has completed a message."""
         client = self.client
         if client is None:
             client = _client_side(speaker)
@@ -85,7 +85,7 @@ class ClientConnection:
         self._events += self._gaps
 
     def lack(self, speaker: Speaker, size: int | None, place: Place) -> None:
-        """Report a gap, or hold it until this is known to be a client connection."""
+        """Report a gap, or defer it until the connection is known to belong to a client."""
         gap = ClientGap(speaker.stream, place, size)
         (self._gaps if self.client is None else self._events).append(gap)
 
@@ -106,7 +106,7 @@ def _proves(first: ClientMessage, second: ClientMessage) -> bool:
 
 
 def _client_side(speaker: Speaker) -> Speaker | None:
-    """Return the client side, if the latest message of `speaker` and its neighbours from the peer reveal it."""
+    """Return the client side, if the latest message of `speaker` and the peer's adjacent messages identify it."""
     message = speaker.heard[-1]
     around = list(islice(reversed(speaker.peer.heard), MAX_SKEW))
     before = next((other for other in around if other.ended < message.begun), None)

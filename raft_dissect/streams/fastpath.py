@@ -1,7 +1,7 @@
 """Processes the ordinary segments of known connections, and their messages, directly from the columns of a block.
 
 All other packets go to the engine's slow path, one by one. Both paths update the same state in the same way, so the
-result does not depend on which of them takes a packet.
+result does not depend on which path handles a packet.
 """
 
 from __future__ import annotations
@@ -48,7 +48,7 @@ _TCP, _UDP = 6, 17
 _VXLAN_HEADERS = 30
 """Bytes of the UDP, VXLAN and inner Ethernet headers."""
 _MAX_WRAPPERS = 4
-"""VLAN tags and tunnels that are skipped; the slow path accepts more."""
+"""Maximum number of VLAN tags and tunnel headers to skip; the slow path accepts more."""
 _IPV4_HEADER, _IPV6_HEADER, _TCP_HEADER = 20, 40, 20
 """Bytes of headers without options."""
 _CONTROL = 23
@@ -70,7 +70,7 @@ _LINKS: dict[str, tuple[int, int]] = {
     "ipv4": (0, _BY_VERSION),
     "linux_sll2": (20, 0),
 }
-"""By link type: the offset of the network header, and that of the ethertype if there is one."""
+"""The offsets of the network header and of the ethertype (if any), by link type."""
 _IPV4_HEADERS = struct.Struct(">BxHHHxB2x12sIIBBH").unpack_from
 """IPv4 and TCP: version, total length, identification, fragment bits, protocol, key, then as with IPv6."""
 _IPV6_HEADERS = struct.Struct(">BxxxHBx36sIIBBH").unpack_from
@@ -78,7 +78,7 @@ _IPV6_HEADERS = struct.Struct(">BxxxHBx36sIIBBH").unpack_from
 _STAMP = struct.Struct(">II").unpack_from
 _STAMPED_WORDS = 8 << 4
 _WORDS_WITH_SACK = 11 << 4
-"""A header of timestamps and one selective acknowledgement, which the engine must see."""
+"""Size in words of a TCP header with timestamps and one SACK block, which the slow path must handle."""
 _STAMP_OPTION = 0x0101080A
 """The start of a timestamps option that is the only option, as in `Segment.stamp`."""
 
@@ -93,7 +93,7 @@ _CHANGE = table.CHANGE
 _MOST_ENTRIES = 1 << 20
 _LARGE_PAYLOAD = doubts.LARGE_PAYLOAD
 _ALWAYS_ZERO = 0xFFF8FFF8
-"""Bits of the first word of a preamble that are zero: the type and the version are below 8, all else is reserved."""
+"""Bits that are zero in a preamble's first word: the type and version are below 8, and the other bits are reserved."""
 _START = struct.Struct("<IIQ").unpack_from
 _WORDS = [struct.Struct(f"<{count}Q").unpack_from for count in range(6)]
 _ENTRIES = struct.Struct("<8xB3xI").iter_unpack
@@ -102,7 +102,7 @@ _LAST_SLOT = 1023
 
 
 def _ordinary_shapes() -> bytes:
-    """Return a table of the messages that some release writes and whose header consists of 64-bit words only.
+    """Return a table of the messages that a known release sends and whose header consists only of 64-bit words.
 
     The index is `type | version << 3 | words << 6`. AppendEntries, whose length varies, is listed with 0 words.
     """
@@ -123,9 +123,9 @@ _ORDINARY = _ordinary_shapes()
 class FastPath:
     """Processes blocks of packets, and shares the directions and the current time with the engine.
 
-    It calls back `slow` with the index of each packet that it cannot take. It calls `framed` with a direction whose
-    framer was given in-order bytes, and whether they are implausible; and `reordered` with one whose out-of-order
-    segment did more than join the queue or continue a payload.
+    There are three callbacks. `slow` receives the index of each packet that the fast path cannot handle. `framed`
+    receives a direction whose framer was given in-order bytes, and whether those bytes are implausible. `reordered`
+    receives a direction whose out-of-order segment did more than join the queue or continue a payload.
     """
 
     __slots__ = (
@@ -178,19 +178,19 @@ class FastPath:
         self.due = NEVER
         """When the engine's next timer expires."""
         self.held = self.max_held = 0
-        """The buffered bytes of all directions, and the number above which the engine must release some."""
+        """The bytes buffered by all directions, and the limit above which the engine must release memory."""
         self.sees_acknowledgements = False
-        """Whether it has taken an ACK for payload; `Transport` records the same for the slow path."""
+        """Whether the fast path has seen an ACK for payload; `Transport` records this for the slow path."""
         self.order = 0
         """Counts the packets that became a `Chunk`."""
         self.samples: Samples | None = None
-        """As long as there is room, messages with entries go to the framer, which keeps their payload."""
+        """While the sample budget lasts, messages with entries go to the framer, which keeps their payload."""
         self._limit = NEVER
         """Packets from this time on are left for another run."""
         self._until = NEVER
         """`_limit`, or an earlier time at which the expected heartbeats are checked."""
         self.every = 0
-        """Nanoseconds between the ticks of capture time; 0 where there are none."""
+        """Nanoseconds between the ticks of capture time; 0 if ticks are disabled."""
         self.turns = Turns()
         """Receives the payload that is not Raft."""
         self.member_lists = member_lists.MemberLists()
@@ -202,7 +202,7 @@ class FastPath:
         self._until = beat_ns if self._heartbeats.senders else limit_ns
 
     def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls cost more than all it does
-        """Process the packets of a block into a batch, and return the index of the first packet that is left."""
+        """Process the packets of a block into a batch, and return the index of the first unprocessed packet."""
         slow = self._slow
         begin, end = block.begin, block.end
         link = LINK_TYPES.get(block.link_type, "")
@@ -353,7 +353,7 @@ class FastPath:
                 self._batch.ordinary = self._batch.rows
 
     def _extend(self, time_ns: int) -> bool:
-        """Continue the run past a time if no expected heartbeat is overdue by then. Return whether it continues."""
+        """Continue the run past the given time unless an expected heartbeat is overdue. Return whether it continues."""
         if time_ns < self._limit:
             self._until = min(self._limit, self._heartbeats.due_ns())
         return time_ns < self._until
@@ -408,7 +408,7 @@ class FastPath:
     def _reorder(
         self, direction: Direction, sequence: int, identification: int, transport: int, at: int, stop: int, place: Place
     ) -> bool:
-        """Take a segment that is out of order or follows a hole. Return False if the slow path must take it."""
+        """Process a segment that is out of order or follows a hole. Return False if it needs the slow path."""
         queue, time_ns, frame, file = direction.reassembly, place.time_ns, place.frame, place.file
         position = queue.position(sequence)
         end = position + stop - at
@@ -467,7 +467,7 @@ class FastPath:
         return stamp if option == _STAMP_OPTION else _NO_STAMP
 
     def _payload(self, direction: Direction, at: int, stop: int) -> None:  # noqa: C901 - as in `run`
-        """Take the next bytes of a stream."""
+        """Process the next bytes of a stream."""
         framer = direction.framer
         if framer.state >= _OTHER:
             if framer.state == _CLIENT:
@@ -503,7 +503,7 @@ class FastPath:
             self.end_at_beat()
 
     def _member_list(self, direction: Direction, at: int, stop: int) -> None:
-        """Take a segment that may be a part of dqlite's response with the members of the cluster."""
+        """Process a segment that may be part of a dqlite member list response."""
         found = self.member_lists.take(direction, direction.reassembly.next - (stop - at), self._data[at:stop])
         if found is not None:
             self.end_at_beat()
@@ -525,7 +525,7 @@ class FastPath:
             self._batch.add(message)
 
     def _messages(self, direction: Direction, at: int, stop: int) -> int:  # noqa: C901 - as above
-        """Take ordinary messages from offset `at` on, and return the offset after the last of them."""
+        """Parse ordinary messages from offset `at` on, and return the offset after the last one."""
         data, batch = self._data, self._batch
         before = direction.reassembly.next - direction.framer.origin - stop
         if direction.framer.origin == _UNKNOWN:

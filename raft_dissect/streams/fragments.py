@@ -42,7 +42,7 @@ class Datagram:
         self.begun_ns = begun_ns
         self.held = 0
         self.packets = 0
-        """Number of captured packets that contributed to it."""
+        """Number of captured packets that contributed fragments."""
         self.overlapping = False
         """Whether its fragments contradict each other, so that the receiver's result is unknown."""
         self._pieces: list[tuple[int, int, bytes]] = []  # start, end and captured bytes of each, sorted
@@ -146,7 +146,7 @@ class Fragments:
             self._drop_oldest()
 
     def add(self, fragment: Fragment, packet: Packet, packets: int = 1) -> Datagram | None:
-        """Add a fragment that took `packets` captured packets. Return its datagram, or None if it is invalid."""
+        """Add a fragment that spans `packets` captured packets. Return its datagram; None for an invalid fragment."""
         self._expire(packet.time_ns)
         if not _is_possible(fragment):
             self._skipped[BROKEN] += packets

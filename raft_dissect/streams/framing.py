@@ -33,7 +33,7 @@ _PREAMBLE = table.PREAMBLE_LENGTH
 _MAX_OPENING = 8192
 """Maximum handshake size in bytes, for a stream that began before the capture."""
 _MAX_REMAINING = 2**64 - 1
-"""Cap on the remaining bytes of a message. The end of a longer one could never be reached."""
+"""Cap on the remaining bytes of a message. No real stream would reach the end of a longer message."""
 _END_TEXTS: dict[StreamEnd, str] = {
     "fin": "the connection was closed",
     "rst": "the connection was reset",
@@ -141,7 +141,7 @@ class Framer(FramerState):
         return len(self._buffer)
 
     def give_up(self) -> None:
-        """Drop the buffered bytes, which loses framing."""
+        """Drop the buffered bytes. The stream loses framing as a result."""
         if self.state == OPENING:
             self._ignore()
         elif self._buffer:
@@ -157,7 +157,7 @@ class Framer(FramerState):
             self.state = MIDWAY
 
     def recognise_tls(self) -> None:
-        """Stop searching a stream without a SYN for Raft messages: it has turned out to be TLS."""
+        """Stop searching for Raft messages in a mid-stream capture that has turned out to be TLS."""
         if self.kind == "unknown" and self.state in (MIDWAY, LOST):
             self.kind = "tls"
             self._ignore()
@@ -242,7 +242,7 @@ class Framer(FramerState):
         self._ignore()
 
     def _step(self) -> bool:
-        """Make one step of progress on the buffer, and return whether another may be possible."""
+        """Make one step of progress on the buffer, and return whether more progress may be possible."""
         if not self._buffer and self.state != UNSURE:
             return False
         if self.state == MESSAGES:
@@ -258,7 +258,7 @@ class Framer(FramerState):
         return self.state == OPENING and self._open(0)
 
     def _decide(self, missing: int) -> None:
-        """Force a decision on the buffered bytes. The `missing` bytes after them exist, but will not arrive."""
+        """Force a decision on the buffered bytes. The next `missing` bytes were sent, but were not captured."""
         if self.state == OPENING and self._buffer:
             self._open(missing, final=True)
         if self.state == MIDWAY and self._buffer:
@@ -290,7 +290,7 @@ class Framer(FramerState):
         return False
 
     def _open_broken(self, final: bool) -> bool:
-        """Accept a malformed handshake if a message follows. With an id such as 1 it resembles a dqlite client."""
+        """Accept a malformed handshake if a message follows. A handshake with an id such as 1 resembles a client's."""
         broken = wire.broken_handshake(bytes(self._buffer.content[:_MAX_OPENING]))
         follows: bool | None = broken is not None
         if broken is not None:
@@ -387,7 +387,7 @@ class Framer(FramerState):
         return is_odd(preamble, self._buffer.content)
 
     def _take(self, preamble: wire.Preamble, held: bool) -> None:
-        """Begin the message at the buffer's start, whose header is complete."""
+        """Begin the message at the start of the buffer. Its header must be complete."""
         size = _PREAMBLE + preamble.header_length
         self._judged = 0
         message = self._new_message(preamble)
@@ -466,7 +466,7 @@ class Framer(FramerState):
             self._complete()
 
     def _needs(self, order: int, place: Place) -> None:
-        """Record that a packet carries part of the current message. The latest such packet completes it."""
+        """Record that a packet carries part of the current message. The latest such packet completes the message."""
         if self.message is not None and order > self.last_order:
             self.last_order = order
             self.message.place = place
@@ -489,7 +489,7 @@ class Framer(FramerState):
             self._lose(cut, hole)
 
     def _report_hole_in_payload(self, hole: Hole, whole: bool) -> None:
-        """Report a gap that starts in a payload. Unless the `whole` gap is inside it, framing will be lost."""
+        """Report a gap that starts in a payload. Framing is lost unless the `whole` gap lies within the payload."""
         message = self.message
         if not self._held:
             hole.message = message

@@ -51,7 +51,7 @@ class Gaps:
         """Whether the stream is known to be Raft. Gaps in other streams are not reported."""
 
     def inside(self, hole: Hole, cost: GapCost = "partial") -> None:
-        """Report a gap within one message or the handshake, which loses nothing after it."""
+        """Report a gap that lies within one message or the handshake, and therefore does not break framing."""
         self._report(hole, cost)
 
     def outside(self, hole: Hole, skipped: int) -> None:
@@ -64,7 +64,7 @@ class Gaps:
         self._waiting += (hole,)
 
     def found(self, skipped: int, message: Message | None = None) -> None:
-        """Report the pending gaps, now that framing is restored. `message` is the one whose end confirmed it."""
+        """Report the pending gaps, now that framing is restored. The end of `message` confirmed the framing."""
         waiting, self._waiting = self._waiting, ()
         for hole in waiting:
             if message is not None and hole.message is message:
@@ -73,7 +73,7 @@ class Gaps:
                 self._report(hole, "framing", skipped - hole.skipped)
 
     def rejected(self, message: Message) -> None:
-        """Record that a tentative message with a gap turned out to be no message."""
+        """Record that a tentative message containing a gap was a false match."""
         for hole in self._waiting:
             if hole.message is message:
                 hole.message = None

@@ -1,7 +1,7 @@
-"""Finds the responses to dqlite's `Cluster` request, without following the rest of the client protocol.
+"""Finds the responses to dqlite's `Cluster` request, without parsing the rest of the client protocol.
 
-A server writes each response at once, and then waits for the next request. So a response starts and ends at a segment
-boundary, and is recognised by its content alone, also on a connection that began before the capture.
+A server sends each response in a single write, and then waits for the next request. A response therefore starts and
+ends at a segment boundary, and is recognised by its content alone, even on a connection that began before the capture.
 """
 
 from __future__ import annotations
@@ -53,7 +53,7 @@ class MemberLists:
         self._emitted: dict[Endpoint, _Emitted] = {}
 
     def take(self, direction: Direction, position: int, data: bytes) -> MemberList | None:
-        """Process a segment's new data, and return the list that it completes, unless that repeats a recent one.
+        """Process a segment's new data. Return the member list that it completes, unless the list is a recent repeat.
 
         Callers may skip a segment that cannot start a response, unless `direction.in_member_list` is set.
         """

@@ -37,7 +37,7 @@ _ASKED_AGAIN_NS = 5_000_000_000
 _COPY_NS = 500_000_000
 """Identical requests within this time are one request captured at several points, such as the ports of a bridge."""
 _UNANSWERED_REQUESTS = 3
-"""This many consecutive requests prove that none was answered."""
+"""This many consecutive requests prove that the target did not reply."""
 _IPV4_KINDS: dict[int, HostNoticeKind] = {3: "rejected", 4: "too_big", 9: "rejected", 10: "rejected", 13: "rejected"}
 """Notice kind by "destination unreachable" code. Port unreachable (3) means a firewall, since hosts send RST."""
 _IPV6_KINDS: dict[int, HostNoticeKind] = {1: "rejected", 4: "rejected", 5: "rejected", 6: "rejected"}
@@ -55,7 +55,7 @@ class Notices:
     """Examines the non-TCP packets, and appends the resulting notices to `events`."""
 
     def __init__(self, events: list[Event], heard_ns: Callable[[bytes], int | None], observed: Observations) -> None:
-        """`heard_ns` returns when an address last sent anything."""
+        """`heard_ns` returns the time at which an address last sent a packet."""
         self._events = events
         self._heard_ns = heard_ns
         self._observed = observed

@@ -1,4 +1,4 @@
-"""Writes `Observations` from the packets of the slow path; the fast path updates only activity and TLS records."""
+"""Records `Observations` from slow-path packets. The fast path updates only activity and TLS records."""
 
 from __future__ import annotations
 
@@ -19,12 +19,12 @@ if TYPE_CHECKING:
 _DQLITE_HANDSHAKE = (1).to_bytes(8, "little")
 _MANY_SEGMENTS = 20
 _HEARTBEAT_BYTES = 100
-"""A heartbeat, inside TLS too, is no longer than this."""
+"""Maximum size in bytes of a heartbeat, with or without TLS."""
 _LARGE_BYTES = 1000
 _TLS_PROOF = 8
 """Consecutive record headers that prove a stream to be TLS, even if no segment holds a whole record."""
 _SYN_TIMEOUT_NS = 900_000_000
-"""Linux retransmits a SYN after a second; an earlier repetition is a copy in the capture."""
+"""Linux retransmits a SYN after one second, so an earlier repetition is a capture duplicate."""
 
 
 class Observer:
@@ -34,7 +34,7 @@ class Observer:
         self.observations = Observations()
 
     def segment(self, direction: Direction, segment: Segment, place: Place) -> None:
-        """Take the flags and options of a segment."""
+        """Process the flags and options of a segment."""
         flags = segment.flags
         observed = direction.stream.observed or self._open(direction, flags, place)
         by_client = direction.activity is observed.sent
@@ -57,7 +57,7 @@ class Observer:
             self._route(observed).mark("selective", place)
 
     def payload(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
-        """Take a segment with payload, before the reassembly does."""
+        """Process a segment with payload, before it is reassembled."""
         observed, end = direction.stream.observed, position + segment.length
         if observed is None:
             return
@@ -82,7 +82,7 @@ class Observer:
                 direction.framer.recognise_tls()
 
     def stuck(self, direction: Direction, position: int, size: int, place: Place) -> None:
-        """Take a retransmission. For the first large segment after many small ones, size is the likely cause."""
+        """Record a retransmission. If the first large segment after many small ones is lost, suspect its size."""
         observed, segments = direction.stream.observed, direction.stream.segments
         were_small = segments >= _MANY_SEGMENTS and position - direction.first_position <= segments * _HEARTBEAT_BYTES
         if observed is not None and direction.activity is observed.sent and size >= _LARGE_BYTES and were_small:

@@ -20,7 +20,7 @@ MAX_CHANGE = 1024 * 1024
 _CHANGE = 3
 _WITH_DATA = (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT)
 _LEAST_SAMPLE = 4096
-"""Minimum bytes charged to the sample budget per message, even one that does not fit, because each takes time."""
+"""Minimum bytes charged to the sample budget per message, even if it does not fit, because each check takes time."""
 _PREVIOUS_ENTRY = slice(8, 24)
 """`prev_log_index` and `prev_log_term` in an AppendEntries header."""
 _FIRST_TYPE = 48
@@ -110,7 +110,7 @@ class PayloadSink:
             self._digests.skip(size)
 
     def finish(self) -> None:
-        """Attach the collected data to the message, as far as it is complete."""
+        """Attach the collected data to the message, omitting incomplete parts."""
         message = self._message
         if self._whole and self._kept is not None:
             message.payload = bytes(self._kept)

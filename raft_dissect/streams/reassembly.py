@@ -17,13 +17,13 @@ _UNKNOWN = UNKNOWN  # a C constant in the compiled build
 _SEQUENCES = 1 << 32
 _HALF = 1 << 31
 MAX_PENDING = 16 * 1024 * 1024
-"""Bytes of one direction that are queued behind a hole; a TCP window is rarely larger."""
+"""Maximum bytes queued behind a hole in one direction; a TCP window is rarely larger."""
 FAR = 64 * 1024 * 1024
-"""Bytes by which data can be out of place; data that is further away belongs to another connection."""
+"""Maximum distance in bytes from the expected position. Data further away belongs to another connection."""
 _LONGEST_ON_THE_WIRE = 9000
-"""Bytes of the largest segment in one packet; longer ones were coalesced by the network card or the kernel."""
+"""Maximum size in bytes of a segment on the wire; longer ones were coalesced by the network card or the kernel."""
 _CHUNK_COST = 512
-"""Bytes that a queued segment counts in addition to its data, so that many tiny ones are bounded too."""
+"""Overhead in bytes charged per queued segment, so that the limit also bounds many tiny segments."""
 
 
 class Chunk:
@@ -38,7 +38,7 @@ class Chunk:
         self.end = end
         """Position after the last byte on the wire; beyond the data if the snaplen truncated the packet."""
         self.order = order
-        """Increases with each packet of the capture, so that the last of several packets is known."""
+        """Increases with each packet of the capture, to determine which of several packets came last."""
         self.place = place
         self.header: TcpHeader | None = None
         """The packet's TCP header, to verify its checksum; None once the data have been changed."""
@@ -53,7 +53,7 @@ _NO_CHUNKS: list[Chunk] = []
 
 
 def follows(first: int, second: int, least: int) -> bool:
-    """Whether one sequence number is from `least` to FAR bytes after another."""
+    """Whether one sequence number is between `least` and FAR bytes ahead of another."""
     return (second - first - least) % _SEQUENCES <= FAR - least
 
 
@@ -89,11 +89,11 @@ class Reassembly(ReassemblyState):
         self._before: Place | None = None  # the last packet before the first hole
         self._longest = 0  # bytes of the longest chunk that was ever queued
         self.framer: FramerState | None = None
-        """The sink, once it is a framer that knows its protocol: bytes that it would only count then bypass it."""
+        """The sink, once it is a framer with a known protocol. Bytes that only need counting then bypass the sink."""
         self.origin = _UNKNOWN
         """Position of the stream's first byte, known from its SYN."""
         self.limit_reached = False
-        """Whether MAX_PENDING ever forced it to skip a hole."""
+        """Whether a hole was ever skipped because the queue reached MAX_PENDING."""
 
     def position(self, sequence: int) -> int:
         """Unwrap a sequence number to the position nearest to the last one seen."""
@@ -105,12 +105,12 @@ class Reassembly(ReassemblyState):
 
     @property
     def is_waiting(self) -> bool:
-        """Whether bytes are queued behind a hole, or await a better copy."""
+        """Whether bytes are queued behind a hole, or are held until an undamaged copy arrives."""
         return bool(self._pending) or self._doubted is not None
 
     @property
     def is_doubting(self) -> bool:
-        """Whether a chunk with a wrong checksum awaits a better copy."""
+        """Whether a chunk with a wrong checksum is held until an undamaged copy arrives."""
         return self._doubted is not None
 
     @property
@@ -119,7 +119,7 @@ class Reassembly(ReassemblyState):
 
     @property
     def is_overdue(self) -> bool:
-        """Whether bytes wait for others that the receiver has acknowledged, or for a start that was not captured."""
+        """Whether queued bytes are blocked by an acknowledged hole, or by a stream start that was not captured."""
         return self.is_waiting and (self.next == _UNKNOWN or self.acknowledged > self.next)
 
     @property
@@ -164,7 +164,7 @@ class Reassembly(ReassemblyState):
         return low
 
     def start(self, sequence: int) -> None:
-        """Take a SYN. A later one may replace it as long as there was no data."""
+        """Process a SYN. A later SYN may replace it until the first data arrives."""
         is_new = not self.has_data
         self.origin = self.position(sequence) + 1
         self._sink.start(self.origin)
@@ -173,12 +173,12 @@ class Reassembly(ReassemblyState):
             self._drain()
 
     def acknowledge(self, sequence: int) -> None:
-        """Take the receiver's acknowledgement number."""
+        """Process the receiver's acknowledgement number."""
         if self._reference != _UNKNOWN:
             self.acknowledged = max(self.acknowledged, self.position(sequence))
 
     def receive(self, received: Chunk, segment: Segment, before: Place) -> None:
-        """Take the bytes of a segment, and deliver what is contiguous. `before` is the previous packet with data."""
+        """Process a segment's bytes, and deliver all contiguous data. `before` is the previous packet with data."""
         received.header = tcp_header(segment)
         self.take(received, before)
 
@@ -204,7 +204,7 @@ class Reassembly(ReassemblyState):
         return self._has_called
 
     def _queue(self, chunk: Chunk) -> None:
-        """Insert a chunk. Of those at the same position the shortest comes first, and then the earliest."""
+        """Insert a chunk. Chunks at the same position are ordered by length, and then by arrival."""
         number = self._first_from(chunk.position + 1)
         while number:
             other = self._pending[number - 1]
@@ -232,7 +232,7 @@ class Reassembly(ReassemblyState):
         self.pending_bytes += len(chunk.data)
 
     def _take_doubted(self) -> bool:
-        """Deliver the damaged chunk after all, because no good copy has arrived. Return whether there was one."""
+        """Deliver the damaged chunk, because no good copy has arrived. Return whether a damaged chunk was held."""
         chunk = self._forget_doubted()
         if chunk is None:
             return False
@@ -249,7 +249,7 @@ class Reassembly(ReassemblyState):
         return chunk
 
     def _agreed(self, received: Chunk) -> Chunk | None:
-        """Resolve conflicts with queued chunks: the earlier bytes win, unless only they have a wrong checksum.
+        """Resolve conflicts with queued chunks. The earlier copy wins, unless it alone has a wrong checksum.
 
         Return None if the received chunk is dropped.
         """
@@ -323,7 +323,7 @@ class Reassembly(ReassemblyState):
             del pending[:count]
 
     def _deliver(self, chunk: Chunk, header: TcpHeader | None) -> None:
-        """Pass the new bytes of a chunk to the sink, and then the hole that the snaplen left."""
+        """Pass the new bytes of a chunk to the sink, followed by a hole if the snaplen truncated the packet."""
         known = chunk.position + len(chunk.data)
         part, skipped = chunk, self.next - chunk.position
         if skipped > 0:

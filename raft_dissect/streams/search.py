@@ -40,7 +40,7 @@ class Found(NamedTuple):
 
 
 class Search:
-    """Searches a buffer for a self-consistent message, and accepts it only if what follows fits too.
+    """Searches a buffer for a self-consistent message, and accepts it only if the following bytes confirm it.
 
     Another preamble or the end of a segment must follow. A short message could be any array of integers, such as
     database page numbers, so it needs another consistent message after it. In a stream that is known to be Raft, a gap
@@ -123,7 +123,7 @@ class Search:
         return None if follows is None else "message" if follows else "none"
 
     def _is_header_consistent(self, preamble: wire.Preamble, final: bool) -> bool:
-        """Check the candidate's header in growing prefixes, rechecking a partial one only when it has doubled."""
+        """Check growing prefixes of the candidate's header. A partial header is rechecked when its size has doubled."""
         content = self._buffer.content
         available = min(len(content) - _PREAMBLE, preamble.header_length)
         if not final and available < min(preamble.header_length, self._judged * 2):
@@ -140,8 +140,8 @@ class Search:
     def _is_cut_header_believed(self) -> bool:
         """Whether to accept the truncated header at the start of the buffer.
 
-        It must start a segment that the snaplen truncated. Unless the stream is known to be Raft, there must also have
-        been another such header, either in the previous segment or with the same term.
+        The header must start a segment that the snaplen truncated. Unless the stream is known to be Raft, there must
+        also have been another such header, either in the previous segment or with the same term.
         """
         buffer = self._buffer
         if self.cut_end < 0 or not buffer.begins_segment:

@@ -63,7 +63,7 @@ class Segment(NamedTuple):
 
     @property
     def has_synthesized_header(self) -> bool:
-        """Whether it has no identification, no options and the largest window, as `live --process` writes it."""
+        """Whether the header looks like those of `live --process`: no identification or options, and maximum window."""
         if self.identification:
             return False
         header = self.packet[self.tcp + 12 : self.tcp + 16]
@@ -71,7 +71,7 @@ class Segment(NamedTuple):
 
     @property
     def is_synthesized(self) -> bool:
-        """Whether it was certainly synthesized from a system call: such data, FIN and RST lack the ACK flag."""
+        """Whether the segment was certainly synthesized from a system call. Such segments lack the ACK flag."""
         return not self.flags & (SYN | ACK) and self.has_synthesized_header
 
     @property
@@ -95,7 +95,7 @@ class Segment(NamedTuple):
 
     @property
     def reports_duplicate(self) -> bool:
-        """Whether it reports that bytes arrived twice (D-SACK, RFC 2883)."""
+        """Whether the segment reports that bytes arrived twice (D-SACK, RFC 2883)."""
         sack = self.sack
         return sack is not None and 0 < (self.acknowledgement - sack) % (1 << 32) < 1 << 31
 

@@ -13,16 +13,16 @@ class Sink(Protocol):
     """Receives every byte of a stream once and in order, either as data or as part of a hole."""
 
     def start(self, position: int) -> None:
-        """Take the position of the stream's first byte."""
+        """Receive the position of the stream's first byte."""
 
     def midway(self) -> None:
         """Note that the capture lacks an unknown number of bytes at the start of the stream."""
 
     def data(self, chunk: Chunk) -> bool | None:
-        """Take the next bytes. Only a `DoubtingSink` may return True, which means that they may be damaged."""
+        """Receive the next bytes. Only a `DoubtingSink` may return True, which means that the bytes may be damaged."""
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:
-        """Take bytes that are missing between the packets `before` and `place`; `cut` if because of the snaplen."""
+        """Record missing bytes between the packets `before` and `place`. `cut` means that the snaplen removed them."""
 
 
 class DoubtingSink(Sink, Protocol):
@@ -32,4 +32,4 @@ class DoubtingSink(Sink, Protocol):
         """Accept the last bytes as undamaged, and continue."""
 
     def retract(self, position: int) -> int:
-        """Drop the bytes from a position on, and return the position of those that must come next."""
+        """Drop the bytes from a position on, and return the position of the next expected byte."""

@@ -1,6 +1,6 @@
 """Assemble the messages of one direction of a client connection.
 
-Requests and responses alternate, so a message starts wherever its sender starts sending. That restores framing after a
+Requests and responses alternate, so a message starts whenever the sending side changes. This restores framing after a
 gap, and in a connection that began before the capture.
 """
 
@@ -81,7 +81,7 @@ class Speaker:
             self._pieces(chunk)
 
     def take(self, position: int, content: bytes, order: int, place: Place) -> bool:
-        """Consume the bytes if they are exactly one message, header or body. Return whether they were."""
+        """Consume the bytes if they are exactly one message, header or body. Return whether they were consumed."""
         size = len(content)
         message = self._message
         if len(self.heard) > 1:
@@ -185,7 +185,7 @@ class Speaker:
         self._whole(message)
 
     def _whole(self, message: ClientMessage) -> None:
-        """Queue a complete message. Until framing is established, it must also decode."""
+        """Queue a complete message. Until framing is established, the message is accepted only if it can be decoded."""
         if not self._in_step and not message.missing and not (is_request(message) or is_response(message)):
             return
         self._in_step = True
@@ -200,7 +200,7 @@ class Speaker:
         self._remaining = 0
 
     def _lose(self) -> None:
-        """Lose framing. The next message must start with a later segment."""
+        """Mark framing as lost. The next message must start at a later segment."""
         self._drop()
         self._head = b""
         self._in_step = False

@@ -45,7 +45,7 @@ class Handshake:
         self._observations, self._route = observations, route
         self.is_open = True
         self._messages = {True: b"", False: b""}
-        """By whether the client sent them."""
+        """The plaintext handshake messages, indexed by whether the client sent them."""
         self._is_ciphered = {True: False, False: False}
         self._certificate_ns = self._certificate_size = 0
         """When a TLS 1.3 client sent its Certificate message, and the size of that record."""
@@ -65,7 +65,7 @@ class Handshake:
             self._messages[by_client] = (self._messages[by_client] + body)[:_MAX_MESSAGES]
 
     def _encrypted(self, by_client: bool, size: int, place: Place) -> None:
-        """TLS 1.3 encrypts everything after the hellos, but no other record is as short as an alert."""
+        """Classify an encrypted TLS 1.3 record by its size: no other record is as short as an alert."""
         if not self._certificate_ns:
             if by_client and size == ENCRYPTED_ALERT:
                 self._end(self._abort(by_client, place))

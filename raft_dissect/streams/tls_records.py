@@ -22,10 +22,10 @@ _HEADER = 5
 _NO_RECORD = 0
 _UNKNOWN = -1
 _MAX_LENGTH = (1 << 14) + 2048
-"""RFC 5246, section 6.2.3."""
+"""Maximum record length in bytes (RFC 5246, section 6.2.3)."""
 _DATA_HEADER = re.compile(rb"\x17\x03\x03[\x00-\x40].", re.DOTALL)
 _LARGE = 1000
-"""Bytes; a shorter segment was not cut off by TCP."""
+"""A segment with fewer bytes than this is assumed to end at a record boundary."""
 _TURN_NS = 20_000_000
 """A record that starts a segment after this pause is a new message, not part of a bulk transfer."""
 _new_tuple = tuple.__new__
@@ -40,9 +40,9 @@ def starts_record(data: bytes) -> bool:
 
 
 def next_record(data: bytes, at: int = 0, stop: int | None = None) -> int | None:
-    """Return where the next record of application data seems to start in `data[at:stop]`; None if nowhere.
+    """Return the offset of the next plausible application data record in `data[at:stop]`; None if there is none.
 
-    On a saturated connection segments are cut regardless of records, so none may ever start with a header.
+    On a saturated connection, TCP ignores record boundaries, so it is possible that no segment starts with a header.
     """
     found = _DATA_HEADER.search(data, at, len(data) if stop is None else stop)
     return None if found is None else found.start()
@@ -143,7 +143,7 @@ class RecordFollower:
                 connection.note_alert(End(place, self._by_client))
 
     def _skip(self, missing: int) -> None:
-        """Skip a hole. If it hides a header, the next one that is found resynchronizes."""
+        """Skip a hole. If the hole hides a header, resynchronize at the next header found."""
         self._header = self._body = b""
         if missing < self._remaining:
             self._remaining -= missing
@@ -151,7 +151,7 @@ class RecordFollower:
             self._remaining, self._kind, self.chained = 0, _NO_RECORD, 0
 
     def _begin(self, data: bytes, at: int, stop: int, end: int, is_turn: bool) -> int:
-        """Read a header, which may span segments; return the offset after it, or else where to try next."""
+        """Read a header, which may span segments. Return the offset after it, or the next offset to try if invalid."""
         needed = _HEADER - len(self._header)
         header = self._header + data[at : min(at + needed, stop)]
         self._header = header if len(header) < _HEADER and stop == end else b""

@@ -26,10 +26,10 @@ _UNANSWERED_NS = 1_000_000_000
 _ASKING_NS = 4_000_000_000
 """If SYNs go unanswered for this long, ordinary packet loss no longer explains it."""
 _NEXT_ATTEMPT_NS = 5_000_000_000
-"""Slack when predicting the second next SYN.
+"""Slack for predicting the time of the SYN after next.
 
-The retransmission interval doubles. If the latest SYN came `t` after the first, the second next comes at 4t + 3 s. Two
-more seconds allow for delays.
+The retransmission interval doubles. If the latest SYN came `t` after the first, the SYN after next comes at 4t + 3 s.
+Two more seconds allow for delays.
 """
 _STAMPS = 1 << 32
 
@@ -56,10 +56,10 @@ class Shut(NamedTuple):
     last: tuple[int, int]
     """IP identification and TCP timestamp of the latest zero-window segment."""
     place: Place
-    """That segment."""
+    """The packet that carried the latest zero-window segment."""
     acknowledgement: int
     times: int
-    """Consecutive zero-window segments with the same acknowledgement, so that the window never opened."""
+    """Number of consecutive zero-window segments with the same ACK number, showing that the window stayed closed."""
 
 
 class Transport:
@@ -69,7 +69,7 @@ class Transport:
         self._events = events
         self._observer = observer
         self.sees_acknowledgements = False
-        """Whether any payload was acknowledged: a capture of one direction shows that nothing ever is."""
+        """Whether any payload was acknowledged. In a one-directional capture, no payload ever appears to be."""
 
     def answers(self, direction: Direction, segment: Segment, place: Place) -> None:
         """Track the TCP handshake. Called only for SYNs, and for other packets until a SYN is answered."""
@@ -206,7 +206,7 @@ class Transport:
             )
 
     def _unheard(self, direction: Direction, place: Place) -> None:
-        """Record a retransmission of acknowledged data: even the ACK, the smallest packet, does not get through."""
+        """Record a retransmission of acknowledged data, which shows that even small packets (the ACKs) are lost."""
         if place.time_ns - direction.last_ns >= _UNANSWERED_NS:
             self._events.append(TransportEvent(direction.stream, "unheard", direction.last, place))
 
@@ -279,9 +279,10 @@ class Transport:
 
 
 def _was_spurious(waits: Unacknowledged, acknowledging: Segment) -> bool:
-    """Whether the original had arrived, so that only its ACK was late or lost (RFC 2883 and RFC 3522).
+    """Whether the original segment had arrived, and only its ACK was late or lost (RFC 2883 and RFC 3522).
 
-    Linux retransmits within milliseconds when an ACK is delayed, which is common on a busy host and no packet loss.
+    Linux retransmits within milliseconds when an ACK is delayed. This is common on a busy host, and does not indicate
+    packet loss.
     """
     echoed = acknowledging.echoed_stamp
     is_for_original = NO_STAMP not in (echoed, waits.stamp) and 0 < (waits.stamp - echoed) % _STAMPS < _STAMPS // 2

@@ -1,7 +1,7 @@
-"""Follows dqlite's clients from the first bytes of each request and response, cheaply enough for every command.
+"""Tracks dqlite clients from the first bytes of each request and response, cheaply enough to run in every command.
 
-A client and its server take turns, so a message starts where the other side has stopped sending. Nothing is
-reassembled, and of a statement only the first word is read. The result is `values/client_activity.py`.
+A client and its server take turns, so a message starts whenever the sending side changes. Nothing is reassembled, and
+only the first word of a statement is read. The result types are in `values/client_activity.py`.
 """
 
 from __future__ import annotations
@@ -56,7 +56,7 @@ _USUAL_WRITES = frozenset((b"INSERT", b"UPDATE", b"DELETE", b"REPLAC", b"\nINSER
 
 _BUSY, _BUSY_SNAPSHOT = 5, 517
 _LEADERSHIP = (10250, 10506)
-"""Not leader and leadership lost, which dqlite reports as extended I/O errors."""
+"""The "not leader" and "leadership lost" codes, which dqlite reports as extended I/O errors."""
 _STORAGE = (7, 8, 10, 11, 13, 14, 26)
 """SQLite's primary codes NOMEM, READONLY, IOERR, CORRUPT, FULL, CANTOPEN and NOTADB."""
 
@@ -88,7 +88,7 @@ def _usual_effect(body: bytes) -> int:
 
 
 def _fault(code: int) -> Fault | None:
-    """None for an error of the application, such as a violated constraint."""
+    """Classify an error; None for an application error, such as a constraint violation."""
     if code in _LEADERSHIP:
         return "leadership"
     if code & 0xFF == _BUSY and code != _BUSY_SNAPSHOT:
@@ -123,7 +123,7 @@ def _is_request(direction: Direction, segment: bytes) -> bool:
 
 
 def _holder(session: Session) -> tuple[Request | None, bool]:
-    """Return the first write of the transaction that blocks a client, and whether it is known to share its database."""
+    """Return the first write of the transaction that blocks a client, and whether both surely use the same database."""
     for other, request in session.server.open_writes():
         if other is not session and may_be_equal(other.database, session.database):
             is_same = other.database is not None and session.database is not None
@@ -148,7 +148,7 @@ class Turns:
         self._long_wait = _LONG_WAIT
         self._members_ns = 0
         self.waits: list[ClientWait] = []
-        """The record waits so far; each is at least twice as long as the previous one."""
+        """The waits that set a new maximum; each is at least twice as long as the previous one."""
         self.activity.reset()
 
     def speak(self, direction: Direction, data: bytes, at: int, stop: int) -> bool:
@@ -292,7 +292,7 @@ class Turns:
         return is_news
 
     def _members(self, session: Session, direction: Direction, response: bytes) -> bool:
-        """Record rows that contain the version of each member of LXD or Incus."""
+        """Record the rows that list the version of each LXD or Incus cluster member."""
         session.server.member_rows.append((direction.last, response))
         if direction.last_ns - self._members_ns < _MEMBERS_POLL_NS:
             return False

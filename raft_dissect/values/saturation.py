@@ -14,7 +14,7 @@ _IDLE_NS = 200_000_000
 class Saturation:
     """The current run of segments during which the sender was almost never idle.
 
-    TCP segments queued data regardless of message boundaries, so a pause inside a message is not idle time.
+    TCP splits queued data into segments regardless of message boundaries, so a pause inside a message is not idle time.
     """
 
     __slots__ = ("_idle_ns", "_is_drained", "_resent", "bytes", "first", "last_ns")
@@ -35,7 +35,7 @@ class Saturation:
         self.last_ns, self._is_drained = place.time_ns, ends_message
 
     def retransmission(self, position: int, place: Place) -> None:
-        """Record a retransmission. A blocked connection repeats the same segment, so a later one shows progress."""
+        """Record a retransmission. A blocked connection repeats one segment, so resending later data shows progress."""
         if position > self._resent > 0 and not self._is_drained:
             self.last_ns = place.time_ns
         self._resent = position

@@ -1,4 +1,4 @@
-"""dqlite's client protocol: statements are kept without literals, parameters and rows without values."""
+"""Redacts dqlite's client protocol: statements lose their literals, and parameters and rows lose their values."""
 
 from __future__ import annotations
 
@@ -23,18 +23,18 @@ if TYPE_CHECKING:
 _WORD = 8
 _TYPES = {True: frozenset(REQUEST_NUMBERS.values()), False: frozenset(RESPONSE_NUMBERS.values())}
 _MAX_DECODED = 16 * 1024
-"""Bytes of a message that is rebuilt field by field. Of a longer one only the start is kept."""
+"""Maximum size in bytes of a message that is rebuilt field by field. Longer messages keep only their start."""
 _MAX_CACHED = 512
 _MIN_FULL_SEGMENT = 500
 _PLAIN_NAME = re.compile(rb"[A-Za-z_][\w.-]*")
 _MEMBER_COLUMNS = ("id", "name", "address", "description", "schema", "api_extensions")
 """The first columns of the member list of LXD and Incus."""
 _VERSION_COLUMNS = ("address", "schema", "api_extensions", "state", "pending")
-"""Those that show a pending upgrade: the only values that are kept."""
+"""The columns that reveal a pending upgrade. Only their values are kept."""
 
 
 class _PlainIdentifiers(Identifiers):
-    """Keeps names. A result column can also be named after an expression, with its literals."""
+    """Keeps identifiers. A result column can also be named after an expression, which may contain literals."""
 
     def pseudonym(self, name: bytes) -> bytes:
         return name if _PLAIN_NAME.fullmatch(name) else b"x" * len(name)
@@ -44,7 +44,7 @@ _IDENTIFIERS = _PlainIdentifiers()
 
 
 def starts_message(data: bytes) -> bool:
-    """Whether a segment holds a head alone, exactly one message, or the start of a long statement."""
+    """Whether a segment holds only a message header, exactly one message, or the start of a long statement."""
     if len(data) < HEAD.size:
         return False
     size = HEAD.size + HEAD.unpack_from(data)[0] * _WORD
@@ -91,7 +91,7 @@ _cached = lru_cache(maxsize=1024)(_rebuilt)
 
 
 def _with_versions(original: ClientMessage, blank: bytes) -> bytes:
-    """Put the versions of the members back into blanked rows, if these are a member list."""
+    """Restore the members' versions in blanked rows, if the rows are a member list."""
     columns = original.fields["columns"]
     if tuple(columns[: len(_MEMBER_COLUMNS)]) != _MEMBER_COLUMNS:
         return blank

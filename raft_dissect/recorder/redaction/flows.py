@@ -23,19 +23,19 @@ class _Cursor:
     def __init__(self, sequence: int, parser: Parser | None) -> None:
         self.next = sequence
         self.seen = 0
-        """Bytes of the run."""
+        """Length of the run in bytes."""
         self.parser = parser
         """None while framing is lost."""
         self.head = b""
         """The start of a message whose size is not known yet."""
         self.skip = 0
-        """Bytes that are left of the current message, none of which is kept."""
+        """Remaining bytes of the current message, all of which are zeroed."""
         self.messages = 0
         self.is_confirmed = parser is not None
-        """Whether the framing is more than a guess: it began at the SYN, or has held for two messages."""
+        """Whether framing is confirmed: it began at the SYN, or has held for two messages."""
 
     def ahead(self, sequence: int) -> int:
-        """How far a sequence number is past the end of the run; negative if it is before it."""
+        """Return the distance from the end of the run to a sequence number; negative for earlier numbers."""
         return (sequence - self.next + _HALF & _MASK) - _HALF
 
     def advance(self, size: int) -> None:
@@ -43,7 +43,7 @@ class _Cursor:
         self.seen += size
 
     def pass_over(self, size: int) -> None:
-        """Pass bytes that were not captured."""
+        """Skip bytes that were not captured."""
         self.advance(size)
         if size > self.skip:
             self.lose()
@@ -67,11 +67,11 @@ class Flow:
 
     @property
     def buffered(self) -> int:
-        """Bytes of incomplete headers that are held."""
+        """Number of buffered bytes of incomplete headers."""
         return sum(len(cursor.head) for cursor in self._cursors)
 
     def redact(self, sequence: int, data: bytes, length: int) -> bytes:
-        """Return the start of a segment's replacement. `data` is what was captured of its `length` bytes."""
+        """Return the start of a segment's redacted payload. `data` is the captured part of its `length` bytes."""
         cursor = self._cursor(sequence, length)
         ahead, kept = cursor.ahead(sequence), b""
         if ahead > 0:
@@ -91,7 +91,7 @@ class Flow:
         return kept
 
     def _cursor(self, sequence: int, length: int) -> _Cursor:
-        """The run that a segment continues, or else the one that it repeats, or else a new one."""
+        """Return the run that a segment continues, or else the run that it repeats, or else a new run."""
         repeated = None
         for cursor in self._cursors:
             ahead = cursor.ahead(sequence)
@@ -131,7 +131,7 @@ class Flow:
         return bytes(kept[earlier : len(data)])
 
     def _resynchronize(self, cursor: _Cursor, data: bytes, at: int, *, may_guess: bool, may_search: bool) -> int:
-        """Find a parser for the bytes from an offset on; return where it applies, or the end of the bytes."""
+        """Find a parser for the bytes from an offset on. Return the offset where parsing resumes, or the end."""
         cursor.lose()
         if may_guess:
             cursor.parser = openings.at_start(data, self._protocol, to_lower_port=self._to_lower_port)

@@ -1,4 +1,4 @@
-"""Lets the rebuilders of `anonymous` keep every address."""
+"""An identity mapping, with which the message rebuilders of `anonymous` leave addresses unchanged."""
 
 from __future__ import annotations
 

@@ -41,7 +41,7 @@ def opening(data: bytes, at: int) -> Part | None:
 
 
 def at_start(data: bytes, known: Parser | None, *, to_lower_port: bool) -> Parser | None:
-    """Return the parser of a message that starts a segment. `known` is the protocol that the stream has shown."""
+    """Return the parser for a message that starts a segment. `known` is the stream's protocol as detected so far."""
     if raft.starts_message(data):
         return raft.message
     if known is raft.message:
@@ -59,7 +59,7 @@ def at_start(data: bytes, known: Parser | None, *, to_lower_port: bool) -> Parse
 
 
 def _is_handshake(data: bytes) -> bool:
-    """Two integers and a blob among a statement's parameters have the same shape, but no port."""
+    """Whether this is a handshake. SQL parameters (two integers and a blob) can look the same, but contain no port."""
     found = wire.recognise(data).handshake
     return found is not None and found.address.rpartition(":")[2].isdecimal()
 

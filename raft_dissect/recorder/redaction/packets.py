@@ -1,4 +1,4 @@
-"""Redacts packets: their headers are kept, and the payload of each TCP segment goes through its flow."""
+"""Redacts packets: headers are kept, and the payload of each TCP segment is redacted by its `Flow`."""
 
 from __future__ import annotations
 
@@ -16,18 +16,18 @@ if TYPE_CHECKING:
 
 _MAX_FLOWS = 8192
 _MAX_BUFFERED = 8 * 1024 * 1024
-"""Bytes of incomplete headers in all flows. Beyond it, all flows start over."""
+"""Maximum bytes of incomplete headers across all flows. If the limit is exceeded, all flows are reset."""
 _CHECKSUM = 16
-"""Offset in the TCP header. The checksum is cleared: it would no longer match, and it depends on the content."""
+"""Offset of the checksum in the TCP header. It is cleared, as it would no longer match and depends on the content."""
 
 
 class Redactor:
-    """Takes the packets of one capture in their order."""
+    """Redacts the packets of one capture, in capture order."""
 
     def __init__(self) -> None:
         self._flows: dict[bytes, Flow] = {}
         self._unchecked = 0
-        """Bytes of payload since the buffers were last added up."""
+        """Payload bytes processed since the total buffer size was last checked."""
         self._columns = RingColumns()
 
     def block(self, block: PacketBlock) -> PacketBlock:
@@ -44,7 +44,7 @@ class Redactor:
         return PacketBlock(new, 0, count, b"".join(packets), block.link_type, block.frame, block.file)
 
     def packet(self, packet: Packet) -> bytes:
-        """Return the redacted bytes of a packet, as many as were captured."""
+        """Return the redacted bytes of a packet, with the same captured length."""
         segment, data = decode_segment(packet), packet.data
         if not isinstance(segment, Segment):
             return rewrite(packet, Unchanged(), lambda _part, _packet: b"")

@@ -6,19 +6,19 @@ from collections.abc import Callable
 from typing import NamedTuple
 
 MAX_INSPECTED = 256 * 1024
-"""Bytes at the start of a message that are buffered at most; the header of 16,000 entries fits."""
+"""Maximum bytes buffered from the start of a message; enough for a header with 16,000 entries."""
 
 
 class Part(NamedTuple):
-    """A parser's result for the message at the start of some bytes, which may end before or after it does."""
+    """A parser's result for the first message in its input. The input may be shorter or longer than the message."""
 
     kept: bytes
-    """Replaces the start of the message; the rest becomes zero."""
+    """The bytes that replace the start of the message; the rest is zeroed."""
     size: int | None
-    """Bytes of the whole message; None to be called again with more of it."""
+    """Size of the whole message in bytes; None if the parser needs more input."""
     then: Parser | None = None
     """The parser of the following messages, if the protocol changes."""
 
 
 Parser = Callable[[bytes, int], "Part | None"]
-"""Takes bytes and the offset of a message in them. Returns None if no message of its protocol starts there."""
+"""Takes a buffer and the offset of a message. Returns None if no message of the parser's protocol starts there."""

@@ -1,4 +1,4 @@
-"""Raft messages: headers and configurations are kept, the data of entries and snapshots is not."""
+"""Redacts Raft messages: headers and configurations are kept, and the data of entries and snapshots is zeroed."""
 
 from __future__ import annotations
 
@@ -19,13 +19,13 @@ _WORD = 8
 _ZEROS = bytes(5)
 _MARKER = b"\0" + b"\xee" * 255
 _WITH_DATA = re.compile(rb"[\x01\x05]\0{7}[^\0].{3}\0{4}|[\x01\x05]\0{8}[^\0]..\0{4}", re.DOTALL)
-"""The preamble of an AppendEntries or InstallSnapshot. Other messages are too short to be told from page content."""
+"""The preamble of an AppendEntries or InstallSnapshot. Other messages are too short to distinguish from page data."""
 _CHECKED = 1024
-"""Bytes of a header that are checked before a stream is taken for Raft."""
+"""Number of header bytes that are checked before a stream is treated as Raft."""
 
 
 def starts_message(data: bytes, at: int = 0) -> bool:
-    """Whether a message that some release could have sent starts at an offset."""
+    """Whether the bytes at an offset start a message that a known release could have sent."""
     preamble = wire.decode_preamble(data, at)
     if preamble is None or not preamble.reserved_zero:
         return False
@@ -85,7 +85,7 @@ def _install_snapshot(head: bytes) -> bytes:
 
 
 def _with_changes(header: bytes, data: bytes, size: int) -> Part:
-    """Add the configurations among the entries of a message, of which `data` is the start."""
+    """Add the message's configuration entries to the kept bytes. `data` is the start of the message."""
     kept, position = bytearray(header), len(header)
     entries = data[_ENTRIES : _ENTRIES + _number(data, _ENTRIES) * table.ENTRY_LENGTH]
     for _, type_, length in ENTRY_STRUCT.iter_unpack(entries):
@@ -98,7 +98,7 @@ def _with_changes(header: bytes, data: bytes, size: int) -> Part:
 
 
 def _configuration(data: bytes) -> bytes:
-    """Keep the servers of a configuration, which may be cut off, and mask what follows them."""
+    """Keep the servers of a possibly truncated configuration, and mask the bytes after them."""
     if data[:1] != bytes([table.CONFIGURATION_FORMAT]):
         return bytes(len(data))
     end = 1 + _WORD

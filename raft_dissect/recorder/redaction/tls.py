@@ -1,4 +1,4 @@
-"""TLS records: headers are kept. Ciphertext is not, because it does not compress and a key log would open it."""
+"""Keeps TLS record headers. Ciphertext is zeroed, because it does not compress and a key log could decrypt it."""
 
 from __future__ import annotations
 
