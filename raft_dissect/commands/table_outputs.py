@@ -54,7 +54,7 @@ def prepare_parquet(options: argparse.Namespace, tables: Iterable[str]) -> None:
 
 
 def export_table(options: argparse.Namespace, run: Run, name: str, table: Table) -> None:
-    """Write a table into the folder of `--parquet`, or else print it as CSV."""
+    """Write a table to the `--parquet` directory, or print it as CSV if that option is not set."""
     if options.parquet is not None:
         from raft_dissect.report.tabular.arrow import arrow_batches  # lazy import: startup time
 

@@ -343,7 +343,7 @@ class Direction:
 
 
 def within_payloads(directions: dict[bytes, Direction]) -> list[Direction]:
-    """Return the directions that are in the middle of a message payload, typically a few among thousands."""
+    """Return the one-way TCP streams that are partway through a message payload. Usually only a few are."""
     found = []
     for direction in directions.values():
         if direction.framer.state == _PAYLOAD:

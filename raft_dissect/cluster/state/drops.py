@@ -46,7 +46,7 @@ def observed_faults(faults: Iterable[LinkFault], evidence: Evidence) -> tuple[Li
 
 
 def observed_absences(absences: Iterable[Absence], evidence: Evidence) -> Iterator[Absence]:
-    """Yield the absences that capture drops cannot explain, each trimmed to the period that was actually observed."""
+    """Yield the server outages that dropped packets do not explain, each trimmed to the observed period."""
     for absence in absences:
         period = absence.begun, absence.ended or evidence.end
         if absence.evidence in ("refused", "exited"):
