@@ -218,11 +218,17 @@ class Evidence:
         """Return the times at which a server's host sent data to any cluster port, as a Raft peer or as a client."""
         return self._signs((route for client, _, route in self.contacts if client == name), "sent")
 
-    def from_other_addresses(self, name: ServerName) -> Signs:
-        """Return the times at which a server's traced process sent data from an address not known to be its own."""
-        own = {host for server, event in self.lifecycle if server == name for host in event.hosts}
-        others = own.difference(self.hosts(name))
-        return self._signs((route for host, _, route in self.visits if host in others) if others else (), "sent")
+    def from_second_addresses(self) -> Signs:
+        """Return the times at which payload came from hosts without a listener, if a traced process is multi-homed.
+
+        Its peers are then probably multi-homed too, and may respond from addresses that cannot be attributed to them.
+        """
+        is_multi_homed = any(len(event.hosts) > 1 for _, event in self.lifecycle)
+        routes = self._observations.routes if is_multi_homed else {}
+        ours = {address: clients for address, clients in routes.items() if int(split(address)[1]) in self._where.ports}
+        listeners = {split(address)[0] for address in ours}
+        unknown = (route for clients in ours.values() for host, route in clients.items() if host not in listeners)
+        return self._signs(unknown, "sent")
 
     def process(self, name: ServerName) -> Signs:
         """Return the times at which a server's process held a connection, and so existed, even if it was idle."""

@@ -85,8 +85,8 @@ class _Server:
             return True
         inbound = [link.connections for link in evidence.links(self._name) if link.receiver == self._name]
         ends = (end for group in inbound for end in group.ended(begun.time_ns, (ended or self._end).time_ns))
-        if evidence.lifecycle and any(end.by_client and begun < end.place < (ended or self._end) for end in ends):
-            return False  # the traced sender gave up its connection, perhaps because nothing was acknowledged
+        if evidence.lifecycle and any(begun < end.place < (ended or self._end) for end in ends):
+            return False  # the connection of the traced sender ended, perhaps because nothing was acknowledged
         return not any(
             connection.is_synthesized and connection.sent.last_ns >= begun.time_ns
             for group in inbound
@@ -95,7 +95,8 @@ class _Server:
 
     def may_respond(self, absence: Absence) -> bool:
         """Whether a seemingly silent server kept sending on another connection, which may carry its responses."""
-        if self._evidence.from_other_addresses(self._name).sustained_from(absence.begun.time_ns, thresholds.HUNG_NS):
+        unattributed = self._evidence.from_second_addresses().sustained_from(absence.begun.time_ns, thresholds.HUNG_NS)
+        if unattributed and self._raft.last_until(self._end.time_ns) is None:
             return True
         if absence.kind != "hung" or self._facts.estimated or not self._evidence.sees_hellos:
             return False
