@@ -14,7 +14,7 @@ from operator import itemgetter
 from typing import TYPE_CHECKING, Any, NamedTuple
 
 from raft_dissect.report.names import ServerNames, names_in
-from raft_dissect.report.words import LEADERLESS_CAUSES, REASONS, REJECTIONS, SNAPSHOT_OUTCOMES, TERM_CAUSES
+from raft_dissect.report.words import LEADERLESS_CAUSES, REASONS, REJECTIONS
 from raft_dissect.util.escape import visible
 
 if TYPE_CHECKING:
@@ -27,6 +27,21 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 Event = dict[str, Any]
+# These values of `args` are released JSON words, so they do not follow the wording of the text report.
+_TERM_CAUSES = {
+    "election": "started an election",
+    "vote_request": "was asked for a vote",
+    "append_entries": "heard from the leader",
+    "result": "was told by another server",
+    "snapshot": "was sent a snapshot",
+    "restart": "restarted",
+}
+_SNAPSHOT_OUTCOMES = {
+    "already_had": "had it",
+    "cut": "cut off",
+    "unanswered": "no answer",
+    "in_progress": "in progress",
+}
 _SORTED, _PACKED = 4096, 64
 """The number of events in each sorted run, and in each compressed block."""
 
@@ -221,7 +236,7 @@ class _Process:
             arguments = {
                 "last_index": snapshot.last_index,
                 "bytes": snapshot.bytes,
-                "outcome": SNAPSHOT_OUTCOMES[snapshot.outcome],
+                "outcome": _SNAPSHOT_OUTCOMES.get(snapshot.outcome, snapshot.outcome),
                 "frame": self._frame(snapshot.started),
                 "last_frame": self._frame(end),
             }
@@ -247,7 +262,7 @@ class _Process:
         facts = self._facts
         for change in facts.term_changes:
             old = "?" if change.old is None else change.old
-            cause = {"cause": TERM_CAUSES[change.cause]}
+            cause = {"cause": _TERM_CAUSES.get(change.cause, change.cause)}
             yield self._instant(f"term {old} > {change.new}", change.place, change.server, cause)
         for rejection in facts.rejections:
             name = f"rejects {REJECTIONS[rejection.kind]} from {self._name(rejection.of)}: {REASONS[rejection.reason]}"

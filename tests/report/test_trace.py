@@ -142,3 +142,8 @@ def test_a_trace_is_written_beside_the_report(tmp_path: Path) -> None:
     done = run("report", "--trace", str(path), "s5-canon-0.18.1.pcap")
     assert done == run("report", "s5-canon-0.18.1.pcap")
     assert json.loads(path.read_text()) == trace("s5-canon-0.18.1.pcap")
+
+
+def test_the_causes_of_term_changes_keep_their_released_words() -> None:
+    causes = {event.get("args", {}).get("cause") for event in trace("s2-cowsql-0.22.1.pcap")["traceEvents"]}
+    assert {"was asked for a vote", "heard from the leader"} <= causes
