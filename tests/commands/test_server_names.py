@@ -87,4 +87,4 @@ def test_live_uses_the_same_names(capsys: pytest.CaptureFixture[str]) -> None:
 def test_the_placeholder_of_lxd_is_not_shown_as_an_address(command: str) -> None:
     text = printed(command, LXD)
     assert "10.77.0.1:8443" in text
-    assert not re.search(r'8443 1\b|\b(is at|from) 1\s|class="minor">1<', text)
+    assert not re.search(r'8443 1\b|\b(is at|from) 1\s(?!of )|class="minor">1<', text)

@@ -293,7 +293,7 @@ class ClusterCoverage:
         return next((reason for reason in reasons if reason is not None), None)
 
     def missing_from_any(self, senders: Iterable[int], receiver: int, since: Place, until: Place) -> Reason | None:
-        """Like `missing_between`, but for several senders, and for a period that starts `GRACE_NS` before `since`."""
+        """Like `missing_between`, with several senders and a period that starts `GRACE_NS` before `since`."""
         reasons = (self.missing_between(sender, receiver, since.time_ns - GRACE_NS, until) for sender in senders)
         return next((reason for reason in reasons if reason is not None), None)
 

@@ -55,8 +55,6 @@ class _Server:
         `shown` is the packet to cite as evidence. `asked` is the first unanswered request, if it differs from `shown`.
         """
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
-        if self._is_starting(asked or shown, ended or self._end):
-            return Absence(self._name, "unresponsive", shown, begun, ended)
         # Much later packets show only that the server recovered, whether from a pause or from a network fault.
         soon_ns = (asked or shown).time_ns + thresholds.CAMPAIGN_NS
         spoke = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
@@ -66,7 +64,10 @@ class _Server:
             kind = "cut_off"
         elif self._evidence.packets(self._name).within(first_ns, max(first_ns + thresholds.TOGETHER_NS, last_ns)):
             kind = "hung" if self._receives(begun, ended) else kind
-        return Absence(self._name, kind, shown, begun, ended)
+        absence = Absence(self._name, kind, shown, begun, ended)
+        # An absence that `may_respond` will discard must keep its kind.
+        is_starting = self._is_starting(asked or shown, ended or self._end) and not self.may_respond(absence)
+        return absence._replace(kind="unresponsive") if is_starting else absence
 
     def _is_starting(self, begun: Place, until: Place) -> bool:
         """Whether a silence lies in the first seconds after a restart, while the server loads its log and connects."""
