@@ -69,7 +69,7 @@ class Capturing(ABC):
         """Explain why the traced processes may have yielded no traffic; None if there is traffic or no process."""
         return None
 
-    def read_in_batches(self) -> None:  # noqa: B027 - processes alone are always read so
+    def read_in_batches(self) -> None:  # noqa: B027 - a process-only capture is always read in batches
         """Save CPU time by letting light traffic wait in the kernel for up to half a second."""
 
     def blocks(self) -> Iterator[LiveItem]:
