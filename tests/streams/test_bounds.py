@@ -368,10 +368,11 @@ def test_repeated_syns_take_no_more_memory() -> None:
     sizes = []
     tracemalloc.start()
     try:
-        for number in range(1, 1001):
-            under_test.feed(Packet(syn, START + number * MILLISECOND, 1, len(syn), number))
-            if number in (500, 1000):
+        for number in range(1, 2501):
+            under_test.feed(Packet(syn, START + number * MILLISECOND // 2, 1, len(syn), number))
+            if number in (500, 2500):
                 sizes.append(tracemalloc.get_traced_memory()[0])
     finally:
         tracemalloc.stop()
-    assert sizes[1] < sizes[0] * 1.1
+    # Less than half a pointer per SYN. Other threads of the test runner allocate about a kilobyte meanwhile.
+    assert sizes[1] - sizes[0] < 2000 * 4
