@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 _SAMPLES = 12
 _MINUTES = 24 * 60
-_BEATS_A_MINUTE = 600
+_TICKS_PER_MINUTE = 600
 
 
 class _Watcher(View):
@@ -34,20 +34,20 @@ class _Watcher(View):
 
     def __init__(self, beats: int) -> None:
         self._part = beats
-        self._beats = 0
+        self._ticks = 0
         self._cpu = time.process_time()
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         """Count."""
-        self._beats += 1
-        if self._beats % self._part:
+        self._ticks += 1
+        if self._ticks % self._part:
             return
         cpu = time.process_time()
         gc.collect()
         status = Path("/proc/self/status").read_text()
         (resident,) = (line.split()[1] for line in status.splitlines() if line.startswith("RssAnon"))
         record = {
-            "hours": self._beats / _BEATS_A_MINUTE / 60,
+            "hours": self._ticks / _TICKS_PER_MINUTE / 60,
             "bytes": int(resident) << 10,
             "blocks": sys.getallocatedblocks(),
             "beat_seconds": (cpu - self._cpu) / self._part,
@@ -62,7 +62,7 @@ def main() -> None:
     """Go through the days."""
     minutes = round(float(sys.argv[1]) * _MINUTES)
     packets = days(minutes)
-    watcher = _Watcher((minutes - 1) * _BEATS_A_MINUTE // _SAMPLES)
+    watcher = _Watcher((minutes - 1) * _TICKS_PER_MINUTE // _SAMPLES)
     Loop(Dissection(packets, digest_data=True), [watcher]).run()
 
 

@@ -16,7 +16,7 @@ sys.path.append(str(Path(__file__).resolve().parent.parent))
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from tests.support.build.storms import storm
 
 _LAST = 100
@@ -28,12 +28,12 @@ def look_seconds(elections: int) -> float:
     dissection, clusters = Dissection(storm(elections).packets()), Clusters(Analysis)
     watch = Watch(clusters)
     looks = []
-    for batch, beat_ns in dissection.beats(BEAT_NS):
+    for batch, tick_ns in dissection.beats(TICK_NS):
         clusters.feed_batch(batch)
         watch.note(batch)
-        if beat_ns is not None:
+        if tick_ns is not None:
             begun = time.process_time()
-            watch.look(beat_ns, dissection.arriving())
+            watch.poll(tick_ns, dissection.arriving())
             looks.append(time.process_time() - begun)
     return sum(looks[-_LAST:]) / _LAST
 

@@ -54,11 +54,11 @@ LIMITS = {
             "packet in a pcap file, unless its snaplen is larger", "capture.records:MIN_LARGEST_RECORD", _size, _DAMAGED
         ),
         Limit("pcap record or pcapng block", "capture.records:LARGEST_RECORD", _size, _DAMAGED),
-        Limit("interfaces in a pcapng section", "capture.pcapng_blocks:MOST_INTERFACES", _count, _DAMAGED),
+        Limit("interfaces in a pcapng section", "capture.pcapng_blocks:MAX_INTERFACES", _count, _DAMAGED),
         Limit("timestamp, before or after 1970", "capture.pcapng:_LARGEST_TIME", _years, _DAMAGED),
         Limit(
             "records examined to recover from damage",
-            "capture.recovery:MOST_STEPS",
+            "capture.recovery:MAX_STEPS",
             _count,
             "the rest of the file is skipped; exit code 3",
         ),
@@ -109,7 +109,7 @@ LIMITS = {
         ),
         Limit(
             "message header directly after a gap",
-            "streams.doubts:MAX_SOUGHT_HEADER",
+            "streams.plausibility:MAX_SOUGHT_HEADER",
             _size,
             "the message counts as part of the gap",
         ),
@@ -189,19 +189,19 @@ LIMITS = {
     "Live capture": (
         Limit(
             "interfaces that match patterns",
-            "capture.interfaces.kernel_filter:MOST_INTERFACES",
+            "capture.interfaces.kernel_filter:MAX_INTERFACES",
             _count,
             "the others are not captured",
         ),
         Limit(
             "ports in the kernel's filter",
-            "capture.interfaces.kernel_filter:MOST_PORTS",
+            "capture.interfaces.kernel_filter:MAX_PORTS",
             _count,
             "all TCP is captured, and `--write` keeps it",
         ),
         Limit(
             "packets and plaintext that wait to be matched",
-            "tls.carrying:MAX_QUEUED",
+            "tls.plaintext_merger:MAX_QUEUED",
             _size,
             "the oldest are analyzed early, perhaps without their TCP timing",
         ),
@@ -215,7 +215,7 @@ LIMITS = {
         ),
         Limit(
             "data decrypted by one tshark process",
-            "tls.decryption:MOST_GIVEN",
+            "tls.decryption:MAX_SENT_BYTES",
             _size,
             "tshark is restarted; open connections are no longer decrypted, with a diagnostic",
         ),
@@ -261,13 +261,13 @@ LIMITS = {
         Limit("findings of an audit", "audit.judge:_MAX_FINDINGS", _count, "later ones are only counted"),
         Limit(
             "terms that the audit remembers",
-            "util.bounded:MOST_TERMS",
+            "util.bounded:MAX_TERMS",
             _count,
             "rules that need an older one are not evaluated",
         ),
         Limit(
             "log entries that the audit remembers",
-            "audit.knowledge.log:_MOST_ROOM",
+            "audit.knowledge.log:_MAX_CAPACITY",
             _count,
             "rules that need an older one are not evaluated",
         ),
@@ -282,17 +282,17 @@ LIMITS = {
         ),
         Limit(
             "messages in the HTML ladder",
-            "report.html.excerpt:MOST_MESSAGES",
+            "report.html.excerpt:MAX_MESSAGES",
             _count,
             "choose a period with `--ladder-from`",
         ),
-        Limit("clusters in the metrics", "live.metrics.known:MOST_CLUSTERS", _count, "the others have no series"),
+        Limit("clusters in the metrics", "live.metrics.known:MAX_CLUSTERS", _count, "the others have no series"),
         Limit(
-            "servers per cluster in the metrics", "live.metrics.known:MOST_SERVERS", _count, "the others have no series"
+            "servers per cluster in the metrics", "live.metrics.known:MAX_SERVERS", _count, "the others have no series"
         ),
         Limit(
             "concurrent connections to `--metrics`",
-            "live.metrics.endpoint:_MOST_CONNECTIONS",
+            "live.metrics.endpoint:_MAX_CONNECTIONS",
             _count,
             "further ones are closed",
         ),

@@ -130,16 +130,16 @@ def events(
 def _events(dissection: Dissection) -> Iterator[ClusterEvent]:
     from raft_dissect.cluster import Analysis, Clusters
     from raft_dissect.events import Watch
-    from raft_dissect.events.following import Following
-    from raft_dissect.events.watch import BEAT_NS
+    from raft_dissect.events.driver import WatchDriver
+    from raft_dissect.events.watch import TICK_NS
 
     clusters = Clusters(Analysis)
     watch = Watch(clusters, dissection)
-    following = Following(clusters, watch, dissection)
-    for batch, beat_ns in dissection.beats(BEAT_NS, together=True):
-        for _, found in following.take(batch, beat_ns):
+    following = WatchDriver(clusters, watch, dissection)
+    for batch, tick_ns in dissection.beats(TICK_NS, together=True):
+        for _, found in following.take(batch, tick_ns):
             yield from found
-    yield from watch.look(dissection.statistics.last_ns or 0, is_last=True)
+    yield from watch.poll(dissection.statistics.last_ns or 0, is_last=True)
 
 
 def statements(

@@ -27,7 +27,7 @@ class Datagrams:
         self._fragments = Fragments(Counter(), [])
         self._numbers: dict[tuple[int, bytes], int] = {}
         """Datagram numbers, keyed by frame and fragment key. One frame can hold nested fragments."""
-        self._wholes: dict[int, Packet] = {}
+        self._reassembled: dict[int, Packet] = {}
         """The headers of the complete datagrams."""
         self._contradictory: set[int] = set()
         self._written: tuple[int, bytes] | None = None
@@ -47,7 +47,7 @@ class Datagrams:
         if not datagram.is_complete:
             return None
         whole = datagram.packet(packet)
-        self._wholes[datagram.number] = whole._replace(data=rewrite(whole).rstrip(b"\0"))
+        self._reassembled[datagram.number] = whole._replace(data=rewrite(whole).rstrip(b"\0"))
         return whole
 
     def payload(self, fragment: Fragment, packet: Packet, rewrite: Callable[[Packet], bytes]) -> bytes:
@@ -56,10 +56,10 @@ class Datagrams:
         number = self._numbers.get((packet.frame, fragment.key))
         if number in self._contradictory:
             return bytes([packet.frame % 256]) * size  # keeps overlapping copies inconsistent
-        if number is None or number not in self._wholes:
+        if number is None or number not in self._reassembled:
             return bytes(size)
         if self._written is None or self._written[0] != number:
-            whole = self._wholes[number]
+            whole = self._reassembled[number]
             self._written = number, rewrite(whole._replace(data=whole.data.ljust(whole.original_length, b"\0")))
         data = self._written[1]
         header = (data[0] & _IPV4_WORDS) * 4 if data[0] >> 4 == 4 else _IPV6_HEADER

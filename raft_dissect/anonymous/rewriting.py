@@ -21,7 +21,7 @@ Item = Packet | ProcessEvent | TimePassed | CaptureProblem
 
 
 class Anonymizer:
-    """Pass every item of a capture to `look`, call `finish`, and then pass the same items to `rewritten`.
+    """Pass every item of a capture to `scan`, call `finish`, and then pass the same items to `rewritten`.
 
     Frame numbers must count from 1 without gaps.
     """
@@ -31,7 +31,7 @@ class Anonymizer:
         self._streams = Streams(self._seen)
         self._datagrams = Datagrams()
 
-    def look(self, item: Item) -> None:
+    def scan(self, item: Item) -> None:
         """Process an item in the first pass."""
         if isinstance(item, Packet):
             self._scan_packet(item)

@@ -70,7 +70,7 @@ class ClusterAudit:
         self.judge = NamedJudge(
             [rule for rule in RULES if rule.id not in off],
             self._found,
-            lambda: bool(self.analysis.doubles.facts()),
+            lambda: bool(self.analysis.duplicates.facts()),
         )
         self._groups: list[Group]
         self._fast_path: FastPath
@@ -106,7 +106,7 @@ class ClusterAudit:
             return row + 1
         self._fast_path.end()
         for message in map(batch.shared, range(row, until)):
-            self._message(message, may_last=False)
+            self._message(message, may_be_followed=False)
         return until
 
     def feed(self, event: Event) -> None:
@@ -191,8 +191,8 @@ class ClusterAudit:
         then = self._layouts.get(_key(finding), {})
         return lambda id_: then.get(id_, frozenset()) & self._labels(id_) or then.get(id_) or self._labels(id_)
 
-    def _message(self, message: Message, may_last: bool = True) -> None:
-        """Evaluate and record a message. `may_last` is False if no steady message will follow it."""
+    def _message(self, message: Message, may_be_followed: bool = True) -> None:
+        """Evaluate and record a message. `may_be_followed` is False if no steady message will follow it."""
         self.judge.advance(message.place.time_ns)
         coverage, sender, receiver = self._between.get(message.stream) or self._ends(message)
         step = Step(message, coverage, sender, receiver)
@@ -201,7 +201,7 @@ class ClusterAudit:
         if (step.term or 0) < self.knowledge.terms.highest and self.knowledge.shows_recreation(step):
             self._restart(step)
         self.knowledge.recall(step)
-        if may_last or by_host is not None:
+        if may_be_followed or by_host is not None:
             self._sample(step, by_host)
             return
         for listen in self._listeners[step.type]:
@@ -285,9 +285,9 @@ class ClusterAudit:
             for group in self._groups:
                 group.end(facts)
         self.judge.finish()
-        doubles = self.analysis.doubles.facts()
-        if doubles:
-            self.judge.retract(min(double.place for double in doubles))
+        duplicates = self.analysis.duplicates.facts()
+        if duplicates:
+            self.judge.retract(min(duplicate.place for duplicate in duplicates))
 
 
 def _key(finding: AuditFinding) -> tuple[str, Place, str]:

@@ -17,7 +17,7 @@ from raft_dissect.audit.rules import commit, leaders, log_matching, monotonicity
 from raft_dissect.audit.steady_streams import NONE
 from raft_dissect.audit.step import Step
 from raft_dissect.util.addresses import is_loopback
-from raft_dissect.util.bounded import MOST, put
+from raft_dissect.util.bounded import MAX_ITEMS, put
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.wire import table
 
@@ -82,7 +82,7 @@ class Hosts:
     def ends(self, stream: Stream) -> tuple[HostId, HostId] | None:
         """Return the sender and receiver of a stream; None if either host may run several servers."""
         source, target = stream.source.host, stream.destination.host
-        if source == target or is_loopback(source) or is_loopback(target) or len(self._ids) >= MOST:
+        if source == target or is_loopback(source) or is_loopback(target) or len(self._ids) >= MAX_ITEMS:
             return None
         self._detect_shared(stream)
         if source in self.shared or target in self.shared:
@@ -218,7 +218,7 @@ class HostAudit:
 
     def take_rows(self, batch: MessageBatch, row: int, end: int) -> int:
         """Consume steady rows from `row` up to `end`, and return the first row that is not steady."""
-        self._see_names()
+        self._check_identities()
         return self._fast_path.take_rows(batch, row, end)
 
     def end(self) -> None:
@@ -230,14 +230,14 @@ class HostAudit:
         if message.stream.handshake is not None:
             return None
         ends = self._hosts.ends(message.stream)
-        self._see_names()
+        self._check_identities()
         if ends is None:
             return None
         sender, receiver = (_HostParty(end, self._servers.sender(message.stream).labels) for end in ends)
         coverage = self._knowledge.connections.get_or_create(message.stream, message.first, sender.id, receiver.id)
         return Step(message, coverage, sender, receiver)
 
-    def _see_names(self) -> None:
+    def _check_identities(self) -> None:
         """Reset the state if a server has been identified, or a host has turned out to be shared."""
         known = self._servers.identities.changes, len(self._hosts.shared)
         if known != self._known:

@@ -27,7 +27,7 @@ _MAX_FINDINGS = 10_000
 """Maximum number of distinct findings to retain; further findings are only counted."""
 _MAX_WAITING = 10_000
 """Maximum number of pending deferred checks. Above this limit, the check that is due next runs early."""
-_MOST_HELD = 10_000
+_MAX_HELD = 10_000
 """Maximum number of passes to buffer before adding them to the totals."""
 _id_of = itemgetter(0)
 """Returns a rule's id."""
@@ -205,7 +205,7 @@ class Judge:
         self._reminders.clear()
 
     def advance(self, time_ns: int) -> None:
-        if len(self._held) > _MOST_HELD:
+        if len(self._held) > _MAX_HELD:
             self._add_up()
         if time_ns <= self.now_ns:
             return

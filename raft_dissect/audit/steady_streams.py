@@ -395,7 +395,7 @@ class SteadyAppends(SteadyStream):
         named = Span(self.begun, previous, self.step.place)
         sent.previous.put_run(named)
         sent.ends.put_run(self.begun, ends, self.step.place)
-        self.pair.add_request_run(named, brings=ends > self.begun)
+        self.pair.add_request_run(named, has_entries=ends > self.begun)
         self.begun = ends
         leadership.last = max(leadership.last, place)
         if self.ended_row >= 0:

@@ -22,7 +22,7 @@ _NUMBERS = struct.Struct(">II")
 _MASK = 0xFFFFFFFF
 _PAUSE_NS = 20_000_000
 """After a pause this long, the receiver has nearly always read what the sender wrote."""
-_MOST_CONNECTIONS = 50_000
+_MAX_CONNECTIONS = 50_000
 
 
 class _Connection:
@@ -103,6 +103,6 @@ class Deduplicator:
         known = self._connections.get(ends)
         if known is None or (begins and (known.is_over or known.file == file)):
             known = self._connections[ends] = _Connection(file)
-            if len(self._connections) > _MOST_CONNECTIONS:
+            if len(self._connections) > _MAX_CONNECTIONS:
                 del self._connections[next(iter(self._connections))]
         return known

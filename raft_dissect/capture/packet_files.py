@@ -37,7 +37,7 @@ _PROCESS = b"process[1]"
 """The name of an interface that represents a process."""
 _COMMENT, _NAME = 1, 2
 _CUSTOM = 0x00000BAD
-_NOBODY = struct.pack("<I", 32473)
+_EXAMPLE_ENTERPRISE = struct.pack("<I", 32473)
 """The private enterprise number that is reserved for documentation (RFC 5612)."""
 
 
@@ -73,7 +73,7 @@ def pcapng_file(
                 yield _record(item.time_ns, encode_record(item))
             continue
         for _ in range(item.frame - frame - 1):  # placeholders for frames that were not packets
-            yield written_block(_CUSTOM, _NOBODY)
+            yield written_block(_CUSTOM, _EXAMPLE_ENTERPRISE)
         frame = item.frame
         number = interfaces.get(item.link_type)
         if number is None:

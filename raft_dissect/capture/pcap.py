@@ -77,8 +77,8 @@ class PcapReader(RecordReader):
             if end - position < HEADER_SIZE:
                 break
             header = records.header(buffer, position)
-            is_odd = records.impossible(header) or records.oddities(header, self._seconds)
-            if is_odd and not self._accepts(records, buffer, position):
+            is_anomalous = records.impossible(header) or records.anomalies(header, self._seconds)
+            if is_anomalous and not self._accepts(records, buffer, position):
                 break
             if end - position < header.record_length:
                 self._needed = header.record_length

@@ -68,7 +68,7 @@ class RecordFormat:
             return f"claims {header.captured} captured bytes; at most {self.largest} are plausible"
         return None if any(header) else "has an all-zero header"
 
-    def oddities(self, header: RecordHeader, seconds_before: int | None) -> set[str]:
+    def anomalies(self, header: RecordHeader, seconds_before: int | None) -> set[str]:
         """Return the anomalies of a record. `seconds_before` is the time of the previous record."""
         odd = set()
         if header.fraction >= self.fractions:
@@ -101,8 +101,8 @@ def examine(
     start = position
     header = records.header(buffer, position)
     damage = records.impossible(header)
-    allowed = records.oddities(header, seconds_before)
-    oddity = " and ".join(sorted(allowed)) + ", and no valid record follows it"
+    allowed = records.anomalies(header, seconds_before)
+    anomaly = " and ".join(sorted(allowed)) + ", and no valid record follows it"
     for _ in range(ENOUGH_RECORDS - 1):
         if damage:
             return Suspicion(damage)
@@ -111,10 +111,10 @@ def examine(
         if len(buffer) - position < HEADER_SIZE:
             if not at_end:
                 return Suspicion(needed=position + HEADER_SIZE - start)
-            return Suspicion() if position == len(buffer) else Suspicion(oddity, is_certain=False)
+            return Suspicion() if position == len(buffer) else Suspicion(anomaly, is_certain=False)
         header = records.header(buffer, position)
-        if records.impossible(header) or not records.oddities(header, seconds_before) <= allowed:
-            damage = oddity
+        if records.impossible(header) or not records.anomalies(header, seconds_before) <= allowed:
+            damage = anomaly
     return Suspicion(damage)
 
 

@@ -16,7 +16,7 @@ from raft_dissect.capture.pcapng_blocks import (
     INTERFACE,
     KNOWN_BLOCKS,
     LAYOUTS,
-    MOST_INTERFACES,
+    MAX_INTERFACES,
     PACKET,
     SECRETS,
     SECTION,
@@ -85,7 +85,7 @@ class PcapngReader(RecordReader):
         super()._end_block(buffer, items)
         if self._inferred is not None and len(items) > count:
             block = items[-1]
-            if isinstance(block, PacketBlock) and block.is_told:
+            if isinstance(block, PacketBlock) and block.is_from_process:
                 items[-1:] = self._inferred.annotate(block)
 
     def _read_records(self, buffer: bytes, position: int, items: list[Item]) -> int:
@@ -149,7 +149,7 @@ class PcapngReader(RecordReader):
             self._event_interfaces.clear()
             self._interfaces = []
         known_end = isinstance(damage, _DamagedBodyError)
-        if block_type == INTERFACE and known_end and len(self._interfaces) < MOST_INTERFACES:
+        if block_type == INTERFACE and known_end and len(self._interfaces) < MAX_INTERFACES:
             # A placeholder, so that later interfaces keep their numbers.
             self._interfaces.append(None)
         first = position + (length if known_end else 1)
@@ -286,8 +286,8 @@ class PcapngReader(RecordReader):
 
     def _add_interface(self, buffer: bytes, start: int, stop: int) -> None:
         _check_body("an Interface Description Block", stop - start, 8)
-        if len(self._interfaces) == MOST_INTERFACES:
-            raise _DamagedBodyError(f"a section describes more than {MOST_INTERFACES} interfaces")
+        if len(self._interfaces) == MAX_INTERFACES:
+            raise _DamagedBodyError(f"a section describes more than {MAX_INTERFACES} interfaces")
         link_type, _reserved, snaplen = self._layout.interface.unpack_from(buffer, start)
         options = _options(self._layout, buffer, start + 8, stop)
         multiplier, divisor = _resolution(options.get(_OPTION_TSRESOL, b"\x06"))

@@ -49,7 +49,7 @@ _BIG = _TYPE + rb"(?:(?<=[\x00\x40]\x00[\x00\x0b].)(?!\x00{4})[\x00\x01].." + _L
 _PATTERNS = {"<": (_LITTLE, 0), ">": (_BIG, 3)}
 """By byte order: a pattern that matches every block in `KNOWN_BLOCKS`, and its offset within the block."""
 
-MOST_INTERFACES = 65536
+MAX_INTERFACES = 65536
 """Maximum interfaces per section, to bound memory."""
 
 
@@ -151,7 +151,7 @@ class _BlockChain:
         if block_type == SECTION:
             return size >= 16 and bool(self._layout.section.unpack_from(buffer, body)[0] == 1)
         if block_type == INTERFACE:
-            return size >= 8 and len(self._interfaces) < MOST_INTERFACES
+            return size >= 8 and len(self._interfaces) < MAX_INTERFACES
         if block_type == SIMPLE_PACKET:
             return size >= 4 and self._knows(0)
         if block_type not in {PACKET, ENHANCED_PACKET}:

@@ -6,7 +6,7 @@ from raft_dissect.util cimport octets
 from raft_dissect.values.batches cimport PacketColumns
 
 cdef bint COMPILED
-cdef long long _ENHANCED_PACKET, _HEAD_SIZE, _AROUND, _LARGEST, _MOST_NS, _HIGHEST
+cdef long long _ENHANCED_PACKET, _HEAD_SIZE, _AROUND, _LARGEST, _MAX_NS, _HIGHEST
 
 
 @cython.locals(

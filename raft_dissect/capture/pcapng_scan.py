@@ -21,9 +21,9 @@ _HEAD_SIZE = 28
 _AROUND = _HEAD_SIZE + pcapng_blocks.TRAILER_SIZE
 """The overhead of a block in bytes, excluding its packet data, padding and options."""
 _LARGEST = records.LARGEST_RECORD
-_MOST_NS = 2**61
+_MAX_NS = 2**61
 """Larger timestamps take the slow path."""
-_HIGHEST = _MOST_NS >> 32
+_HIGHEST = _MAX_NS >> 32
 
 
 def scan_blocks(  # noqa: C901 - function calls would cost more than the work itself
@@ -79,10 +79,10 @@ def scan_blocks(  # noqa: C901 - function calls would cost more than the work it
             interface = interfaces[number] if number < len(interfaces) else None
             if interface is None or interface.link_type != link_type or interface.divisor != 1:
                 break
-            if not -_MOST_NS < interface.offset_ns < _MOST_NS:
+            if not -_MAX_NS < interface.offset_ns < _MAX_NS:
                 break
             known, multiplier, offset_ns = number, interface.multiplier, interface.offset_ns
-            most_ticks = _MOST_NS // multiplier
+            most_ticks = _MAX_NS // multiplier
         if high > _HIGHEST or (high << 32 | low) >= most_ticks:
             break
         if row == columns.room:

@@ -163,7 +163,7 @@ def _merge(
             begin, time_ns = _in_turn(current, end_of_turn, index)
             if begin > current.begin:
                 part = current.part(current.begin, begin)
-                yield from deduplicator.choose(part) if part.is_told else (part,)
+                yield from deduplicator.choose(part) if part.is_from_process else (part,)
             if begin < current.end:
                 heapq.heappush(turns, (time_ns, index, items, current.part(begin, current.end)))
                 break

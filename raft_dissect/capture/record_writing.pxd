@@ -5,7 +5,7 @@ import cython
 from raft_dissect.capture.interfaces.ring_scan cimport RingColumns
 
 cdef bint COMPILED
-cdef long long _ENHANCED_PACKET, _RECORD_HEADER, _BLOCK_HEADER, _BLOCK_TRAILER, _MOST_PADDING, _SECOND
+cdef long long _ENHANCED_PACKET, _RECORD_HEADER, _BLOCK_HEADER, _BLOCK_TRAILER, _MAX_PADDING, _SECOND
 
 
 @cython.locals(lengths="long long[::1]", times="long long[::1]", left="long long")

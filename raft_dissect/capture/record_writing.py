@@ -23,7 +23,7 @@ RECORD_AROUND = _RECORD_HEADER
 """Overhead of a pcap record in bytes."""
 BLOCK_AROUND = _BLOCK_HEADER + _BLOCK_TRAILER
 """Overhead of an Enhanced Packet Block in bytes, excluding the padding to a multiple of 4."""
-_MOST_PADDING = 3
+_MAX_PADDING = 3
 MAX_OPTIONS = 24
 """Maximum size of a packet's options in bytes."""
 _SECOND = 1_000_000_000
@@ -37,7 +37,7 @@ def rows_before(columns: RingColumns, row: int, end: int, around: int, room: int
     lengths, times = columns.captured, columns.times
     left = room
     while row < end:
-        left -= lengths[row] + around + _MOST_PADDING
+        left -= lengths[row] + around + _MAX_PADDING
         if left < 0 or times[row] >= until_ns:
             break
         row += 1
@@ -80,7 +80,7 @@ def enhanced_packets(
     interfaces = columns.interfaces
     pieces: list[bytes] = []
     view = data
-    most = BLOCK_AROUND + _MOST_PADDING + MAX_OPTIONS
+    most = BLOCK_AROUND + _MAX_PADDING + MAX_OPTIONS
     out = bytearray(columns.size(row, end) + (end - row) * most if COMPILED else 0)
     room = out
     place = 0

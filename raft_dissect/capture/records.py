@@ -5,7 +5,7 @@ from __future__ import annotations
 from abc import ABC, abstractmethod
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
-from raft_dissect.capture.recovery import ENOUGH_RECORDS, MOST_STEPS, STEPS_PER_SEARCH, Search
+from raft_dissect.capture.recovery import ENOUGH_RECORDS, MAX_STEPS, STEPS_PER_SEARCH, Search
 from raft_dissect.values import CaptureProblem, Packet, ProcessEvent, TimePassed, TlsSecrets
 from raft_dissect.values.batches import PacketBlock, PacketColumns
 
@@ -59,7 +59,7 @@ class RecordReader(ABC):
         self._damage: _Damage | None = None
         self._accepted = -1
         """Byte offset of a doubtful record that has been accepted."""
-        self._steps = MOST_STEPS
+        self._steps = MAX_STEPS
         self._pending = bytearray()
         self._needed = 1
         self._columns = PacketColumns()
@@ -108,7 +108,7 @@ class RecordReader(ABC):
         if end > begin:
             first = self.frame - (end - begin) + 1
             block = PacketBlock(self._columns, begin, end, buffer, self._link_type & ~OF_PROCESS, first, self.file)
-            block.is_told = bool(self._link_type & OF_PROCESS)
+            block.is_from_process = bool(self._link_type & OF_PROCESS)
             items.append(block)
             self._begun = end
 

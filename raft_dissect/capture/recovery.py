@@ -17,11 +17,11 @@ if TYPE_CHECKING:
 ENOUGH_RECORDS = 3
 """Minimum number of records in a chain. A shorter chain can suffice if it ends exactly at the end of the file."""
 
-MOST_STEPS = 5_000_000
+MAX_STEPS = 5_000_000
 """Maximum records examined in false chains per file. This limits the time spent on a hostile file to about 10 s."""
 
 STEPS_PER_SEARCH = 50
-"""Minimum cost of a search against `MOST_STEPS`. This limits a file to about 100,000 damaged regions."""
+"""Minimum cost of a search against `MAX_STEPS`. This limits a file to about 100,000 damaged regions."""
 
 _MAX_EXTRA_BYTES = 1024 * 1024
 """Maximum extra bytes to wait for, so that a large buffer is not copied for every few bytes of input."""

@@ -40,8 +40,8 @@ _CHUNK_SIZE = 1024 * 1024
 _LARGE_BLOCK = 16 * _CHUNK_SIZE
 _UNKNOWN_SIZE = 1024 * 1024
 """Bytes examined to identify a file that is not a capture."""
-_FIRST_LOOK_SIZE = 4096
-_FIRST_LOOK_LIMIT = 1024 * 1024
+_PEEK_SIZE = 4096
+_PEEK_LIMIT = 1024 * 1024
 """Maximum bytes to read when looking for a file's first packet, before several files are merged."""
 
 
@@ -223,10 +223,10 @@ class _OpenFile:
 def _first_time(opened: _OpenFile) -> int:
     """Return the time of a file's first packet, or `BEFORE_ALL_TIMES` if there is none near the start."""
     reader = opened.reader_class()
-    looked_at = 0
+    peeked = 0
     try:
-        while looked_at < _FIRST_LOOK_LIMIT and (data := opened.content.read(_FIRST_LOOK_SIZE)):
-            looked_at += len(data)
+        while peeked < _PEEK_LIMIT and (data := opened.content.read(_PEEK_SIZE)):
+            peeked += len(data)
             for item in reader.feed(data):
                 if isinstance(item, (ProcessEvent, TimePassed)):
                     return item.time_ns

@@ -145,6 +145,6 @@ def _problem(dissection: Dissection, damage: str | None) -> Problem | None:
     decryption = dissection.decryption
     if decryption is None or not decryption.required:
         return None
-    from raft_dissect.tls.notices import fits_nothing, remarks  # imported lazily: few captures have TLS
+    from raft_dissect.tls.notices import no_secret_matches, remarks  # imported lazily: few captures have TLS
 
-    return Problem("unavailable", "; ".join(remarks(decryption))) if fits_nothing(decryption) else None
+    return Problem("unavailable", "; ".join(remarks(decryption))) if no_secret_matches(decryption) else None

@@ -37,7 +37,7 @@ class Group:
         "count",
         "errors",
         "failures",
-        "is_rest",
+        "is_overflow",
         "rows",
         "seconds",
         "slowest",
@@ -63,7 +63,7 @@ class Group:
         self.slowest_seconds = 0.0
         self.slowest: Place | None = None
         """The request of the slowest statement."""
-        self.is_rest = False
+        self.is_overflow = False
         """Whether this is the overflow group, into which other groups are merged when there are too many."""
 
     def add(self, statement: Statement) -> None:
@@ -77,7 +77,7 @@ class Group:
             self._note_slowest(statement.seconds, statement.begun)
 
     def merge(self, other: Group) -> None:
-        self.is_rest = self.is_rest or other.is_rest
+        self.is_overflow = self.is_overflow or other.is_overflow
         self.count += other.count
         self.failures += other.failures
         for error, count in other.errors.items():
@@ -165,7 +165,7 @@ class Groups:
         n_kept = sum(size <= MAX_GROUP_TEXT // 2 for size in sizes)
         kept = {group.sql: group for group in groups[:n_kept]}
         rest = kept.setdefault(None, self._groups.get(None, Group(None)))
-        rest.is_rest = True
+        rest.is_overflow = True
         for group in groups[n_kept:]:
             if group is not rest:
                 rest.merge(group)

@@ -28,7 +28,7 @@ from the statement.
 _CONFLICTS = frozenset((_CONSTRAINT, 275, 1299, 1555, 2067, 2579))
 """Codes to which OR ROLLBACK applies: CHECK, NOT NULL, PRIMARY KEY, UNIQUE and ROWID."""
 _NONE_IS_OPEN = ("cannot commit - no transaction is active", "cannot rollback - no transaction is active")
-_ONE_IS_OPEN = "cannot start a transaction within a transaction"
+_ALREADY_OPEN = "cannot start a transaction within a transaction"
 
 
 class TransactionTracker:
@@ -80,7 +80,7 @@ class TransactionTracker:
         if failure.message in _NONE_IS_OPEN:
             self._forget()
             return None
-        if failure.message == _ONE_IS_OPEN:
+        if failure.message == _ALREADY_OPEN:
             self.open = self.open or self._begin(statement, None)
             return self.open
         before = takewhile(lambda words: _succeeds(words, failure), statements[:-1])

@@ -34,7 +34,7 @@ from raft_dissect.cluster.servers.duplicates import DuplicateDetector
 from raft_dissect.cluster.servers.registry import Servers
 from raft_dissect.cluster.state.backlogs import from_responses
 from raft_dissect.cluster.state.conclusions import concluded
-from raft_dissect.cluster.state.server_states import Present
+from raft_dissect.cluster.state.server_states import StateReader
 from raft_dissect.cluster.state.visibility import Visibility
 from raft_dissect.cluster.state.writes import with_writes
 from raft_dissect.cluster.tail import tail_since
@@ -91,14 +91,14 @@ class Analysis:
         self.flows = Flows(self.servers)
         self.paths = Paths(self.servers)
         self.reach = Reachability(self.paths.has_left)
-        self.doubles = DuplicateDetector()
+        self.duplicates = DuplicateDetector()
         self.unread = UnreadStreams()
         # `terms` runs late, because the trackers before it compare a message with the earlier terms.
         self._hooks = _hooks(
             self.elections, self.replication, self.transfers, self.terms, self.leaders, self.membership
         )
         self._leaderless: LeaderlessTimes[LeaderUnknownCause | None] = LeaderlessTimes(self.leaders)
-        self._present = Present(self)
+        self._present = StateReader(self)
         self._steady = SteadyState(self)
         self._directions: dict[Stream, tuple[Server, Server, Flow]] = {}  # open streams with identified ends
         self._term = 0
@@ -115,7 +115,7 @@ class Analysis:
                 self.asked += row - first
                 self._messages(list(map(batch.shared, range(first, row))))
 
-    def go_on(self, batch: MessageBatch, row: int, end: int) -> int:
+    def consume_steady(self, batch: MessageBatch, row: int, end: int) -> int:
         """Consume steady-state messages from `row` up to `end`, and return the first row that was not consumed."""
         return self._steady.take_rows(batch, row, end)
 
@@ -146,7 +146,7 @@ class Analysis:
         elif isinstance(event, StreamClosed):
             self._directions.pop(event.stream, None)
             self.paths.closed(event.stream, event.place)
-            self.doubles.closed(event.stream, event.place)
+            self.duplicates.closed(event.stream, event.place)
             if event.reason not in ("capture_end", "limit"):
                 self.unread.closed(event.stream, event.place)
                 self._closed(event.stream, event.place, event.reason)
@@ -199,7 +199,7 @@ class Analysis:
             self._direction(message) if direction is None or type_ == table.INSTALL_SNAPSHOT else direction
         )
         sender.seen(message)
-        self.doubles.opened(stream, sender, message.place)
+        self.duplicates.opened(stream, sender, message.place)
         flow.count(table.MESSAGE_NAMES[type_], message.preamble.header_length, message.payload_length)
         for hook in self._hooks[type_]:
             hook(message, sender, receiver)
@@ -231,7 +231,7 @@ class Analysis:
         self.servers.identities.opened(stream)
         self.paths.stream(stream, place)
         sender, receiver = self.servers.sender(stream), self.servers.receiver(stream)
-        self.doubles.opened(stream, sender, place)
+        self.duplicates.opened(stream, sender, place)
         self.elections.opened(sender, receiver)
         self.replication.opened(sender, receiver)
         if self.servers.restarts.opened(stream, sender, receiver, place):
@@ -303,7 +303,7 @@ class Analysis:
             election_timeout_seconds=timeout.seconds,
             election_timeout_bounds=(timeout.at_least, timeout.at_most),
             backlogs=tuple(from_responses(lags_without_requests(progresses, end), end)) if counted else (),
-            two_hosts=self.doubles.facts() if counted else (),
+            two_hosts=self.duplicates.facts() if counted else (),
             address_changes=self.membership.history.address_changes(),
         )
         evidence = self.evidence(end_ns)

@@ -13,10 +13,10 @@ SUBJECTS = ("name", "server", "leader", "follower", "candidate", "target", "send
 """The attributes of facts that hold server names."""
 
 
-def is_about(fact: object, is_meant: Callable[[ServerName], bool]) -> bool:
-    """Whether a fact refers to a server that `is_meant` accepts, or to the cluster as a whole."""
+def is_about(fact: object, is_selected: Callable[[ServerName], bool]) -> bool:
+    """Whether a fact refers to a server that `is_selected` accepts, or to the cluster as a whole."""
     names = [*_names(fact)]
-    return not names or any(map(is_meant, names))
+    return not names or any(map(is_selected, names))
 
 
 def _names(fact: object) -> Iterator[ServerName]:

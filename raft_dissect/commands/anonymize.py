@@ -53,7 +53,7 @@ def run(options: argparse.Namespace) -> int:
     anonymizer, source = Anonymizer(), _Source(options.files)
     for item in source.items():
         _check_time(item.time_ns or 0, options.out)
-        anonymizer.look(item)
+        anonymizer.scan(item)
     streams = anonymizer.finish()
     rewritten = anonymizer.rewritten(_Source(options.files).items())
     link_type = min(source.link_types, default=_ETHERNET)
@@ -83,7 +83,7 @@ def anonymized_pcapng(files: Sequence[str]) -> Iterator[bytes]:
 
     anonymizer, source = Anonymizer(), _Source(files)
     for item in source.items():
-        anonymizer.look(item)
+        anonymizer.scan(item)
     anonymizer.finish()
     link_type = min(source.link_types, default=_ETHERNET) if source.has_process else None
     return pcapng_file(map(source.marked, anonymizer.rewritten(_Source(files).items())), link_type)
@@ -136,7 +136,7 @@ class _Source:
                     self.has_process = True
                     yield item
                 elif isinstance(item, PacketBlock):
-                    yield from (self._numbered(packet, of_process=item.is_told) for packet in item)
+                    yield from (self._numbered(packet, of_process=item.is_from_process) for packet in item)
                 elif isinstance(item, Packet):
                     yield self._numbered(item, of_process=False)
 
@@ -158,7 +158,7 @@ def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
 
     Raises UnavailableError if tshark is required but missing, because anonymizing would discard every packet.
     """
-    from raft_dissect.capture.tshark.unwrapping import Unwrapping  # lazy import: startup time
+    from raft_dissect.capture.tshark.unwrapping import TsharkUnwrapper  # lazy import: startup time
 
     for first in items:
         if isinstance(first, PacketBlock):
@@ -166,7 +166,7 @@ def _unwrapped(items: Iterator[Item]) -> Iterator[Item]:
         yield first  # such as TLS secrets or a process event
     else:
         return
-    unwrapping = Unwrapping() if is_wrapped(first) else None
+    unwrapping = TsharkUnwrapper() if is_wrapped(first) else None
     try:
         for item in chain((first,), items):
             yield from (item,) if unwrapping is None else unwrapping.feed(item)

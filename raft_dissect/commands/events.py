@@ -74,18 +74,18 @@ def _polls(
 ) -> Iterator[tuple[Sequence[ClusterEvent], int, bool]]:
     """Read the capture. For each tick, yield its events, its time, and whether it is the last tick."""
     from raft_dissect.events import Watch  # lazy import: startup time
-    from raft_dissect.events.following import Following
-    from raft_dissect.events.watch import BEAT_NS
+    from raft_dissect.events.driver import WatchDriver
+    from raft_dissect.events.watch import TICK_NS
 
     watch = Watch(clusters, run.dissection)
-    following = Following(clusters, watch, run.dissection, folding)
-    for batch, beat_ns in run.beats(BEAT_NS, together=True):
-        for now_ns, events in following.take(batch, beat_ns):
+    following = WatchDriver(clusters, watch, run.dissection, folding)
+    for batch, tick_ns in run.beats(TICK_NS, together=True):
+        for now_ns, events in following.take(batch, tick_ns):
             if events:
                 run.names.learn_from(clusters.present())
             yield events, now_ns, False
     run.names.learn_from(clusters.present())
-    yield watch.look(run.end_ns, is_last=True), run.end_ns, True
+    yield watch.poll(run.end_ns, is_last=True), run.end_ns, True
 
 
 class _EventFilter:

@@ -60,19 +60,19 @@ def _normalized(text: str) -> str:
     return text.lower().replace("-", "_").replace(" ", "_")
 
 
-def _resolve(typed: str) -> str:
+def _resolve(given: str) -> str:
     """Return the known name that matches, ignoring case and separators. If none does, exit with suggestions."""
     from difflib import get_close_matches
 
     meanings = {name: meaning for category in _meanings().values() for name, meaning in category.items()}
     names = {_normalized(name): name for name in meanings}
-    wanted = _normalized(typed)
+    wanted = _normalized(given)
     if wanted not in names:
         similar = [names[key] for key in get_close_matches(wanted, names, cutoff=0.75)]
         similar += [name for name, meaning in meanings.items() if wanted in _normalized(f"{name} {meaning}")]
         suggestions = ", ".join([*dict.fromkeys(similar)][:_MAX_SUGGESTIONS])
         hint = f"did you mean {suggestions}?" if suggestions else "`raft-dissect explain` lists the names"
-        usage(f"no finding, event, rule or topic is named {typed}; {hint}")
+        usage(f"no finding, event, rule or topic is named {given}; {hint}")
     return names[wanted]
 
 

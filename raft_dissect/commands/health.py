@@ -189,19 +189,19 @@ def _watch(dissection: Dissection, stop: _StopRule, options: argparse.Namespace,
 
     builder = ReportBuilder()
     begun = time.monotonic()
-    for batch, beat_ns in dissection.beats(_POLL_NS):
+    for batch, tick_ns in dissection.beats(_POLL_NS):
         builder.feed(batch)
         passed = time.monotonic() - begun
-        if beat_ns is None or passed < stop.least:
+        if tick_ns is None or passed < stop.least:
             continue
-        report = builder.report(dissection, beat_ns)
+        report = builder.report(dissection, tick_ns)
         found = _conditions(report, options)
-        is_doubtful = worst(found) == "healthy" and dissection.observations.clients.is_failing(beat_ns)
+        is_doubtful = worst(found) == "healthy" and dissection.observations.clients.is_failing(tick_ns)
         if passed >= stop.most or (worst(found) in stop.states and not is_doubtful):
             return report
         if detected and not (options.seconds or options.wait) and leader_to_ask(report, found, detected):
             return report  # a follower will not see the other followers, however long it waits
-        builder.forget(beat_ns - _HISTORY_NS, dissection)
+        builder.forget(tick_ns - _HISTORY_NS, dissection)
     return builder.report(dissection)
 
 

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Stream
     from raft_dissect.values.selection import Selection
 
-_MOST_NAMED = 20
+_MAX_NAMED = 20
 _MAX_BLOCK = 1 << 20
 """Maximum number of buffered characters."""
 
@@ -91,7 +91,7 @@ class _Rejected:
 
 def listed(names: Collection[str]) -> str:
     """Join names in natural order, and truncate a long list."""
-    shown = sorted(names, key=lambda name: (len(name), name))[:_MOST_NAMED]
+    shown = sorted(names, key=lambda name: (len(name), name))[:_MAX_NAMED]
     more = f" and {len(names) - len(shown)} more" if len(names) > len(shown) else ""
     return ", ".join(shown) + more
 

@@ -44,7 +44,7 @@ _IMPORTED_LATER = (
     "raft_dissect.cluster.estimated.backlogs",
     "raft_dissect.diagnosis.clocks",
     "raft_dissect.events.findings",
-    "raft_dissect.events.following",
+    "raft_dissect.events.driver",
     "raft_dissect.streams.clients",
     "raft_dissect.tls.estimates.estimates",
     "raft_dissect.tls.estimates.traffic",

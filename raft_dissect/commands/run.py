@@ -124,11 +124,11 @@ class Run:
         """Yield batches with a tick every `every_ns` of capture time; see `Dissection.beats`."""
         with self._ended_by_interrupt() if self._follow else nullcontext():
             beats = self.dissection.beats(every_ns, together=together)
-            for batch, beat_ns in self._with_progress(beats) if self._progress else beats:
+            for batch, tick_ns in self._with_progress(beats) if self._progress else beats:
                 for _, event in batch.others:
                     if isinstance(event, Diagnostic) and event.kind in ("file_damaged", "file_truncated"):
                         self._damage.append(event)
-                yield batch, beat_ns
+                yield batch, tick_ns
 
     @contextmanager
     def _ended_by_interrupt(self) -> Iterator[None]:
@@ -194,9 +194,9 @@ class Run:
         decryption = self.dissection.decryption
         if decryption is None:
             return FINE
-        from raft_dissect.tls.notices import fits_nothing, remarks  # lazy import: startup time
+        from raft_dissect.tls.notices import no_secret_matches, remarks  # lazy import: startup time
 
-        failed = decryption.required and fits_nothing(decryption)
+        failed = decryption.required and no_secret_matches(decryption)
         for line in remarks(decryption):
             if failed or not self._quiet:
                 complain(line)

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Any
 
 from raft_dissect.cluster.subjects import is_about
 from raft_dissect.util.addresses import split
-from raft_dissect.values.selection import is_called, spelled
+from raft_dissect.values.selection import is_called, normalized_name
 
 if TYPE_CHECKING:
     import argparse
@@ -36,11 +36,13 @@ class ServerFilter:
     def learn(self, name: ServerName, addresses: Iterable[str]) -> None:
         """Record the addresses of a server."""
         hosts = (part for address in addresses for part in (address, split(address)[0]))
-        self._names.setdefault(name, {spelled(str(name)), spelled(split(str(name))[0])}).update(map(spelled, hosts))
+        self._names.setdefault(name, {normalized_name(str(name)), normalized_name(split(str(name))[0])}).update(
+            map(normalized_name, hosts)
+        )
 
     def __call__(self, name: ServerName) -> bool:
         """Whether a server is selected."""
-        names = self._names.get(name) or {spelled(str(name)), spelled(split(str(name))[0])}
+        names = self._names.get(name) or {normalized_name(str(name)), normalized_name(split(str(name))[0])}
         return any(is_called(wanted, names) for wanted in self._wanted)
 
     def unknown(self, names: ServerNames) -> str | None:

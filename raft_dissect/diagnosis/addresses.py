@@ -86,16 +86,16 @@ def forgotten_connections(facts: ClusterFacts) -> Iterator[Finding]:
 
 def translated_sources(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
     """Yield a note if Raft traffic comes from addresses that belong to no known server."""
-    unheard = [known.name for known in facts.servers if known.first_seen is None]
-    links = [link for known in facts.servers if unheard for link in evidence.unattributed(known.name)]
+    never_seen = [known.name for known in facts.servers if known.first_seen is None]
+    links = [link for known in facts.servers if never_seen for link in evidence.unattributed(known.name)]
     if links:
         sources = list(dict.fromkeys(host for link in links for host in evidence.hosts(link.sender)))
         yield Finding(
             severity="note",
             kind="translated_sources",
             text=f"Raft traffic comes from {listed(sources)}, where no server listens, as with NAT or a second "
-            f"address. It probably belongs to {servers(unheard, 'or')}, but cannot be attributed.",
+            f"address. It probably belongs to {servers(never_seen, 'or')}, but cannot be attributed.",
             advice="Handshakes identify the senders: run `live --process` until the servers reconnect.",
-            servers=tuple(unheard),
+            servers=tuple(never_seen),
             evidence=(),
         )

@@ -175,15 +175,15 @@ _DESCRIBED = {"rejected": _rejected, "filtered": _filtered, "mtu": _mtu, "blocke
 
 def packets_too_big(facts: ClusterFacts) -> Iterator[Finding]:
     """Yield the paths for which a router keeps reporting that packets are too large."""
-    for sign in facts.unreached:
-        if sign.kind == "too_big" and sign.times > 1:
+    for error in facts.unreached:
+        if error.kind == "too_big" and error.times > 1:
             yield Finding(
                 severity="warning",
                 kind="large_packets_lost",
-                text=f"{sign.by or 'A router'} reported {sign.times} times that packets from {server(sign.sender)} to "
-                f"{server(sign.receiver)} are too large: the path MTU is {sign.mtu} bytes.",
+                text=f"{error.by or 'A router'} reported {error.times} times that packets from {server(error.sender)} "
+                f"to {server(error.receiver)} are too large: the path MTU is {error.mtu} bytes.",
                 advice="Set the MTU of both hosts to that, or allow ICMP so that path MTU discovery works.",
-                servers=(sign.receiver, sign.sender),
-                evidence=(sign.place, sign.last),
-                ended=sign.last,
+                servers=(error.receiver, error.sender),
+                evidence=(error.place, error.last),
+                ended=error.last,
             )

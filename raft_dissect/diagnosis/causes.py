@@ -10,7 +10,7 @@ from raft_dissect.diagnosis.kinds import KINDS, lasts
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
 
-_AFTERMATH_NS = 2_000_000_000
+_EFFECT_WINDOW_NS = 2_000_000_000
 """An effect must begin within this time of its cause."""
 _RECURRING = ("broken_connections", "restless_leadership")
 """Kinds that are ongoing only because their cause recurs. Such findings may be grouped under a cause that has ended."""
@@ -90,5 +90,5 @@ def _explains(cause: Finding, finding: Finding) -> bool:
     if not cause.evidence or not finding.evidence:
         return True
     began = finding.evidence[0].time_ns
-    is_over = cause.ended is not None and began > cause.ended.time_ns + _AFTERMATH_NS
-    return began >= cause.evidence[0].time_ns - _AFTERMATH_NS and not is_over
+    is_over = cause.ended is not None and began > cause.ended.time_ns + _EFFECT_WINDOW_NS
+    return began >= cause.evidence[0].time_ns - _EFFECT_WINDOW_NS and not is_over

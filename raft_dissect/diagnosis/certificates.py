@@ -6,7 +6,7 @@ from collections import Counter
 from datetime import datetime, timedelta, timezone
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.state.handshakes import mistrusts, outsider
+from raft_dissect.cluster.state.handshakes import handshake_failures, outsider
 from raft_dissect.diagnosis.findings import Finding
 from raft_dissect.diagnosis.words import listed, quorum_impact, seconds_between, server, servers
 from raft_dissect.util.units import SECOND_NS, duration
@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
     from raft_dissect.cluster.network.evidence import Evidence
-    from raft_dissect.cluster.state.handshakes import Aborted, Mistrust
+    from raft_dissect.cluster.state.handshakes import AbortedHandshake, HandshakeFailure
 
 _MAX_NOTES = 3
 
@@ -26,19 +26,20 @@ def aborted_handshakes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Find
 
     Handshakes that may come from other programs on the members' hosts are reported as notes.
     """
-    found = mistrusts(facts, evidence)
+    found = handshake_failures(facts, evidence)
     for lasts in (True, False):
-        if pairs := [mistrust for mistrust in found if mistrust.of_members and (mistrust.ended is None) == lasts]:
+        if pairs := [failure for failure in found if failure.of_members and (failure.ended is None) == lasts]:
             yield _finding(pairs, facts, evidence)
-    others = [mistrust for mistrust in found if not mistrust.of_members and mistrust.ended is None]
-    yield from map(_of_other_program, sorted(others, key=lambda mistrust: -len(mistrust.handshakes))[:_MAX_NOTES])
+    others = [failure for failure in found if not failure.of_members and failure.ended is None]
+    yield from map(_of_other_program, sorted(others, key=lambda failure: -len(failure.handshakes))[:_MAX_NOTES])
 
 
-def _of_other_program(mistrust: Mistrust) -> Finding:
-    handshakes, (client, name) = mistrust.handshakes, mistrust.ends
+def _of_other_program(failure: HandshakeFailure) -> Finding:
+    handshakes, (client, name) = failure.handshakes, failure.ends
     invalid = dict(filter(None, map(_invalid, handshakes)))
     sentences = [
-        f"{len(handshakes):,} TLS handshakes from {client} to {server(name)} were aborted, {_by_whom(handshakes)}.",
+        f"{len(handshakes):,} TLS handshakes from {client} to {server(name)} were aborted, "
+        f"{_aborting_side(handshakes)}.",
         *_reasons(handshakes, invalid),
     ]
     return Finding(
@@ -51,7 +52,7 @@ def _of_other_program(mistrust: Mistrust) -> Finding:
     )
 
 
-def _finding(pairs: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence) -> Finding:
+def _finding(pairs: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: Evidence) -> Finding:
     handshakes = sorted((found for pair in pairs for found in pair.handshakes), key=lambda found: found.abort.place)
     ended = max((pair.ended for pair in pairs if pair.ended), default=None)
     counts = Counter(name for pair in pairs for name in pair.ends)
@@ -63,7 +64,7 @@ def _finding(pairs: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence)
     seconds = seconds_between(handshakes[0].abort.place, handshakes[-1].abort.place)
     sentences = [
         f"Every TLS handshake {between} {'failed' if ended else 'fails'}: {len(handshakes):,} were aborted in "
-        f"{duration(seconds)}, {_by_whom(handshakes)}.",
+        f"{duration(seconds)}, {_aborting_side(handshakes)}.",
         *_reasons(handshakes, invalid),
     ]
     return Finding(
@@ -77,20 +78,20 @@ def _finding(pairs: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence)
     )
 
 
-def _by_whom(handshakes: Sequence[Aborted]) -> str:
+def _aborting_side(handshakes: Sequence[AbortedHandshake]) -> str:
     sides = {found.abort.by_client for found in handshakes}
     counts = Counter(found.by for found in handshakes).most_common()
     who = listed([f"{count:,} by {name}" for name, count in counts]) if len(counts) > 1 else f"all by {counts[0][0]}"
     return who if len(sides) > 1 else f"{who}, on the {'connecting' if sides.pop() else 'accepting'} side"
 
 
-def _reasons(handshakes: Sequence[Aborted], invalid: Mapping[ServerName, str]) -> Iterator[str]:
+def _reasons(handshakes: Sequence[AbortedHandshake], invalid: Mapping[ServerName, str]) -> Iterator[str]:
     if alerts := sorted({found.abort.alert for found in handshakes if found.abort.alert}):
         yield f"TLS alert: {', '.join(alerts)}."
     yield from (f"The certificate of {server(name)} {why}." for name, why in invalid.items())
 
 
-def _invalid(handshake: Aborted) -> tuple[ServerName, str] | None:
+def _invalid(handshake: AbortedHandshake) -> tuple[ServerName, str] | None:
     """Return the server whose certificate was not valid at the time of the capture, and the reason."""
     validity, now = handshake.abort.validity, handshake.abort.place.time_ns // SECOND_NS
     if validity is None or validity.not_before <= now <= validity.not_after:

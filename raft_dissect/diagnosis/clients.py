@@ -40,12 +40,12 @@ def client_waits(facts: ClusterFacts, waited: Waited | None) -> Iterator[Finding
 
 def _long_wait(name: ServerName, statement: Statement) -> Finding:
     seconds = statement.seconds or 0.0
-    went, advice = _where_it_went(statement, name)
+    breakdown, advice = _time_breakdown(statement, name)
     return Finding(
         "warning" if seconds >= _LONG_SECONDS else "note",
         "long_wait",
         f"Client {statement.stream.source} waited {duration(seconds)} for {server(name)} to answer {_sql(statement)}: "
-        f"{went}.",
+        f"{breakdown}.",
         f"{advice}. `raft-dissect sql --top` shows the total time of each statement.",
         (name,),
         (statement.begun,),
@@ -79,7 +79,7 @@ def _server_at(facts: ClusterFacts, endpoint: Endpoint) -> ServerName | None:
     return found[0].name if len(found) == 1 else None
 
 
-def _where_it_went(statement: Statement, name: ServerName) -> tuple[str, str]:
+def _time_breakdown(statement: Statement, name: ServerName) -> tuple[str, str]:
     """Return the largest component of a statement's latency, and the advice for it."""
     waits = statement.waits
     if waits is not None and waits.longest == "followers":
@@ -89,7 +89,7 @@ def _where_it_went(statement: Statement, name: ServerName) -> tuple[str, str]:
         stored = f"the leader took {duration(waits.leader)} of that to persist it"
         return stored, f"Check the disk of {server(name)} with `iostat -x`"
     if statement.locked_by is not None and statement.ended is not None:
-        return _who_wrote(statement.locked_by, statement.ended), "Check what keeps its transaction open"
+        return _concurrent_writer(statement.locked_by, statement.ended), "Check what keeps its transaction open"
     if statement.failure is not None:
         return f"then it failed ({statement.failure.text})", "Check the cluster's events at that time"
     if waits is None:
@@ -97,7 +97,7 @@ def _where_it_went(statement: Statement, name: ServerName) -> tuple[str, str]:
     return _executed(f"{duration(waits.execution)} of that")
 
 
-def _who_wrote(holder: Holder, ended: Place) -> str:
+def _concurrent_writer(holder: Holder, ended: Place) -> str:
     """Describe the clients that were writing while the statement waited. Each database has its own lock."""
     wrote = duration(holder.seconds(holder.until or ended))
     perhaps = "" if holder.is_certain else ", perhaps to the same database"

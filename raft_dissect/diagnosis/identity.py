@@ -5,7 +5,7 @@ from __future__ import annotations
 from operator import attrgetter
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.servers.addresses import own_alone
+from raft_dissect.cluster.servers.addresses import with_unroutable_address
 from raft_dissect.cluster.state.addressing import address_changes
 from raft_dissect.cluster.state.moves import moves, reachable_addresses
 from raft_dissect.cluster.thresholds import RECONNECT_NS
@@ -43,15 +43,15 @@ def moved(facts: ClusterFacts) -> Iterator[Finding]:
         names = (lost.receiver, found.name) if facts.estimated else (found.name, lost.receiver)
         others = (each for each in reversed(reachable_addresses(found)) if each != lost.address)
         address = next(others, str(found.host))
-        seems = "is now" if found.name == lost.receiver else "seems to have moved: it is"
+        verb = "is now" if found.name == lost.receiver else "seems to have moved: it is"
         outcome = "connections are refused" if lost.kind == "refused" else "nothing responds"
         leads = latest is not None and latest.leader == lost.sender
-        seeker = f"{'leader' if leads else 'server'} {lost.sender}"
+        caller = f"{'leader' if leads else 'server'} {lost.sender}"
         served = " It gets no entries until the configuration has its address." if leads else ""
         yield Finding(
             "problem" if leads else "warning",
             "server_moved",
-            f"{capital(server(names[0]))} {seems} at {address}, but {seeker} still connects to {lost.address}, where "
+            f"{capital(server(names[0]))} {verb} at {address}, but {caller} still connects to {lost.address}, where "
             f"{outcome}.{served}",
             _restore_address(names[0]) if facts.estimated else _how_to_find(facts, found, lost.sender, address),
             tuple(dict.fromkeys((*names, lost.sender))),
@@ -75,14 +75,14 @@ def readdressed(facts: ClusterFacts, evidence: Evidence) -> Iterator[Finding]:
         )
 
 
-def _how_to_find(facts: ClusterFacts, one: ServerFact, seeker: ServerName, address: str) -> str:
+def _how_to_find(facts: ClusterFacts, moved: ServerFact, caller: ServerName, address: str) -> str:
     """Return the advice for a moved server. Each member uses the address in its own configuration."""
     members = {each.id: each.address for each in facts.configuration.servers} if facts.configuration else {}
-    if members.get(one.id or 0) != address:
-        return _restore_address(one.name)
-    if seeker in members:
-        return f"Check why {server(seeker)} has not received the configuration with the new address."
-    return f"Stop {server(seeker)}. It was removed from the cluster, and still uses an old configuration."
+    if members.get(moved.id or 0) != address:
+        return _restore_address(moved.name)
+    if caller in members:
+        return f"Check why {server(caller)} has not received the configuration with the new address."
+    return f"Stop {server(caller)}. It was removed from the cluster, and still uses an old configuration."
 
 
 def _restore_address(name: ServerName) -> str:
@@ -96,7 +96,7 @@ def own_addresses(facts: ClusterFacts) -> Iterator[Finding]:
     )
     if facts.configuration is None or len(hosts) < _FEW:
         return
-    for member in own_alone(facts.configuration.servers):
+    for member in with_unroutable_address(facts.configuration.servers):
         yield Finding(
             "warning",
             "own_address",

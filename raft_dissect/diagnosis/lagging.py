@@ -84,12 +84,12 @@ def _estimated(backlog: Backlog, seconds: float) -> tuple[str, str]:
     rate = f"{size(round(backlog.bytes / seconds))}/s"
     return (
         f"{subject} is catching up over a saturated connection: {leader} has been sending to it without a pause for "
-        f"{duration(seconds)}, at {rate}.{usual} {_prospect(backlog)}",
+        f"{duration(seconds)}, at {rate}.{usual} {_catch_up_outlook(backlog)}",
         f"Check the bandwidth from {leader} to {follower}, and the disk of {follower}. {_READ_THE_LAG}",
     )
 
 
-def _prospect(backlog: Backlog) -> str:
+def _catch_up_outlook(backlog: Backlog) -> str:
     """Describe whether a saturated connection can keep up with the leader's write rate."""
     assert backlog.bytes is not None
     if (backlog.usual_bytes or 0) > _MARGIN * backlog.bytes:

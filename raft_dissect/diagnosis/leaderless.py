@@ -190,7 +190,9 @@ def _no_quorum(facts: ClusterFacts, interval: Leaderless, _: Leadership | None) 
     if not moments:
         return None
     moments = [interval.last] if lasts else moments
-    members = min((quorum(facts, max(moment, interval.first)) for moment in moments), key=lambda found: found.spare)
+    members = min(
+        (quorum(facts, max(moment, interval.first)) for moment in moments), key=lambda found: found.surplus_voters
+    )
     names = tuple(sorted((absence.server for absence in members.missing), key=str))
     text = describe(members.missing, lasts=lasts)
     if not members.all_vote and lasts and len(names) > 1:

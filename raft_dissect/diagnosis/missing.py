@@ -106,7 +106,7 @@ def _unwatched(absence: Absence, last: Place) -> Finding:
 
 
 def _observers(facts: ClusterFacts, name: ServerName) -> tuple[ServerName, ...]:
-    return tuple(dict.fromkeys(sign.sender for sign in facts.unreached if sign.receiver == name))
+    return tuple(dict.fromkeys(failure.sender for failure in facts.unreached if failure.receiver == name))
 
 
 def how_often(facts: ClusterFacts, times: Sequence[Absence]) -> str:
@@ -115,8 +115,12 @@ def how_often(facts: ClusterFacts, times: Sequence[Absence]) -> str:
     if kind == "down":
         is_part = any(path.whole_until is not None and name in (path.sender, path.receiver) for path in facts.paths)
     else:
-        signs = Counter((sign.sender, sign.address) for sign in facts.unreached if name in (sign.sender, sign.receiver))
-        is_part = MAX_TIMES in signs.values()
+        failures = Counter(
+            (failure.sender, failure.address)
+            for failure in facts.unreached
+            if name in (failure.sender, failure.receiver)
+        )
+        is_part = MAX_TIMES in failures.values()
     return f"{'at least ' if is_part else ''}{len(times)} times"
 
 
@@ -137,14 +141,14 @@ def _down(_: ClusterFacts, absence: Absence) -> tuple[str, str]:
 
 
 def _gone(facts: ClusterFacts, absence: Absence) -> tuple[str, str]:
-    signs = [s for s in facts.unreached if s.receiver == absence.server and absence.overlaps(s.place, s.last)]
-    observers = tuple(dict.fromkeys(sign.sender for sign in signs))
+    failures = [s for s in facts.unreached if s.receiver == absence.server and absence.overlaps(s.place, s.last)]
+    observers = tuple(dict.fromkeys(failure.sender for failure in failures))
     evidence = f"its host acknowledge{'d' if absence.ended else 's'} nothing"
     if observers:
         evidence += f" from {servers(observers)}"
-    if any(sign.kind == "unresolved" for sign in signs):
+    if any(failure.kind == "unresolved" for failure in failures):
         evidence += ", and ARP requests get no reply"
-    if router := next((sign.by for sign in signs if sign.kind == "unreachable" and sign.by), None):
+    if router := next((failure.by for failure in failures if failure.kind == "unreachable" and failure.by), None):
         evidence += f", and {router} reports it unreachable (ICMP)"
     if absence.ended is not None:
         return evidence, "Check its host, its link and the routes to it. A paused virtual machine looks the same."

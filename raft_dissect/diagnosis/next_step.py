@@ -41,7 +41,7 @@ _OF_CLIENTS = {
 }
 """Kinds of findings that need their own action, regardless of other faults on the same servers."""
 _OF_LINKS = ("partition", "retransmissions", "lost_one_way")
-_HINDERED = (
+_CATCH_UP_FAULTS = (
     "repeated_snapshots",
     "snapshot_too_large",
     "failed_snapshots",
@@ -68,7 +68,7 @@ def next_step(facts: ClusterFacts, health: Health, findings: Sequence[Finding]) 
     steps = [_about(absence, lasting) for absence in members.missing]
     behind = (
         *members.behind,
-        *(finding.servers[0] for finding in lasting if finding.kind in (*_HINDERED, "lagging_follower")),
+        *(finding.servers[0] for finding in lasting if finding.kind in (*_CATCH_UP_FAULTS, "lagging_follower")),
     )
     steps += [_about_behind(facts, name, findings) for name in dict.fromkeys(behind)]
     covered = {*behind, *(absence.server for absence in members.missing)}
@@ -92,7 +92,7 @@ def _spares_voters(finding: Finding, members: Quorum) -> bool:
     """Whether a finding affects only a stand-by, a spare or their links, in a cluster with enough voters."""
     if finding.kind in _OF_CLIENTS:
         return False
-    if len(members.voters) < FEW and finding.kind in (*_HINDERED, "lagging_follower"):
+    if len(members.voters) < FEW and finding.kind in (*_CATCH_UP_FAULTS, "lagging_follower"):
         return False  # it is being promoted
     ends = finding.servers[:2] if len(finding.servers) == 2 else finding.servers[:1]
     return any(name in members.others for name in ends[: 2 if finding.kind in _OF_LINKS else 1])
@@ -135,9 +135,9 @@ def _with_reason(finding: Finding) -> str:
 
 def _about_behind(facts: ClusterFacts, name: ServerName, findings: Sequence[Finding]) -> str:
     kinds = {finding.kind for finding in findings if finding.ended is None and finding.servers[:1] == (name,)}
-    is_gaining = any(backlog.follower == name and backlog.seconds_left for backlog in facts.backlogs)
-    is_hindered = not kinds.isdisjoint(_HINDERED) or ("lagging_follower" in kinds and not is_gaining)
-    advice = "check its disk, its log and the bandwidth to it" if is_hindered else "wait until it has caught up"
+    is_catching_up = any(backlog.follower == name and backlog.seconds_left for backlog in facts.backlogs)
+    has_catch_up_fault = not kinds.isdisjoint(_CATCH_UP_FAULTS) or ("lagging_follower" in kinds and not is_catching_up)
+    advice = "check its disk, its log and the bandwidth to it" if has_catch_up_fault else "wait until it has caught up"
     return f"{server(name)} is not up to date: {advice}"
 
 

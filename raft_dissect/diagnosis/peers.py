@@ -53,7 +53,9 @@ def _blocked_peers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[
 def _observers(facts: ClusterFacts, missing: Sequence[ServerName]) -> tuple[ServerName, ...]:
     if facts.vantage is not None:
         return (facts.vantage,)
-    senders = (sign.sender for sign in facts.unreached if sign.receiver in missing and sign.sender not in missing)
+    senders = (
+        failure.sender for failure in facts.unreached if failure.receiver in missing and failure.sender not in missing
+    )
     return tuple(dict.fromkeys(senders))
 
 

@@ -90,7 +90,7 @@ def _stalls(name: ServerName, leader: ServerName, since_ns: int, evidence: Evide
     for first, last in evidence.raft_from(name, leader).gaps(since_ns, evidence.end.time_ns):
         if first is not None and last is not None and first.time_ns >= since_ns:
             steady = [evidence.raft_from(leader, name), *([evidence.packets(name)] if evidence.sees_tcp else [])]
-            if not any(next(signs.gaps(first.time_ns, last.time_ns - 1), None) for signs in steady):
+            if not any(next(activity.gaps(first.time_ns, last.time_ns - 1), None) for activity in steady):
                 yield first, last
 
 

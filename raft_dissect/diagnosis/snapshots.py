@@ -157,7 +157,7 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
     releases = {known.name: known.releases for known in facts.servers}
     for (leader, follower), snapshots in _by_pair(facts).items():
         large = [
-            snapshot for snapshot in snapshots if snapshot.bytes is not None and snapshot.bytes > table.MOST_PAYLOAD
+            snapshot for snapshot in snapshots if snapshot.bytes is not None and snapshot.bytes > table.MAX_RAFT_PAYLOAD
         ]
         cut = [snapshot for snapshot in large if snapshot.outcome == "cut"]
         if not cut or any(snapshot.outcome in ("installed", "already_had") for snapshot in large):
@@ -168,7 +168,7 @@ def snapshots_too_large(facts: ClusterFacts) -> Iterator[Finding]:
             "problem",
             "snapshot_too_large",
             f"A snapshot of {size(cut[-1].bytes or 0)} to {server(follower)} was interrupted, and may be too large to "
-            f"install. Builds of dqlite after v1.17.3 and v1.18.6 accept at most {size(table.MOST_PAYLOAD)}.",
+            f"install. Builds of dqlite after v1.17.3 and v1.18.6 accept at most {size(table.MAX_RAFT_PAYLOAD)}.",
             f"If {server(follower)} runs such a build, shrink the database or use a build with dqlite v1.18.6.",
             (follower, leader),
             tuple(snapshot.started for snapshot in cut[:10]),

@@ -86,10 +86,10 @@ def _is_running(
 ) -> bool:
     """Whether other threads of a stalled server kept working, which rules out a paused process."""
     until = min([resumed or evidence.end, *(wait.answered for wait in waits if wait.answered is not None)])
-    signs = evidence.at_port(name, "served")
+    activity = evidence.at_port(name, "served")
     if not evidence.sees_tcp and evidence.vantage == name:  # a request is recorded when the process reads it
-        signs |= evidence.at_port(name, "sent")
-    return signs.within(since_ns, until.time_ns - TOGETHER_NS // 2) is not None
+        activity |= evidence.at_port(name, "sent")
+    return activity.within(since_ns, until.time_ns - TOGETHER_NS // 2) is not None
 
 
 def _can_block(wait: Wait, *, is_running: bool) -> bool:
@@ -220,13 +220,13 @@ def _active_hosts(evidence: Evidence, leader: Leadership) -> set[str]:
 def _stale(name: ServerName, stale: Sequence[_Waiting], leader: Leadership, end: Place, *, is_written: bool) -> Finding:
     more = [counted(len(stale) - _MAX_LISTED, "other")] if len(stale) > _MAX_LISTED else []
     clients = listed([*(str(waiting.client) for waiting in stale[:_MAX_LISTED]), *more])
-    is_one, is_read = len(stale) == 1, any(waiting.is_read for waiting in stale)
-    verb = ("waits" if is_one else "wait") if is_read else f"{'seems' if is_one else 'seem'} to wait"
+    is_single, is_read = len(stale) == 1, any(waiting.is_read for waiting in stale)
+    verb = ("waits" if is_single else "wait") if is_read else f"{'seems' if is_single else 'seem'} to wait"
     hosts = listed(sorted({waiting.client.host for waiting in stale})[:MANY])
     return Finding(
         severity="warning" if is_written else "problem",
         kind="stale_clients",
-        text=f"{'Client' if is_one else 'Clients'} {clients} still {verb} for the former leader ({server(name)}), "
+        text=f"{'Client' if is_single else 'Clients'} {clients} still {verb} for the former leader ({server(name)}), "
         f"after at least {duration(seconds_between(stale[0].asked, end))} without a response. The leader is now "
         f"{server(leader.leader)}{'' if is_written else ', and nothing is being written'}.",
         advice=f"Restart the applications on {hosts}, which still wait for {server(name)}. Without a timeout of "

@@ -26,12 +26,12 @@ from raft_dissect.values import (
     Undecrypted,
 )
 from raft_dissect.values.batches import MessageBatch, PacketBlock
-from raft_dissect.values.capture_time import Beats
+from raft_dissect.values.capture_time import Ticks
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator, Sequence
 
-    from raft_dissect.capture.tshark.unwrapping import Unwrapping
+    from raft_dissect.capture.tshark.unwrapping import TsharkUnwrapper
     from raft_dissect.streams import Statistics
     from raft_dissect.streams.payload import LargePayloads
     from raft_dissect.tls.decryption import Decryption
@@ -124,7 +124,7 @@ class Dissection:
         self._items = _open(source, follow)
         self._ports = ports
         self._decryption: Decryption | None = None
-        self._unwrapping: Unwrapping | None = None
+        self._unwrapping: TsharkUnwrapper | None = None
         self._may_unwrap = via_tshark is None
         self.observations = self._engine.observations
         """The evidence about hosts and connections so far, for the analysis."""
@@ -188,7 +188,7 @@ class Dissection:
         if self._begun:
             raise RuntimeError("a Dissection can be iterated over only once; create another")
         self._begun = True
-        return self._beats(every_ns, together=together)
+        return self._ticks(every_ns, together=together)
 
     def take_clients(self) -> Sequence[ClientEvent]:
         """Return the events of dqlite clients since the last call; none without `clients`."""
@@ -216,9 +216,9 @@ class Dissection:
         """Return the number of TLS connections that were not decrypted, although others to the same ports were."""
         return self._engine.unread_beside_raft()
 
-    def _beats(self, every_ns: int, *, together: bool) -> Iterator[tuple[MessageBatch, int | None]]:
+    def _ticks(self, every_ns: int, *, together: bool) -> Iterator[tuple[MessageBatch, int | None]]:
         engine, source = self._engine, self._items
-        beats = Beats(every_ns) if every_ns else None
+        beats = Ticks(every_ns) if every_ns else None
         items: Iterable[Item] = source.blocks() if isinstance(source, PacketSource) else source
         if self._period is not None:
             items = self._period.cut(items)
@@ -231,15 +231,15 @@ class Dissection:
                     self._engine.sample(self._samples)
                     self._engine.turns.reset()
                     self.observations.since_ns = self._time_ns + 1
-                    self.statistics.begin_anew()
-                for batch, beat_ns in self._take(item, beats, every_ns if together else 0):
+                    self.statistics.reset()
+                for batch, tick_ns in self._take(item, beats, every_ns if together else 0):
                     self._observe(batch)
-                    yield self._inside(batch), beat_ns
+                    yield self._inside(batch), tick_ns
                 if isinstance(item, TimePassed):
                     engine.recorded_until(item.time_ns)
             yield self._inside(MessageBatch.of(engine.close())), None
             if self._is_before_period:
-                self.statistics.begin_anew()  # the period had no packets
+                self.statistics.reset()  # the period had no packets
         finally:
             self.close()
 
@@ -251,31 +251,31 @@ class Dissection:
         if isinstance(self._items, PacketSource):
             self._items.close()
 
-    def _take(self, item: Item, beats: Beats | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
+    def _take(self, item: Item, beats: Ticks | None, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
         """Feed one item to the engine, and emit the ticks that fall before or within the item."""
         if beats is None:
             yield self._feed(item), item.time_ns if isinstance(item, TimePassed) else None
         elif isinstance(item, PacketBlock):
-            yield from self._in_beats(item, beats, every_ns)
+            yield from self._by_tick(item, beats, every_ns)
         else:
             if isinstance(item, (Packet, TimePassed, ProcessEvent)):
                 yield from self._pass(beats, item.time_ns)
             if not isinstance(item, TimePassed):
                 yield self._feed(item), None
 
-    def _in_beats(self, block: PacketBlock, beats: Beats, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
+    def _by_tick(self, block: PacketBlock, beats: Ticks, every_ns: int) -> Iterator[tuple[MessageBatch, int | None]]:
         """Feed a block tick by tick. With `every_ns`, ticks with only ordinary messages are merged."""
         times, begin = block.columns.times, block.begin
         while begin < block.end:
             yield from self._pass(beats, times[begin])
             batch, begin = self._engine.feed_until(block.part(begin, block.end), beats.next_ns, every_ns)
             self._time_ns = times[begin - 1]
-            beats.pass_over(self._engine.statistics.last_ns or 0)
+            beats.skip_to(self._engine.statistics.last_ns or 0)
             yield batch, None
 
-    def _pass(self, beats: Beats, time_ns: int) -> Iterator[tuple[MessageBatch, int]]:
+    def _pass(self, beats: Ticks, time_ns: int) -> Iterator[tuple[MessageBatch, int]]:
         """Emit the ticks up to `time_ns`."""
-        for passed in beats.pass_to(time_ns):
+        for passed in beats.advance_to(time_ns):
             yield self._feed(passed), passed.time_ns
 
     def _inside(self, batch: MessageBatch) -> MessageBatch:
@@ -365,7 +365,7 @@ class Dissection:
         if isinstance(item, PacketBlock):
             self._time_ns = item.columns.times[item.end - 1]
             batch = engine.feed_block(item)
-            if self._long_waits is not None and engine.turns.are_taken and not self._is_before_period:
+            if self._long_waits is not None and engine.turns.has_statements and not self._is_before_period:
                 self._long_waits.take(item, engine.turns.waits)
                 engine.turns.waits.clear()
             return batch
@@ -405,10 +405,10 @@ def _begin_encrypted() -> EncryptedTraffic:
     return EncryptedTraffic()
 
 
-def _begin_unwrapping() -> Unwrapping:
-    from raft_dissect.capture.tshark.unwrapping import Unwrapping  # imported lazily: few need it
+def _begin_unwrapping() -> TsharkUnwrapper:
+    from raft_dissect.capture.tshark.unwrapping import TsharkUnwrapper  # imported lazily: few need it
 
-    return Unwrapping()
+    return TsharkUnwrapper()
 
 
 def _open(source: Source, follow: bool) -> PacketSource | Iterable[Packet | CaptureProblem]:

@@ -18,9 +18,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import ClientWait, Endpoint
     from raft_dissect.values.client_activity import ClientActivity
 
-_MOST_BLOCKS = 4
+_MAX_BLOCKS = 4
 """Maximum blocks of packets kept for replay, each of at most 1 MiB."""
-_MOST_PACKETS = 10_000
+_MAX_PACKETS = 10_000
 """Maximum packets replayed per capture, so that replays barely slow down a report."""
 _BEFORE_NS = 50_000_000
 """A replay starts this long before the request, to include the statement's PREPARE."""
@@ -41,8 +41,8 @@ class LongWaits:
     def __init__(self, ports: Collection[int] | None) -> None:
         """`ports` are the Raft ports, as for the stream engine."""
         self._ports = ports
-        self._blocks: deque[PacketBlock] = deque(maxlen=_MOST_BLOCKS)
-        self._left = _MOST_PACKETS
+        self._blocks: deque[PacketBlock] = deque(maxlen=_MAX_BLOCKS)
+        self._left = _MAX_PACKETS
         self._statements: list[Statement] = []
 
     def take(self, block: PacketBlock, waits: Sequence[ClientWait]) -> None:
@@ -51,7 +51,7 @@ class LongWaits:
             return
         self._blocks.append(_copy(block))
         for wait in waits:
-            parts = self._between(wait.asked.time_ns - _BEFORE_NS, wait.answered.time_ns, _MOST_PACKETS + 1)
+            parts = self._between(wait.asked.time_ns - _BEFORE_NS, wait.answered.time_ns, _MAX_PACKETS + 1)
             self._left -= sum(map(len, parts))
             if self._left >= 0:
                 self._statements += _waited_for(wait, _statements(parts, self._ports))
@@ -123,5 +123,5 @@ def _copy(block: PacketBlock) -> PacketBlock:
     for name in ("starts", "captured", "originals", "times"):
         getattr(columns, name)[:size] = getattr(block.columns, name)[block.begin : block.end]
     copy = PacketBlock(columns, 0, size, block.buffer, block.link_type, block.frame, block.file)
-    copy.losing, copy.is_told = block.losing, block.is_told
+    copy.losing, copy.is_from_process = block.losing, block.is_from_process
     return copy

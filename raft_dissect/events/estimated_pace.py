@@ -33,7 +33,7 @@ class EstimatedPace:
     def note(self, batch: MessageBatch) -> None:
         """Process a batch. Any traffic other than the expected heartbeats restores the normal polling interval."""
         changes = self._observations.changes, self._observations.clients.changed_ns
-        if batch.others or changes != self._changes or not self._heartbeats.is_met:
+        if batch.others or changes != self._changes or not self._heartbeats.only_heartbeats:
             self._changes = changes
             self.cancel()
 

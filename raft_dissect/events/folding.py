@@ -93,7 +93,7 @@ class Folding:
         """The time of the latest summary."""
         self._forgot_ns = 0
 
-    def tells(self, kind: str, place: Place, *about: object) -> bool:
+    def should_show(self, kind: str, place: Place, *about: object) -> bool:
         """Whether to show an item that is not a cluster event, such as an audit finding. Hidden items are counted.
 
         Items are similar if they have the same `kind` and `about`.
@@ -127,13 +127,13 @@ class Folding:
             self._count(event.kind, event.place)
 
     def due_ns(self) -> int:
-        """Return the time at which `pass_to` will next yield something, unless another event arrives first."""
+        """Return the time at which `advance_to` will next yield something, unless another event arrives first."""
         due = [loss.event.place.time_ns + LASTING_NS for loss in self._losses.values() if not loss.is_shown]
         if self._counted is not None:
             due.append(self._counted.time_ns)
         return min(due, default=NEVER_NS)
 
-    def pass_to(self, now_ns: int, *, is_over: bool = False) -> Iterator[ClusterEvent | Repetitions]:
+    def advance_to(self, now_ns: int, *, is_over: bool = False) -> Iterator[ClusterEvent | Repetitions]:
         """Advance the clock, and yield the lasting losses and summaries that are due. `is_over` flushes everything."""
         for topic, loss in list(self._losses.items()):
             if not loss.is_shown and (is_over or now_ns - loss.event.place.time_ns >= LASTING_NS):

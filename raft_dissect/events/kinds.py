@@ -63,9 +63,9 @@ def _term_change(fact: TermChange) -> str:
 
 
 def _catch_up_ended(fact: CatchUp) -> str:
-    way = "by snapshot" if fact.snapshot else "{rejections}"
+    method = "by snapshot" if fact.snapshot else "{rejections}"
     took = "[ after {seconds}]"
-    return "{follower} caught up with {leader}" + took + " ([{behind:entries} behind, ]" + way + ")"
+    return "{follower} caught up with {leader}" + took + " ([{behind:entries} behind, ]" + method + ")"
 
 
 def _missing(fact: Absence) -> str:

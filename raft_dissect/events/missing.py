@@ -31,7 +31,7 @@ _LASTING_NS: dict[AbsenceKind, int] = {
 
 Linux retransmits after 0.2, 0.6, 1.4 and 3 seconds, and only the last attempt shows whether the other host is up.
 """
-_IN_DOUBT_NS = 15_000_000_000
+_LOSS_GRACE_NS = 15_000_000_000
 _SILENCE_NS = 1_000_000_000
 """The cluster may be leaderless after this long without a message from a leader.
 
@@ -122,11 +122,16 @@ class AbsenceEvents:
         members = members._replace(missing=missing)
         if self._lost_quorum is None:
             lasting = members._replace(missing=tuple(absence for absence in missing if _lasts(absence, horizon, facts)))
-            if lasting.all_vote and lasting.shows_all and lasting.spare < 0 and _nobody_leads(facts, lasting, horizon):
+            if (
+                lasting.all_vote
+                and lasting.shows_all
+                and lasting.surplus_voters < 0
+                and _nobody_leads(facts, lasting, horizon)
+            ):
                 self._lost_quorum = _count(lasting)
                 self._lost_since = max(absence.place for absence in lasting.missing)
                 yield CertainEvent("quorum_lost", self._lost_since, self._lost_quorum, (self._lost_since,))
-        elif members.spare >= 0:
+        elif members.surplus_voters >= 0:
             since = self._lost_since
             back = [
                 absence.ended
@@ -145,10 +150,14 @@ def _awaits_retransmission(absence: Absence, facts: ClusterFacts, horizon: Horiz
     """
     if absence.kind != "gone" or absence.reached is not None:
         return False
-    signs = (sign for sign in facts.unreached if sign.receiver == absence.server and sign.kind == "unacknowledged")
+    failures = (
+        failure
+        for failure in facts.unreached
+        if failure.receiver == absence.server and failure.kind == "unacknowledged"
+    )
     return any(
-        sign.ended is None and horizon.now_ns < 2 * sign.last.time_ns - sign.place.time_ns + _SILENCE_NS
-        for sign in signs
+        failure.ended is None and horizon.now_ns < 2 * failure.last.time_ns - failure.place.time_ns + _SILENCE_NS
+        for failure in failures
     )
 
 
@@ -173,17 +182,23 @@ def _lasts(absence: Absence, horizon: Horizon, facts: ClusterFacts) -> bool:
     lasting_ns = _LASTING_NS[absence.kind]
     if absence.kind == "gone":  # by then, a server behind a firewall has requested votes
         lasting_ns = max(lasting_ns, round(2.5e9 * facts.election_timeout_seconds))
-    elif absence.kind != "down" and _is_in_doubt(absence, facts):
-        lasting_ns = _IN_DOUBT_NS
+    elif absence.kind != "down" and _may_be_packet_loss(absence, facts):
+        lasting_ns = _LOSS_GRACE_NS
     if absence.ended is not None:
         return absence.ended.time_ns - absence.begun.time_ns >= lasting_ns
     return horizon.silence(absence.place) >= lasting_ns
 
 
-def _is_in_doubt(absence: Absence, facts: ClusterFacts) -> bool:
+def _may_be_packet_loss(absence: Absence, facts: ClusterFacts) -> bool:
     """Whether packets are being lost elsewhere, which may turn out to explain a server's silence."""
-    lost = (sign for sign in facts.unreached if sign.ended is None and sign.kind in ("unacknowledged", "unanswered"))
-    return absence.ended is None and absence.kind == "hung" and any(sign.receiver != absence.server for sign in lost)
+    lost = (
+        failure
+        for failure in facts.unreached
+        if failure.ended is None and failure.kind in ("unacknowledged", "unanswered")
+    )
+    return (
+        absence.ended is None and absence.kind == "hung" and any(failure.receiver != absence.server for failure in lost)
+    )
 
 
 def _is_reportable(absence: Absence, facts: ClusterFacts) -> bool:

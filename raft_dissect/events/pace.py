@@ -26,11 +26,11 @@ class Pace:
     def __init__(self) -> None:
         self._last_message_ns: dict[object, int] = {}
         self._open: dict[tuple[str, object], int] = {}
-        self._disturbed_ns = 0
+        self._last_change_ns = 0
         self.silent_ns = 0
         """When a sender was last found silent, in nanoseconds since the epoch."""
-        self.was_calm = False
-        """The latest result of `is_calm`. Any event other than a message from a known sender resets this flag."""
+        self.was_steady = False
+        """The latest result of `is_steady`. Any event other than a message from a known sender resets this flag."""
         self.silent_from_ns = 0
         """The time at which a sender's pause will reach `PAUSE_NS` if no more messages arrive.
 
@@ -42,7 +42,7 @@ class Pace:
         self.record_messages(batch, row, batch.rows)
         for _, event in batch.others:
             if not isinstance(event, MemberList):
-                self._disturb(event.place.time_ns)
+                self._note_change(event.place.time_ns)
 
     def record_messages(self, batch: MessageBatch, row: int, end: int) -> None:
         """Record the senders of the messages from `row` up to `end`."""
@@ -51,10 +51,10 @@ class Pace:
         last_ns = batch.times[end - 1]
         senders = {_sender_key(stream) for stream in set(batch.streams[row:end])}
         if not senders <= self._last_message_ns.keys():
-            self._disturb(last_ns)
+            self._note_change(last_ns)
         self._last_message_ns.update(dict.fromkeys(senders, last_ns))
 
-    def calm_until(self, batch: MessageBatch, row: int, end: int) -> int:
+    def steady_until(self, batch: MessageBatch, row: int, end: int) -> int:
         """Return the time at which a sender's pause first reaches `PAUSE_NS`; 0 if a sender is new.
 
         The result assumes that no messages arrive other than the given ones.
@@ -74,9 +74,9 @@ class Pace:
             previous[0] = time_ns
         return min([*silences, *(time_ns for (time_ns,) in last.values())]) + PAUSE_NS
 
-    def _disturb(self, time_ns: int) -> None:
-        self._disturbed_ns = max(self._disturbed_ns, time_ns)
-        self.was_calm, self.silent_from_ns = False, 0
+    def _note_change(self, time_ns: int) -> None:
+        self._last_change_ns = max(self._last_change_ns, time_ns)
+        self.was_steady, self.silent_from_ns = False, 0
 
     def record_event(self, kind: str, about: object, now_ns: int) -> None:
         """Record an emitted event. `about` must be the same for the start and the end of a condition."""
@@ -84,9 +84,9 @@ class Pace:
             self._open.pop((BEGINNINGS[kind], about), None)
         elif kind in _BEGINNINGS:
             self._open[kind, about] = now_ns
-            self.was_calm = False
+            self.was_steady = False
 
-    def is_calm(self, now_ns: int) -> bool:
+    def is_steady(self, now_ns: int) -> bool:
         """Whether polling can pause: no sender is silent, no condition is ongoing, and no connection just changed."""
         self.silent_from_ns = min(self._last_message_ns.values(), default=now_ns) + PAUSE_NS
         if now_ns >= self.silent_from_ns:
@@ -96,10 +96,10 @@ class Pace:
             }
         if self._open:
             self._open = {key: time_ns for key, time_ns in self._open.items() if now_ns - time_ns < _OPEN_NS}
-        self.was_calm = not (
-            self._open or now_ns - self.silent_ns < _RETURN_NS or now_ns - self._disturbed_ns < _OPEN_NS
+        self.was_steady = not (
+            self._open or now_ns - self.silent_ns < _RETURN_NS or now_ns - self._last_change_ns < _OPEN_NS
         )
-        return self.was_calm
+        return self.was_steady
 
 
 def _sender_key(stream: Stream | None) -> object:

@@ -28,9 +28,9 @@ if TYPE_CHECKING:
     from raft_dissect.values import Arrival, Message, Stream
     from raft_dissect.values.batches import MessageBatch
 
-BEAT_NS = 100_000_000
+TICK_NS = 100_000_000
 """The length of a tick, in nanoseconds of capture time. There is at most one poll per tick."""
-_JOINING_NS = 2 * BEAT_NS
+_JOINING_NS = 2 * TICK_NS
 """A new cluster is not polled for this long, because later responses may show that it is part of another cluster."""
 _PENDING_NS = 500_000_000
 """Minimum time between polls while only steady-state messages arrive. Polls are still needed to detect timeouts."""
@@ -122,15 +122,15 @@ class Watch:
             if isinstance(event, Diagnostic) and event.kind in _EVENT_DIAGNOSTICS:
                 self._diagnostic(event)
 
-    def heard(self, batch: MessageBatch, row: int, end: int) -> None:
+    def note_messages(self, batch: MessageBatch, row: int, end: int) -> None:
         """Record the messages from `row` up to `end`, ignoring the batch's other events."""
         self._pace.record_messages(batch, row, end)
 
-    def calm_until(self, batch: MessageBatch, row: int, end: int) -> int:
+    def steady_until(self, batch: MessageBatch, row: int, end: int) -> int:
         """Return the value that `due_ns` would have after these messages, if all are steady-state messages."""
         forget_ns = self._forgot_ns + _FORGET_NS
         end = bisect_left(batch.times, forget_ns, row, end)
-        return forget_ns if row == end else min(self._pace.calm_until(batch, row, end), forget_ns, self._pending_ns())
+        return forget_ns if row == end else min(self._pace.steady_until(batch, row, end), forget_ns, self._pending_ns())
 
     def due_ns(self) -> int:
         """Return the earliest time at which a poll may find something, if only steady-state messages arrive."""
@@ -151,7 +151,7 @@ class Watch:
                 return 0
             if state.asked != analysis.asked:
                 due_ns = min(due_ns, state.throttle.until_ns())
-            elif not self._pace.was_calm:
+            elif not self._pace.was_steady:
                 due_ns = min(due_ns, max(self._next_poll_ns(state), state.throttle.until_ns()))
             due_ns = min(due_ns, self._diagnosis_ns(state))
         return due_ns
@@ -161,16 +161,16 @@ class Watch:
 
         Most timeouts expire soon after a change, so the polling interval grows with the time since the last change.
         """
-        calm_ns = state.polled_ns - max(state.changed_ns, self._pace.silent_ns)
-        return state.polled_ns + max(_PENDING_NS, calm_ns // 2)
+        steady_ns = state.polled_ns - max(state.changed_ns, self._pace.silent_ns)
+        return state.polled_ns + max(_PENDING_NS, steady_ns // 2)
 
-    def look(self, now_ns: int, arriving: Iterable[Arrival] = (), *, is_last: bool = False) -> list[ClusterEvent]:
+    def poll(self, now_ns: int, arriving: Iterable[Arrival] = (), *, is_last: bool = False) -> list[ClusterEvent]:
         """Poll at `now_ns` (nanoseconds since the epoch), and return the new events in capture order.
 
         `arriving` holds the messages that are still being received. `is_last` marks the end of the capture.
         """
         analyses = self._analyses.present()
-        is_calm, has_waiting = self._pace.is_calm(now_ns), bool(self._waiting)
+        is_steady, has_waiting = self._pace.is_steady(now_ns), bool(self._waiting)
         for number, analysis in enumerate(analyses):
             state = self._clusters.get(analysis) or self._clusters.setdefault(analysis, _ClusterState(analysis, now_ns))
             if len(analyses) > 1 and now_ns - state.since_ns < _JOINING_NS:
@@ -179,7 +179,7 @@ class Watch:
                 continue
             if analysis.asked != state.asked:
                 state.asked, state.changed_ns = analysis.asked, now_ns
-            elif not has_waiting and (is_calm or now_ns < self._next_poll_ns(state)):
+            elif not has_waiting and (is_steady or now_ns < self._next_poll_ns(state)):
                 continue
             events = sorted(self._poll(analysis, state, now_ns, number), key=attrgetter("place"))
             state.throttle.record(now_ns, events)

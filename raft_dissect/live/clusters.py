@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.server_states import State
     from raft_dissect.diagnosis import Finding
     from raft_dissect.events import Watch
-    from raft_dissect.live.unaudited import Unaudited
+    from raft_dissect.live.unaudited import NullAudit
     from raft_dissect.results.condition import Condition
 
 _POLL_NS = SECOND_NS
@@ -28,7 +28,7 @@ _OF_ABSENCES = ("server_down", "server_gone", "server_unresponsive", "silent_fol
 class ClusterPoller:
     """Reads the servers' counters on every call, and evaluates the cluster conditions once a second."""
 
-    def __init__(self, audit: AuditBuilder | Unaudited, watch: Watch, ports: Collection[int]) -> None:
+    def __init__(self, audit: AuditBuilder | NullAudit, watch: Watch, ports: Collection[int]) -> None:
         """`ports` are the ports that are known to carry Raft."""
         self._audit = audit
         self._watch = watch
@@ -97,7 +97,7 @@ def _estimated_server(server: ServerFact, facts: ClusterFacts, found: Condition)
         last_index=None,
         commit=None,
         behind=None,
-        heard_ns=None,
+        last_message_ns=None,
         seen_ns=seen_ns,
     )
 

@@ -99,10 +99,12 @@ class TextLines(LiveLines):
 
     def found(self, finding: AuditFinding) -> None:
         about = finding.rule.id, finding.cluster
-        if level(finding) not in _JSON_ONLY_LEVELS and self._events.folding.tells("finding", finding.place, *about):
+        if level(finding) not in _JSON_ONLY_LEVELS and self._events.folding.should_show(
+            "finding", finding.place, *about
+        ):
             self._print(self._findings.one(finding))
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         self._print(self._events.passed(snapshot.now_ns))
         for kind, about in self._updates(snapshot):
             self._print(self._events.at(snapshot.now_ns, LIVE_KINDS[kind], about))
@@ -131,7 +133,7 @@ class JsonLines(LiveLines):
     def found(self, finding: AuditFinding) -> None:
         self._print([json.dumps({"event": "finding", **self._findings.finding(finding)})])
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         for kind, about in self._updates(snapshot):
             self._timed(snapshot, kind, **_fields(about))
 

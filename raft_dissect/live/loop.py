@@ -9,9 +9,9 @@ from raft_dissect.audit.builder import AuditBuilder
 from raft_dissect.clients import Statement, StatementTracker
 from raft_dissect.events import Watch
 from raft_dissect.events.certain import begun_snapshot
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from raft_dissect.live.clusters import ClusterPoller
-from raft_dissect.live.unaudited import Unaudited
+from raft_dissect.live.unaudited import NullAudit
 from raft_dissect.live.view import LiveState, SnapshotInFlight
 from raft_dissect.wire import table
 
@@ -51,7 +51,7 @@ class Loop:
         self._views = views
         self._sources = sources
         self._now_ns = now_ns
-        self._audit = AuditBuilder(rules_off, self._found) if audits else Unaudited()
+        self._audit = AuditBuilder(rules_off, self._found) if audits else NullAudit()
         self._watch = Watch(self._audit, dissection)
         self._happened: Counter[str] = Counter()
         self._findings: Counter[tuple[str, str]] = Counter()
@@ -65,17 +65,17 @@ class Loop:
         """Run until the capture ends, and return the final state."""
         for view in self._views:
             view.begin(self._audit.whereabouts)
-        for batch, beat_ns in self._dissection.beats(BEAT_NS):
+        for batch, tick_ns in self._dissection.beats(TICK_NS):
             self._take(batch)
             if self._clients is not None:
-                now_ns = beat_ns or self._dissection.statistics.last_ns
+                now_ns = tick_ns or self._dissection.statistics.last_ns
                 self._executed(self._clients.feed(batch, self._dissection.take_clients(), now_ns))
-            if beat_ns is not None:
+            if tick_ns is not None:
                 arriving = self._dissection.arriving()
-                self._emit_events(beat_ns, arriving)
-                snapshot = self._snapshot(beat_ns, arriving)
+                self._emit_events(tick_ns, arriving)
+                snapshot = self._snapshot(tick_ns, arriving)
                 for view in self._views:
-                    view.beat(snapshot)
+                    view.tick(snapshot)
         end_ns = self._dissection.statistics.last_ns or (0 if self._now_ns is None else self._now_ns())
         if isinstance(self._audit, AuditBuilder):
             self._audit.verdicts(self._dissection)
@@ -109,7 +109,7 @@ class Loop:
                 view.missed(gaps)
 
     def _emit_events(self, now_ns: int, arriving: Sequence[Arrival], *, is_last: bool = False) -> None:
-        events = self._watch.look(now_ns, arriving, is_last=is_last)
+        events = self._watch.poll(now_ns, arriving, is_last=is_last)
         self._happened.update(event.kind for event in events)
         for view in self._views:
             if events:

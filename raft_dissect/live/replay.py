@@ -24,7 +24,7 @@ _LONGEST_STEP_NS = 1_000_000_000
 Ticks are normally 100 ms apart. A longer interval means that the rest of a silence of over a minute was skipped, so the
 replay does not wait.
 """
-_MOST_BEHIND_SECONDS = 1.0
+_MAX_BEHIND_SECONDS = 1.0
 """If the replay falls further behind than this, as after Ctrl-Z, it resumes at normal pace instead of catching up."""
 
 
@@ -40,7 +40,7 @@ class Replay(View):
         self._capture = capture
         self._speed = speed
         self._stopped = Event()
-        self._beat_ns: int | None = None
+        self._tick_ns: int | None = None
         self._due = 0.0
         """When the last tick was due, in monotonic seconds."""
 
@@ -60,10 +60,10 @@ class Replay(View):
         """End the replay; another thread may call this."""
         self._stopped.set()
 
-    def beat(self, snapshot: LiveState) -> None:
-        step_ns = 0 if self._beat_ns is None else min(snapshot.now_ns - self._beat_ns, _LONGEST_STEP_NS)
-        self._beat_ns, now = snapshot.now_ns, time.monotonic()
-        if now - self._due > _MOST_BEHIND_SECONDS:
+    def tick(self, snapshot: LiveState) -> None:
+        step_ns = 0 if self._tick_ns is None else min(snapshot.now_ns - self._tick_ns, _LONGEST_STEP_NS)
+        self._tick_ns, now = snapshot.now_ns, time.monotonic()
+        if now - self._due > _MAX_BEHIND_SECONDS:
             self._due = now
         self._due += step_ns / 1e9 / self._speed
         self._stopped.wait(self._due - now)

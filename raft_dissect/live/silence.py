@@ -25,7 +25,7 @@ class SilenceAlarm(View):
         self._first_ns: int | None = None
         self._is_armed = True
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         if self._first_ns is None:
             self._first_ns = snapshot.now_ns
         if snapshot.now_ns - self._first_ns >= _WAIT_NS:

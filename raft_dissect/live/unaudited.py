@@ -12,7 +12,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
 
 
-class Unaudited(Clusters[Analysis]):
+class NullAudit(Clusters[Analysis]):
     """Stands in for an `AuditBuilder`."""
 
     def __init__(self) -> None:

@@ -103,7 +103,7 @@ class View:
     def found(self, finding: AuditFinding) -> None:
         """Called once for each audit finding."""
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         """Called at each tick, that is, every 100 ms of capture time."""
 
     def finish(self, snapshot: LiveState) -> None:

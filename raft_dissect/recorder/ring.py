@@ -98,8 +98,8 @@ class Ring:
     def _append(self, chunk: Chunk) -> None:
         space, size = self._directory.space(), on_disk(chunk.extent.size)
         # Near the reserve the ring stops growing. It stops turning only if others go on filling the disk.
-        is_tight = space.usable - size < space.reserve
-        self._limit = min(self._limit, max(self.size, space.reserve // 2)) if is_tight else self._max_size
+        is_low_on_space = space.usable - size < space.reserve
+        self._limit = min(self._limit, max(self.size, space.reserve // 2)) if is_low_on_space else self._max_size
         space.require(size)
         self._trim(size)
         if self.size + size > self._max_size:

@@ -95,7 +95,7 @@ class Recorder(View):
             elif event.kind == "configuration_committed":
                 self._members = members_of(cast("ConfigurationFact", event.fact).servers)
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         now_ns = snapshot.now_ns
         self._take_events(now_ns)
         if abs(now_ns - self._polled_ns) < SECOND_NS:

@@ -68,7 +68,7 @@ def part_of(spread: str) -> Callable[[str], Cell]:
     return lambda part: text(spread, lambda value: units.duration(getattr(value, part)))
 
 
-def worded(words: Mapping[str, str]) -> Callable[[str], Cell]:
+def display_word(words: Mapping[str, str]) -> Callable[[str], Cell]:
     """Format an enum value with its display text in `words`."""
     return lambda name: text(name, words.__getitem__)
 

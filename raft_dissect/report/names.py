@@ -69,7 +69,7 @@ class ServerNames:
     def learn_from(self, analyses: Iterable[Analysis]) -> ServerNames:
         """Record the servers that running analyses have found so far, and return `self`."""
         return self.learn(
-            (server.name, _or_host(server.addresses or [server.host], server.speaks_from))
+            (server.name, _or_host(server.addresses or [server.host], server.sending_host))
             for analysis in analyses
             for server in analysis.servers.all()
         )

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.report.cells import column, count, duration, worded
+from raft_dissect.report.cells import column, count, display_word, duration
 from raft_dissect.report.words import LEADER_ENDS
 from raft_dissect.util.addresses import split
 
@@ -141,7 +141,7 @@ FACTS: dict[str, Fact] = {
         _BEGIN,
         _END,
         _csv("seconds"),
-        _everywhere("ended_by", "~ended by", worded(LEADER_ENDS)),
+        _everywhere("ended_by", "~ended by", display_word(LEADER_ENDS)),
         place="first",
     ),
     "leaderless": _fact(

@@ -131,7 +131,7 @@ SKIPPED: dict[str, str] = {
     "IP protocol 17": "UDP",
     "IP protocol 58": "ICMPv6",
 }
-_MOST_PORTS = 3
+_MAX_PORTS = 3
 
 
 def roles(by_role: Mapping[str | int, Sequence[str]]) -> str:
@@ -163,7 +163,7 @@ def about_wrappers(wrappers: Sequence[str]) -> str:
 
 def about_tls(ports: Sequence[int]) -> str:
     """Return a sentence that names the TLS ports, and says how to read their traffic."""
-    named = ", ".join(map(str, ports[:_MOST_PORTS])) + (" and others" if len(ports) > _MOST_PORTS else "")
+    named = ", ".join(map(str, ports[:_MAX_PORTS])) + (" and others" if len(ports) > _MAX_PORTS else "")
     where = f"port {named} carries" if len(ports) == 1 else f"ports {named} carry" if ports else "the traffic is"
     return (
         f"{where} TLS: decrypt it with --tls-keys FILE, or read the plaintext on a server with live --process auto "

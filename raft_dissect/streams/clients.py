@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
+from raft_dissect.streams.client_sides import ClientSide
 from raft_dissect.streams.directions import CLIENT, OPENING, OTHER, FramerState
 from raft_dissect.streams.exchanges import ClientConnection
 from raft_dissect.streams.framing import Framer
-from raft_dissect.streams.speakers import Speaker
 from raft_dissect.values import Diagnostic
 from raft_dissect.wire.client_table import MAX_BODY
 from raft_dissect.wire.table import DQLITE_HANDSHAKE
@@ -19,82 +19,82 @@ if TYPE_CHECKING:
     from raft_dissect.values.clients import ClientEvent, ClientMessage
 
 _PROTOCOL = DQLITE_HANDSHAKE[0].size
-_MAX_EASY_BYTES = 64 * 1024
+_MAX_FAST_PATH_BYTES = 64 * 1024
 """Maximum buffered bytes per connection on the fast path."""
 
 
 class ClientFramer(Framer):
     """A framer that also parses dqlite's client protocol."""
 
-    __slots__ = ("_speaker",)
+    __slots__ = ("_side",)
 
     def __init__(self, stream: Stream, options: FramerOptions, events: list[Event]) -> None:
         super().__init__(stream, options, events)
-        self._speaker: Speaker | None = None
+        self._side: ClientSide | None = None
 
-    def listen(self, connection: ClientConnection) -> Speaker:
+    def listen(self, connection: ClientConnection) -> ClientSide:
         """Create the parser for this direction of `connection`."""
-        self._speaker = Speaker(self.stream, connection)
-        return self._speaker
+        self._side = ClientSide(self.stream, connection)
+        return self._side
 
     @property
-    def is_easy(self) -> bool:
-        """Like `Framer.is_easy`, but a large backlog needs the slow path, which enforces the memory limits."""
-        return self.buffered < _MAX_EASY_BYTES if self.state == CLIENT else super().is_easy
+    def allows_fast_path(self) -> bool:
+        """Like `Framer.allows_fast_path`, but a large backlog needs the slow path, which enforces the memory limits."""
+        return self.buffered < _MAX_FAST_PATH_BYTES if self.state == CLIENT else super().allows_fast_path
 
     @property
     def buffered(self) -> int:
         """Number of buffered bytes."""
-        return len(self._buffer) + (self._speaker.held if self._speaker is not None else 0)
+        return len(self._buffer) + (self._side.held if self._side is not None else 0)
 
     def data(self, chunk: Chunk) -> bool:
         was_opening = self.state == OPENING
-        is_odd = False
+        is_suspicious = False
         if self.state != CLIENT:
-            is_odd = super().data(chunk)
+            is_suspicious = super().data(chunk)
             self._route()
-        if self._speaker is not None and not was_opening:
-            self._speaker.data(chunk)
-            if self._speaker.oversized is not None:
-                self._report_oversized(self._speaker, self._speaker.oversized)
+        if self._side is not None and not was_opening:
+            self._side.data(chunk)
+            if self._side.oversized is not None:
+                self._report_oversized(self._side, self._side.oversized)
             if self.kind == "unknown":
                 self._recognise()
-        return is_odd
+        return is_suspicious
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:
         if self.state != CLIENT:
             super().hole(position, size, before, place, cut)
             self._route()
-        if self._speaker is not None:
-            self._speaker.hole(size, place)
+        if self._side is not None:
+            self._side.hole(size, place)
             if not cut:
-                self._speaker.connection.lack(self._speaker, size, place)
+                self._side.connection.report_gap(self._side, size, place)
 
     def give_up(self) -> None:
         if self.state != CLIENT:
             super().give_up()
             self._route()
-        if self._speaker is not None:
-            self._speaker.give_up()
+        if self._side is not None:
+            self._side.give_up()
 
-    def seal(self, before: Place, place: Place, reason: str) -> None:
+    def mark_undecryptable(self, before: Place, place: Place, reason: str) -> None:
         if self.state != CLIENT:
-            super().seal(before, place, reason)
-        if self._speaker is not None:
-            self._speaker.give_up()
-            self._speaker.connection.lack(self._speaker, None, place)
+            super().mark_undecryptable(before, place, reason)
+        if self._side is not None:
+            self._side.give_up()
+            self._side.connection.report_gap(self._side, None, place)
 
     def end(self, place: Place, reason: StreamEnd) -> None:
         if self.state != CLIENT:
             super().end(place, reason)
-        if self._speaker is not None:
-            self._speaker.connection.end(place, reason)
+        if self._side is not None:
+            self._side.connection.end(place, reason)
 
-    def _report_oversized(self, speaker: Speaker, message: ClientMessage) -> None:
-        speaker.oversized = None
-        if speaker.connection.client is None:
+    def _report_oversized(self, side: ClientSide, message: ClientMessage) -> None:
+        side.oversized = None
+        if side.connection.client is None:
             return  # it may be another protocol
-        what = "request" if speaker.connection.client is speaker else "response"
+        what = "request" if side.connection.client is side else "response"
         length = len(message.body) + message.missing
         detail = f"a client {what} of {length:,} bytes is over the limit of {MAX_BODY >> 20} MiB: the rest is not read"
         self._events.append(Diagnostic("limit", message.first, self.stream, None, message.missing, detail))
@@ -103,12 +103,12 @@ class ClientFramer(Framer):
         """Stop looking for Raft, and pass the bytes read so far to the client protocol parser."""
         chunks = self._read_so_far() if self.state == OPENING else []
         super()._ignore()
-        if self._speaker is None:
+        if self._side is None:
             return
         if self.kind == "dqlite_client" and chunks:
-            self._speaker.connection.recognise(self._speaker)
+            self._side.connection.recognise(self._side)
         for chunk in chunks:
-            self._speaker.data(chunk)
+            self._side.data(chunk)
 
     def _read_so_far(self) -> list[Chunk]:
         """Drain the buffer into its original chunks, omitting a client's initial protocol version."""
@@ -121,13 +121,13 @@ class ClientFramer(Framer):
     def _route(self) -> None:
         """Route further bytes to the client protocol parser, unless the stream is known to be Raft or TLS."""
         if self.kind in ("raft", "tls"):
-            self._speaker = None
-        elif self.state == OTHER and self._speaker is not None:
+            self._side = None
+        elif self.state == OTHER and self._side is not None:
             self._follow()
 
     def _recognise(self) -> None:
         """Stop looking for Raft once this is known to be a client's connection."""
-        if self._speaker is not None and self._speaker.connection.client is not None:
+        if self._side is not None and self._side.connection.client is not None:
             self.kind = "dqlite_client"
             self._ignore()
             self._follow()
@@ -136,7 +136,7 @@ class ClientFramer(Framer):
         """Send further bytes to the client protocol parser. Once the kind is known, the fast path does so directly."""
         self.state = CLIENT
         if self.kind != "unknown":
-            self.listener = self._speaker
+            self.listener = self._side
 
 
 def join(forth: FramerState, back: FramerState, events: list[ClientEvent]) -> None:

@@ -146,20 +146,20 @@ class Connection:
             return False
         return not (observed.sent.last_ns or observed.served.last_ns)
 
-    def ease(self) -> None:
+    def update_fast_mode(self) -> None:
         """Update which segments of both directions the fast path may take."""
         there, back = self.there, self.back
-        there.ease = back.ease = NOTHING
+        there.fast_mode = back.fast_mode = NOTHING
         for direction in (there, back):
             direction.may_reorder = (
-                self.is_on_wire and _is_identified(direction) and not direction.reassembly.is_doubting
+                self.is_on_wire and _is_identified(direction) and not direction.reassembly.holds_damaged
             )
             direction.reassembly.framer = direction.framer if direction.may_reorder else None
         if self.ignored:
-            there.ease = back.ease = IGNORED
-        elif self._is_open and _is_calm(there) and _is_calm(back) and there.key != back.key and not self._is_probed:
-            there.ease = IN_ORDER if there.framer.is_easy else NO_DATA
-            back.ease = IN_ORDER if back.framer.is_easy else NO_DATA
+            there.fast_mode = back.fast_mode = IGNORED
+        elif self._is_open and _is_steady(there) and _is_steady(back) and there.key != back.key and not self._is_probed:
+            there.fast_mode = IN_ORDER if there.framer.allows_fast_path else NO_DATA
+            back.fast_mode = IN_ORDER if back.framer.allows_fast_path else NO_DATA
 
 
 def _is_identified(direction: Direction) -> bool:
@@ -168,7 +168,7 @@ def _is_identified(direction: Direction) -> bool:
     return framer.kind == "raft" or (direction.records is not None and framer.kind == "tls" and framer.state == OTHER)
 
 
-def _is_calm(direction: Direction) -> bool:
+def _is_steady(direction: Direction) -> bool:
     """Whether a direction is open, and has no pending state that only the slow path handles."""
     return (
         direction.fin == UNKNOWN
@@ -179,24 +179,24 @@ def _is_calm(direction: Direction) -> bool:
     )
 
 
-def worth(connection: Connection) -> tuple[bool, bool, int]:
+def eviction_key(connection: Connection) -> tuple[bool, bool, int]:
     """The sort key for eviction: open connections are kept first, then Raft, then those with recent data."""
     last = max(connection.there.last.time_ns, connection.back.last.time_ns)
     return not connection.is_over, connection.kind == "raft", last
 
 
-def begins_anew(direction: Direction, segment: Segment) -> bool:
+def reuses_ports(direction: Direction, segment: Segment) -> bool:
     """Whether a segment is the SYN of a new connection between the same addresses and ports."""
     if not segment.flags & SYN:
         return False
     if direction.reassembly.contradicts_start(segment.sequence):
-        return not _answers_again(direction, segment)
+        return not _is_second_syn_ack(direction, segment)
     # The client's SYN comes before everything that the server sends.
     of_client = not segment.flags & ACK and direction.reassembly.origin == UNKNOWN
     return of_client and direction.peer.reassembly.is_midway
 
 
-def _answers_again(direction: Direction, segment: Segment) -> bool:
+def _is_second_syn_ack(direction: Direction, segment: Segment) -> bool:
     """Whether this is a second SYN-ACK for the same SYN, from a server that restarted after the first was lost."""
     server, client = direction.reassembly, direction.peer.reassembly
     answers = bool(segment.flags & ACK) and client.origin == client.position(segment.acknowledgement)

@@ -37,7 +37,7 @@ cdef class FramerState:
 
 cdef class Host:
     cdef public Activity activity
-    cdef public long long heard_ns
+    cdef public long long last_seen_ns
     cdef public long long back_ns
     cdef public long long back_frame
     cdef public long back_file
@@ -57,7 +57,7 @@ cdef class Direction:
     cdef public ReassemblyState reassembly
     cdef public Direction peer
     cdef public object connection
-    cdef public int ease
+    cdef public int fast_mode
     cdef public bint may_reorder
     cdef public int usual_flags
     cdef public long long fin
@@ -75,13 +75,13 @@ cdef class Direction:
     cdef public object stray_place
     cdef public long long former
     cdef public int identification
-    cdef public bint speaks
+    cdef public bint sent_last
     cdef public object session
     cdef public bint in_member_list
     cdef public long long stamp
     cdef public long long sent
     cdef public long long sent_end
-    cdef public object shut
+    cdef public object zero_window
     cdef public long long timed
     cdef public long long timed_ns
     cdef public long long timed_frame

@@ -12,14 +12,14 @@ from raft_dissect.values.activity import Activity
 from raft_dissect.values.messages import Place
 
 if TYPE_CHECKING:
+    from raft_dissect.streams.client_sides import ClientSide
     from raft_dissect.streams.connections import Connection
     from raft_dissect.streams.framing import Framer
     from raft_dissect.streams.payload import PayloadSink
     from raft_dissect.streams.reassembly import Reassembly
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.streams.speakers import Speaker
     from raft_dissect.streams.tls_records import RecordFollower
-    from raft_dissect.streams.transport import Shut, Unacknowledged
+    from raft_dissect.streams.transport import Unacknowledged, ZeroWindow
     from raft_dissect.values.client_activity import Session
     from raft_dissect.values.messages import Message, Stream
 
@@ -37,7 +37,7 @@ OPENING = 0  # waiting for the first bytes, which identify the protocol
 MESSAGES = 1  # at a message's first byte, or waiting for the rest of its header
 PAYLOAD = 2  # inside the payload of a message
 LOST = 3  # searching for a message's first byte
-UNSURE = 4  # after a message that the search has found, waiting for the next bytes to confirm it
+UNCONFIRMED = 4  # after a message that the search has found, waiting for the next bytes to confirm it
 MIDWAY = 5  # at the first captured bytes of a stream whose SYN was not captured
 OTHER = 6  # not Raft, like all higher states: every byte is skipped
 CLIENT = 7  # not Raft: possibly a dqlite client, whose messages were requested
@@ -100,7 +100,7 @@ class FramerState:
         """`Chunk.order` of the latest packet that carried a part of that message."""
         self.sink: PayloadSink | None = None
         """Receives that payload, if any of it is kept."""
-        self.listener: Speaker | None = None
+        self.listener: ClientSide | None = None
         """Receives the bytes of a confirmed dqlite client connection, if client messages were requested."""
 
     def passes(self, data: bytes, order: int, place: Place) -> bool:
@@ -119,10 +119,10 @@ class FramerState:
 class Host:
     """The state that all connections of one host share."""
 
-    __slots__ = ("activity", "back_file", "back_frame", "back_ns", "heard_ns")
+    __slots__ = ("activity", "back_file", "back_frame", "back_ns", "last_seen_ns")
 
     def __init__(self) -> None:
-        self.heard_ns = 0
+        self.last_seen_ns = 0
         """The time of its last packet of any kind."""
         self.back_ns = 1
         """The time of its first packet after an outage; 0 during an outage, and 1 if there was none."""
@@ -134,9 +134,9 @@ class Host:
         """The host's first packet after its last outage."""
         return Place(self.back_ns, self.back_frame, self.back_file)
 
-    def hear(self, place: Place) -> None:
+    def note_packet(self, place: Place) -> None:
         """Record a packet; the fast path does the same inline."""
-        self.heard_ns = place.time_ns
+        self.last_seen_ns = place.time_ns
         if not self.back_ns:
             self.back_ns, self.back_frame, self.back_file = place
 
@@ -148,8 +148,8 @@ class Direction:
         "acknowledged",
         "activity",
         "connection",
-        "ease",
         "ended",
+        "fast_mode",
         "fin",
         "fin_place",
         "first_position",
@@ -174,9 +174,8 @@ class Direction:
         "segments_at_loss",
         "sent",
         "sent_end",
+        "sent_last",
         "session",
-        "shut",
-        "speaks",
         "stamp",
         "stray",
         "stray_place",
@@ -189,6 +188,7 @@ class Direction:
         "unacknowledged",
         "usual_flags",
         "waiting",
+        "zero_window",
     )
 
     def __init__(self, key: bytes, stream: Stream, reassembly: Reassembly, framer: Framer, place: Place) -> None:
@@ -212,7 +212,7 @@ class Direction:
         self.first_position = 0
         """Position of the first payload that was captured."""
         self.segments_at_loss = 0
-        self.ease = NOTHING
+        self.fast_mode = NOTHING
         """Which segments of this direction the fast path may process."""
         self.may_reorder = False
         """Whether the fast path may also take its out-of-order segments, and ACKs of bytes that are missing."""
@@ -244,9 +244,9 @@ class Direction:
         """Position of that packet's data."""
         self.sent_end = UNKNOWN
         """Position after that data; at most `sent` if the data end at `reassembly.next`."""
-        self.shut: Shut | None = None
+        self.zero_window: ZeroWindow | None = None
         """The last zero window."""
-        self.speaks = False
+        self.sent_last = False
         """Whether this side was the last to send payload, on a connection that is not Raft."""
         self.session: Session | None = None
         """The state of the connection, once it is known to be a dqlite client's."""

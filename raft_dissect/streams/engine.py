@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.streams import payload
 from raft_dissect.streams.checksum import tcp_header
-from raft_dissect.streams.connections import Connection, begins_anew, new_direction, worth
+from raft_dissect.streams.connections import Connection, eviction_key, new_direction, reuses_ports
 from raft_dissect.streams.directions import UNKNOWN, Direction, Host, within_payloads
 from raft_dissect.streams.fastpath import NEVER, FastPath
 from raft_dissect.streams.fragments import Fragments
@@ -65,9 +65,9 @@ MAX_HELD = 32 * 1024 * 1024
 MAX_CONNECTIONS = 50_000
 """Maximum number of tracked connections, at about 4 KiB each. A port scan opens many empty ones."""
 
-_MOST_BEATS = 500
+_MAX_TICKS = 500
 """Maximum number of ticks of capture time that one batch may span."""
-_MOST_WAITING = 6
+_MAX_WAITING = 6
 """Timers per connection above which stale timers are purged. An open connection has at most four."""
 
 
@@ -120,11 +120,11 @@ class Engine:
         self.observations = self._observer.observations
         """The evidence about hosts and connections, independent of their payload."""
         self._transport = Transport(self._events, self._observer)
-        self._notices = Notices(self._events, self._heard_ns, self.observations)
+        self._notices = Notices(self._events, self._last_seen_ns, self.observations)
         self._hosts: dict[bytes, Host] = {}
         self._fast = FastPath(
             layout,
-            self._take_slowly,
+            self._take_slow_path,
             self._framed,
             self._reordered,
             self.observations.heartbeats,
@@ -177,7 +177,7 @@ class Engine:
             return batch, block.end
         limit_ns = until_ns
         if every_ns:
-            due = min(fast.due, until_ns + _MOST_BEATS * every_ns)
+            due = min(fast.due, until_ns + _MAX_TICKS * every_ns)
             limit_ns = max(until_ns, due + -due % every_ns)
         fast.stop_at(until_ns, limit_ns, every_ns)
         columns = block.columns
@@ -215,9 +215,9 @@ class Engine:
         direction = self._directions.get(sealed.key)
         if direction is not None and not direction.ended:
             direction.catch_up()
-            direction.framer.seal(sealed.before, sealed.place, sealed.reason)
+            direction.framer.mark_undecryptable(sealed.before, sealed.place, sealed.reason)
             self._count_held(direction)
-            direction.connection.ease()
+            direction.connection.update_fast_mode()
         return self._take_events()
 
     def position(self, segment: Segment) -> tuple[Stream, int] | None:
@@ -288,32 +288,32 @@ class Engine:
         if statistics.first_ns is None:
             statistics.first_ns = time_ns
 
-    def _take_slowly(self, index: int) -> None:
+    def _take_slow_path(self, index: int) -> None:
         """Process a packet of the current block that the fast path has declined."""
         assert self._block is not None
-        self._fast.end_at_beat()
+        self._fast.end_at_tick()
         self._packet(self._block.packet(index))
         self._fill()
 
-    def _framed(self, direction: Direction, is_odd: bool) -> None:
-        """Follow up after the fast path has passed bytes to a framer. `is_odd` means that they are implausible."""
-        self._fast.end_at_beat()
-        if is_odd:
-            self._doubt(direction)
-        direction.connection.ease()
+    def _framed(self, direction: Direction, is_suspicious: bool) -> None:
+        """Follow up after the fast path has passed bytes to a framer, which may have found them suspicious."""
+        self._fast.end_at_tick()
+        if is_suspicious:
+            self._verify_chunk(direction)
+        direction.connection.update_fast_mode()
         self._count_held(direction)
         self._fill()
 
     def _reordered(self, direction: Direction) -> None:
         """Follow up after the fast path has passed an out-of-order segment to the reassembly."""
-        self._fast.end_at_beat()
+        self._fast.end_at_tick()
         place = direction.last
         self._enforce_limits(direction, place)
         self._after(direction, place)
-        direction.connection.ease()
+        direction.connection.update_fast_mode()
         self._fill()
 
-    def _doubt(self, direction: Direction) -> None:
+    def _verify_chunk(self, direction: Direction) -> None:
         """Verify the checksum of a direction's last packet, which the fast path has processed."""
         block = self._block
         assert block is not None
@@ -321,7 +321,7 @@ class Engine:
         assert isinstance(segment, Segment)
         end = direction.reassembly.next
         chunk = Chunk(end - segment.length, segment.data, end, self._fast.order, direction.last)
-        direction.reassembly.doubt(chunk, tcp_header(segment))
+        direction.reassembly.verify(chunk, tcp_header(segment))
 
     def _fill(self) -> None:
         for event in self._take_events():
@@ -341,7 +341,7 @@ class Engine:
             self._segment(found, Place(packet.time_ns, packet.frame, packet.file))
         elif found is not None:
             self.statistics.skipped[found] += 1
-            self._notices.look(packet)
+            self._notices.feed(packet)
 
     def _take_events(self) -> Sequence[Event]:
         if not self._events:
@@ -363,14 +363,14 @@ class Engine:
 
     def _segment(self, segment: Segment, place: Place) -> None:
         direction = self._directions.get(segment.key)
-        if direction is None or begins_anew(direction, segment):
+        if direction is None or reuses_ports(direction, segment):
             direction = self._open(segment.key, direction, place)
-        elif self._transport.asks_after_refusal(direction, segment, place):
+        elif self._transport.is_syn_after_refusal(direction, segment, place):
             direction = self._open(segment.key, direction, place, direction.connection.there.stream.number)
         connection = direction.connection
         # A traced process also sees a connection end on a timeout, which does not prove that the peer is up.
         if not (segment.flags & (FIN | RST) and segment.has_synthesized_header and self.observations.sees_tcp):
-            direction.host.hear(place)
+            direction.host.note_packet(place)
         direction.catch_up()
         if segment.flags & SYN:
             direction.reassembly.start(segment.sequence)
@@ -407,7 +407,7 @@ class Engine:
             self._wait_for(connection, None)
         for either in connection.directions:
             self._after(either, place)
-        connection.ease()
+        connection.update_fast_mode()
 
     def _await_answer(self, connection: Connection) -> None:
         """Set a timer for the time by which the sender of a SYN will have given up, unless one is already set."""
@@ -422,7 +422,7 @@ class Engine:
         self._set_timer(now + grace, connection, direction)
 
     def _set_timer(self, time_ns: int, connection: Connection, direction: Direction | None) -> None:
-        if len(self._waiting) >= _MOST_WAITING * MAX_CONNECTIONS:
+        if len(self._waiting) >= _MAX_WAITING * MAX_CONNECTIONS:
             self._waiting = [item for item in self._waiting if not item[2].closed]
             heapify(self._waiting)
         heappush(self._waiting, (time_ns, next(self._waits), connection, direction))
@@ -455,7 +455,7 @@ class Engine:
             direction.stray = segment if self._fast.held <= MAX_HELD else None
             direction.stray_place = place
             self._count_held(direction)
-            direction.connection.ease()
+            direction.connection.update_fast_mode()
             return
         direction = self._open(segment.key, direction, stray_place)
         self._take(direction, stray, stray_place)
@@ -475,13 +475,13 @@ class Engine:
         reassembly.receive(chunk, segment, before)
         if is_new and not direction.framer.is_raft:
             self._member_list(direction, chunk)
-            self.turns.speak(direction, segment.data, 0, len(segment.data))
+            self.turns.feed_payload(direction, segment.data, 0, len(segment.data))
         self._enforce_limits(direction, place)
 
     def _enforce_limits(self, direction: Direction, place: Place) -> None:
         self._count_held(direction)
         if self._fast.held > MAX_HELD:
-            self._relieve(place)
+            self._free_buffers(place)
         if direction.reassembly.limit_reached:
             self._limit(direction, f"more than {MAX_PENDING} bytes are buffered behind a gap", MAX_PENDING)
 
@@ -490,7 +490,7 @@ class Engine:
         if found is not None:
             self._events.append(found)
 
-    def _relieve(self, place: Place) -> None:
+    def _free_buffers(self, place: Place) -> None:
         """Skip the holes of the streams with the largest buffers, until half of MAX_HELD is free."""
         for direction in sorted(self._directions.values(), key=lambda direction: direction.held, reverse=True):
             if self._fast.held <= MAX_HELD // 2:
@@ -499,7 +499,7 @@ class Engine:
             direction.framer.give_up()
             direction.stray = None
             self._count_held(direction)
-            direction.connection.ease()
+            direction.connection.update_fast_mode()
             self._limit(direction, f"more than {MAX_HELD} bytes are buffered across all streams", MAX_HELD)
 
     def _limit(self, direction: Direction, detail: str, size: int) -> None:
@@ -547,7 +547,7 @@ class Engine:
             self._transport.ended(connection)
             self._count_held(direction)
             self._after(direction, direction.last)
-            connection.ease()
+            connection.update_fast_mode()
         while self._lingering and self._lingering[0][0] <= self._fast.now:
             _, key, connection = self._lingering.popleft()
             if self._is_tracked(key, connection):
@@ -607,7 +607,7 @@ class Engine:
             old.connection.forget()
         there.host, back.host = self._host(there), self._host(back)
         ignored = self._ports is not None and self._ports.isdisjoint(ports_of(key))
-        Connection(there, back, ignored, place).ease()
+        Connection(there, back, ignored, place).update_fast_mode()
         self._directions[back_key] = back
         self._directions[key] = there  # a connection to itself has one key for both directions
         return there
@@ -618,14 +618,14 @@ class Engine:
             self._hosts = {host_of(key): known.host for key, known in self._directions.items()}
         return self._hosts.setdefault(host_of(direction.key), Host())
 
-    def _heard_ns(self, address: bytes) -> int | None:
+    def _last_seen_ns(self, address: bytes) -> int | None:
         """Return the time of a host's last segment, in nanoseconds since the epoch."""
         host = self._hosts.get(address)
-        return None if host is None else host.heard_ns or None
+        return None if host is None else host.last_seen_ns or None
 
     def _forget(self, place: Place) -> None:
         """Evict half of the connections, starting with closed ones and then those that do not carry Raft."""
-        known = sorted(self._connections(), key=worth)
+        known = sorted(self._connections(), key=eviction_key)
         for connection in known[: len(known) // 2]:
             self._drop(connection, "limit")
         if not self._forgot:
@@ -650,7 +650,7 @@ class Engine:
                 self._end_stream(connection, direction, reason)
             direction.stray = None
             self._count_held(direction)
-        connection.ease()
+        connection.update_fast_mode()
         if not connection.ignored:
             self._count_connection(connection)
 

@@ -7,7 +7,7 @@ from raft_dissect.values.batches cimport MessageBatch, PacketBlock, PacketColumn
 from raft_dissect.streams.directions cimport Direction, FramerState, Host
 from raft_dissect.streams.reassembly cimport Chunk, Reassembly
 from raft_dissect.streams.tls_records cimport RecordFollower
-from raft_dissect.streams.turns cimport Turns
+from raft_dissect.streams.turns cimport ClientTurns
 from raft_dissect.values.messages cimport Message
 
 cdef bint COMPILED
@@ -20,7 +20,7 @@ cdef int _IPV4, _IPV6, _VLAN, _UDP, _VXLAN_PORT, _LINUX_VXLAN_PORT, _MAX_WRAPPER
 cdef Py_ssize_t _VXLAN_HEADERS
 cdef object _new_tuple
 cdef Py_ssize_t _BY_VERSION, _IPV4_HEADER, _IPV6_HEADER, _TCP_HEADER, _PREAMBLE, _PREAMBLE_AND_WORDS, _LAST_SLOT, _ENTRY
-cdef unsigned long long _FIXED_WORDS, _MOST_ENTRIES, _WORD, _LARGE_PAYLOAD
+cdef unsigned long long _FIXED_WORDS, _MAX_ENTRIES, _WORD, _LARGE_PAYLOAD
 cdef int _APPEND_ENTRIES, _CHANGE
 cdef const unsigned char[::1] _ORDINARY
 
@@ -48,7 +48,7 @@ cdef class FastPath:
     cdef public object samples
     cdef public long long held
     cdef public long long max_held
-    cdef public Turns turns
+    cdef public ClientTurns turns
 
     @cython.locals(
         index=Py_ssize_t, begin=Py_ssize_t, end=Py_ssize_t, network=Py_ssize_t, type_at=Py_ssize_t, least="long long",
@@ -57,13 +57,13 @@ cdef class FastPath:
         now="long long", time_ns="long long", length="long long", start=Py_ssize_t, at=Py_ssize_t, stop=Py_ssize_t,
         ethertype=int, plain=bint, transport=Py_ssize_t, version=int, total=int, fragment=int, protocol=int, key=bytes,
         sequence="long long", acknowledgement="long long",
-        words=int, flags=int, direction=Direction, hosts="unsigned long long", ease=int, payload=Py_ssize_t, expected="long long",
+        words=int, flags=int, direction=Direction, hosts="unsigned long long", fast_mode=int, payload=Py_ssize_t, expected="long long",
         known="long long", peer=Direction, host=Host, window=int, identification=int, head="long long",
         is_next=bint, is_reordered=bint, acknowledged="long long",
     )
     cpdef Py_ssize_t run(self, PacketBlock block, MessageBatch batch) except -1
 
-    cpdef end_at_beat(self)
+    cpdef end_at_tick(self)
     cdef bint _extend(self, long long time_ns) except -1
 
     @cython.locals(data=bytes, _=int, protocol=int, inner=Py_ssize_t)

@@ -10,11 +10,11 @@ import struct
 from typing import TYPE_CHECKING
 
 from raft_dissect.streams import directions as state
-from raft_dissect.streams import doubts, member_lists, reassembly, segments, tunnels
+from raft_dissect.streams import member_lists, plausibility, reassembly, segments, tunnels
 from raft_dissect.streams.checksum import TcpHeader
 from raft_dissect.streams.link import LINK_TYPES
 from raft_dissect.streams.reassembly import Chunk
-from raft_dissect.streams.turns import Turns
+from raft_dissect.streams.turns import ClientTurns
 from raft_dissect.util import octets
 from raft_dissect.values.batches import WORDS
 from raft_dissect.values.messages import Message, Place
@@ -90,8 +90,8 @@ _FIXED_WORDS = 40
 """Bytes of an AppendEntries header before its entries."""
 _ENTRY = 16
 _CHANGE = table.CHANGE
-_MOST_ENTRIES = 1 << 20
-_LARGE_PAYLOAD = doubts.LARGE_PAYLOAD
+_MAX_ENTRIES = 1 << 20
+_LARGE_PAYLOAD = plausibility.LARGE_PAYLOAD
 _ALWAYS_ZERO = 0xFFF8FFF8
 """Bits that are zero in a preamble's first word: the type and version are below 8, and the other bits are reserved."""
 _START = struct.Struct("<IIQ").unpack_from
@@ -191,15 +191,15 @@ class FastPath:
         """`_limit`, or an earlier time at which the expected heartbeats are checked."""
         self.every = 0
         """Nanoseconds between the ticks of capture time; 0 if ticks are disabled."""
-        self.turns = Turns()
+        self.turns = ClientTurns()
         """Receives the payload that is not Raft."""
         self.member_lists = member_lists.MemberLists()
         self._slots: list[Direction | None] = [None] * (_LAST_SLOT + 1)
 
-    def stop_at(self, beat_ns: int, limit_ns: int, every_ns: int) -> None:
+    def stop_at(self, tick_ns: int, limit_ns: int, every_ns: int) -> None:
         """Let the next run end at a tick, or continue up to `limit_ns` while only ordinary traffic arrives."""
         self._limit, self.every = limit_ns, every_ns
-        self._until = beat_ns if self._heartbeats.senders else limit_ns
+        self._until = tick_ns if self._heartbeats.senders else limit_ns
 
     def run(self, block: PacketBlock, batch: MessageBatch) -> int:  # noqa: C901 - calls cost more than all it does
         """Process the packets of a block into a batch, and return the index of the first unprocessed packet."""
@@ -223,7 +223,7 @@ class FastPath:
             if time_ns > now:
                 now = self.now = time_ns
             elif time_ns < now:
-                self.end_at_beat()
+                self.end_at_tick()
             length = lengths[index]
             if length < least or length != originals[index] or now >= self.due:
                 slow(index)
@@ -282,10 +282,15 @@ class FastPath:
             if direction is None or not plain or payload < transport + _TCP_HEADER or payload > stop:
                 slow(index)
                 continue
-            ease = direction.ease
-            if ease == _IGNORED and not flags & _SYN:
+            fast_mode = direction.fast_mode
+            if fast_mode == _IGNORED and not flags & _SYN:
                 continue
-            if ease == _NOTHING or flags & _CONTROL != direction.usual_flags or not window or words >= _WORDS_WITH_SACK:
+            if (
+                fast_mode == _NOTHING
+                or flags & _CONTROL != direction.usual_flags
+                or not window
+                or words >= _WORDS_WITH_SACK
+            ):
                 slow(index)
                 continue
             expected = direction.reassembly.next
@@ -293,7 +298,7 @@ class FastPath:
             is_reordered = (
                 payload != stop and direction.may_reorder and (direction.reassembly.pending_bytes != 0 or not is_next)
             )
-            if not is_reordered and (not is_next or (payload != stop and ease != _IN_ORDER)):
+            if not is_reordered and (not is_next or (payload != stop and fast_mode != _IN_ORDER)):
                 slow(index)
                 continue
             if is_reordered and (sequence - expected + _FAR) & _MASK > 2 * _FAR:
@@ -313,7 +318,7 @@ class FastPath:
                 if peer.timed != _UNKNOWN and acknowledged >= peer.timed:
                     peer.end_timing(time_ns)
             host = direction.host
-            host.heard_ns = time_ns
+            host.last_seen_ns = time_ns
             if direction.usual_flags:  # a synthesized packet does not show that it reached the wire
                 host.activity.note(time_ns, frame + index, block.file)
             if not host.back_ns:
@@ -344,7 +349,7 @@ class FastPath:
                 self._payload(direction, payload, stop)
         return end
 
-    def end_at_beat(self) -> None:
+    def end_at_tick(self) -> None:
         """End the run at the next tick, because something other than whole, consecutive messages has arrived."""
         if self.every:
             self._limit = min(self._limit, self.now - self.now % self.every + self.every)
@@ -447,7 +452,7 @@ class FastPath:
             direction is not None
             and direction.ports == ports
             and direction.hosts == hosts
-            and direction.ease != _NOTHING
+            and direction.fast_mode != _NOTHING
         ):
             return direction
         direction = self.directions.get(self._data[at : at + 12])
@@ -472,8 +477,8 @@ class FastPath:
         if framer.state >= _OTHER:
             if framer.state == _CLIENT:
                 self._client_bytes(direction, at, stop)
-            if self.turns.speak(direction, self._data, at, stop):
-                self.end_at_beat()
+            if self.turns.feed_payload(direction, self._data, at, stop):
+                self.end_at_tick()
             if (stop - at > _TYPE_AT and self._data[at + _TYPE_AT] == _SERVERS) or direction.in_member_list:
                 self._member_list(direction, at, stop)
             return
@@ -500,13 +505,13 @@ class FastPath:
         assert records is not None
         time_ns, frame, file = direction.last_ns, direction.last_frame, direction.last_file
         if not records.segment(position, stop - at, self._data, at, stop, time_ns, frame, file):
-            self.end_at_beat()
+            self.end_at_tick()
 
     def _member_list(self, direction: Direction, at: int, stop: int) -> None:
         """Process a segment that may be part of a dqlite member list response."""
         found = self.member_lists.take(direction, direction.reassembly.next - (stop - at), self._data[at:stop])
         if found is not None:
-            self.end_at_beat()
+            self.end_at_tick()
             self._batch.add(found)
 
     def _complete(self, direction: Direction) -> None:
@@ -555,7 +560,7 @@ class FastPath:
                     fourth = octets.u64le(self._data, header + 32)
                 else:
                     term, first, second, third, fourth = _WORDS[5](data, header)
-                if fourth > _MOST_ENTRIES or not _ORDINARY[head & 7 | head >> 13]:
+                if fourth > _MAX_ENTRIES or not _ORDINARY[head & 7 | head >> 13]:
                     break
                 if size not in (_FIXED_WORDS + fourth * _ENTRY, _FIXED_WORDS + _WORD + fourth * _ENTRY):
                     break
@@ -636,10 +641,10 @@ class FastPath:
 
     def _rest(self, direction: Direction, at: int, stop: int) -> None:
         """Pass an unusual message or an incomplete header to the framer."""
-        is_odd = self._frame(direction, at, stop)
+        is_suspicious = self._frame(direction, at, stop)
         if not direction.framer.is_raft:
-            self.turns.speak(direction, self._data, at, stop)
-        self._framed(direction, is_odd)
+            self.turns.feed_payload(direction, self._data, at, stop)
+        self._framed(direction, is_suspicious)
 
     def _client_bytes(self, direction: Direction, at: int, stop: int) -> None:
         """Pass the bytes of a dqlite client connection to its listener, bypassing the framer if nothing is buffered."""
@@ -649,9 +654,9 @@ class FastPath:
             position = direction.reassembly.next - (stop - at)
             if listener.take(position, self._data[at:stop], self.order, direction.last):
                 return
-        is_odd = self._frame(direction, at, stop)
+        is_suspicious = self._frame(direction, at, stop)
         if direction.held or direction.framer.buffered:
-            self._framed(direction, is_odd)
+            self._framed(direction, is_suspicious)
 
     def _frame(self, direction: Direction, at: int, stop: int) -> bool:
         """Pass bytes to the framer, and return whether they are implausible."""

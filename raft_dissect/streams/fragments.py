@@ -63,7 +63,7 @@ class Datagram:
         place = bisect(self._pieces, (start,))
         touched = [p for p in self._pieces[max(place - 1, 0) : place + 1] if p[0] < end and start < p[1]]
         if not self._end_agrees(end, fragment.more) or not all(_contains(piece, fragment) for piece in touched):
-            self._spoil()
+            self._mark_overlapping()
         elif not touched:
             self._pieces.insert(place, (start, end, fragment.data))
             self._covered += fragment.length
@@ -91,7 +91,7 @@ class Datagram:
             return self._total is None or end <= self._total
         return self._total in (None, end) and (not self._pieces or self._pieces[-1][1] <= end)
 
-    def _spoil(self) -> None:
+    def _mark_overlapping(self) -> None:
         self.overlapping = True
         self._pieces.clear()
         self._covered = 0

@@ -13,13 +13,19 @@ from raft_dissect.streams.directions import (
     OPENING,
     OTHER,
     PAYLOAD,
+    UNCONFIRMED,
     UNKNOWN,
-    UNSURE,
     FramerState,
 )
-from raft_dissect.streams.doubts import acceptable, confirms_handshake, is_odd, message_starts_at, other_kind
 from raft_dissect.streams.gaps import Gaps, Hole
 from raft_dissect.streams.payload import Samples, sink_for
+from raft_dissect.streams.plausibility import (
+    acceptable,
+    confirms_handshake,
+    is_suspicious,
+    message_starts_at,
+    other_kind,
+)
 from raft_dissect.streams.search import Search
 from raft_dissect.values import Diagnostic, Malformed, Message, StreamClosed, StreamOpened
 from raft_dissect.wire import table
@@ -70,13 +76,13 @@ class Framer(FramerState):
     """
 
     __slots__ = (
-        "_believed",
+        "_accepted_until",
         "_buffer",
-        "_doubts",
         "_events",
         "_gaps",
         "_held",
         "_judged",
+        "_must_verify",
         "_options",
         "_quiet",
         "_sought",
@@ -93,8 +99,8 @@ class Framer(FramerState):
         self._events = events
         self._buffer = Buffer()
         self._sought: Search | None = None
-        self._believed = 0  # messages before this position are accepted even if suspicious
-        self._doubts = False  # whether the next message must be verified before it is parsed
+        self._accepted_until = 0  # messages before this position are accepted even if suspicious
+        self._must_verify = False  # whether the next message must be verified before it is parsed
         self._judged = 0  # bytes of its header that have been checked
         self._held = False  # whether the current message awaits confirmation by what follows
         self._gaps = Gaps(stream, events)
@@ -115,7 +121,7 @@ class Framer(FramerState):
         return self._sought
 
     @property
-    def is_easy(self) -> bool:
+    def allows_fast_path(self) -> bool:
         """Whether the fast path can process the next in-order bytes."""
         if self.state == OTHER:
             return True
@@ -165,7 +171,7 @@ class Framer(FramerState):
     def data(self, chunk: Chunk) -> bool:
         """Process the next bytes, and return whether they look corrupted.
 
-        If they do, the caller must call `believe` or `retract` next.
+        If they do, the caller must call `accept` or `retract` next.
         """
         if self.state == OTHER:
             return False
@@ -182,18 +188,18 @@ class Framer(FramerState):
             self._buffer.add(chunk, taken)
         while self._step():
             pass
-        return self._doubts
+        return self._must_verify
 
-    def believe(self) -> None:
+    def accept(self) -> None:
         """Accept the suspicious bytes as genuine, and continue."""
-        self._doubts = False
-        self._believed = self._buffer.position + 1
+        self._must_verify = False
+        self._accepted_until = self._buffer.position + 1
         while self._step():
             pass
 
     def retract(self, position: int) -> int:
         """Discard the corrupted bytes from `position` on, and return the position of the next expected byte."""
-        self._doubts = False
+        self._must_verify = False
         return self._buffer.retract(position)
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:
@@ -209,7 +215,7 @@ class Framer(FramerState):
         elif self.state != OTHER:
             self._lose(cut, hole)
 
-    def seal(self, before: Place, place: Place, reason: str) -> None:
+    def mark_undecryptable(self, before: Place, place: Place, reason: str) -> None:
         """Record that the rest of the stream cannot be decrypted. The loss starts between `before` and `place`."""
         if self.state == OTHER:
             return
@@ -243,7 +249,7 @@ class Framer(FramerState):
 
     def _step(self) -> bool:
         """Make one step of progress on the buffer, and return whether more progress may be possible."""
-        if not self._buffer and self.state != UNSURE:
+        if not self._buffer and self.state != UNCONFIRMED:
             return False
         if self.state == MESSAGES:
             return self._next_message()
@@ -251,7 +257,7 @@ class Framer(FramerState):
             return self._payload_from_buffer()
         if self.state == LOST:
             return self._resynchronize(final=False)
-        if self.state == UNSURE:
+        if self.state == UNCONFIRMED:
             return self._confirm(final=False)
         if self.state == MIDWAY:
             return self._open_midway(final=False)
@@ -263,7 +269,7 @@ class Framer(FramerState):
             self._open(missing, final=True)
         if self.state == MIDWAY and self._buffer:
             self._open_midway(final=True)
-        while (self.state == UNSURE and self._confirm(final=True)) or (
+        while (self.state == UNCONFIRMED and self._confirm(final=True)) or (
             self.state == LOST and self._buffer and self._resynchronize(final=True)
         ):
             while self._step():
@@ -360,8 +366,8 @@ class Framer(FramerState):
         preamble = wire.decode_preamble(self._buffer.content)
         if preamble is None:
             return False
-        if self._buffer.position >= self._believed and self._is_odd(preamble):
-            self._doubts = True
+        if self._buffer.position >= self._accepted_until and self._is_suspicious(preamble):
+            self._must_verify = True
             return False
         if self._rejects(preamble):
             return True
@@ -378,13 +384,13 @@ class Framer(FramerState):
         self._malformed(detail, "preamble", preamble)
         return True
 
-    def _is_odd(self, preamble: wire.Preamble) -> bool:
+    def _is_suspicious(self, preamble: wire.Preamble) -> bool:
         """Whether the next message is suspicious. A partial header is rechecked only when it has doubled in size."""
         available = min(len(self._buffer) - _PREAMBLE, preamble.header_length)
         if available < min(preamble.header_length, self._judged * 2):
             return False
         self._judged = available
-        return is_odd(preamble, self._buffer.content)
+        return is_suspicious(preamble, self._buffer.content)
 
     def _take(self, preamble: wire.Preamble, held: bool) -> None:
         """Begin the message at the start of the buffer. Its header must be complete."""
@@ -506,7 +512,7 @@ class Framer(FramerState):
             self.sink.finish()
             self.sink = None
         if self._held:
-            self.state = UNSURE
+            self.state = UNCONFIRMED
             return
         self.state = MESSAGES
         if self.message is not None:

@@ -47,22 +47,24 @@ class _Resolution(NamedTuple):
     first: Place
     last: Place
     times: int
-    heard_ns: int = 0
+    last_seen_ns: int = 0
     """When the target had last been seen, as of the latest request; 0 if never."""
 
 
 class Notices:
     """Examines the non-TCP packets, and appends the resulting notices to `events`."""
 
-    def __init__(self, events: list[Event], heard_ns: Callable[[bytes], int | None], observed: Observations) -> None:
-        """`heard_ns` returns the time at which an address last sent a packet."""
+    def __init__(
+        self, events: list[Event], last_seen_ns: Callable[[bytes], int | None], observed: Observations
+    ) -> None:
+        """`last_seen_ns` returns the time at which an address last sent a packet."""
         self._events = events
-        self._heard_ns = heard_ns
+        self._last_seen_ns = last_seen_ns
         self._observed = observed
-        self._asked: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
-        self._asks_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
+        self._resolutions: dict[tuple[str, str], _Resolution] = {}  # by (requester, target)
+        self._last_request_ns: dict[str, int] = {}  # when each host last sent a request, which shows that it is up
 
-    def look(self, packet: Packet) -> None:
+    def feed(self, packet: Packet) -> None:
         """Process a packet."""
         data = packet.data
         found = network_layer(packet.link_type, data)
@@ -101,13 +103,13 @@ class Notices:
     def _arp(self, data: bytes, place: Place) -> None:
         if len(data) < 28:
             return
-        asker, target = data[14:18], data[24:28]
+        requester, target = data[14:18], data[24:28]
         operation = int.from_bytes(data[6:8], "big")
-        self._claims(asker, data[8:14], place, is_unsolicited=operation == _REQUEST or asker == target)
-        if operation == _REPLY or asker == target:
-            self._answers(host_text(asker))
-        elif operation == _REQUEST and any(asker):
-            self._asks(asker, target, place)
+        self._claims(requester, data[8:14], place, is_unsolicited=operation == _REQUEST or requester == target)
+        if operation == _REPLY or requester == target:
+            self._answers(host_text(requester))
+        elif operation == _REQUEST and any(requester):
+            self._note_request(requester, target, place)
 
     def _icmp(self, by: bytes, data: bytes, place: Place) -> None:
         inner = data[8:]
@@ -126,7 +128,7 @@ class Notices:
         elif data[0] == _ADVERTISEMENT and data[24:26] == _OF_TARGET and len(data) >= 32:
             self._claims(data[8:24], data[26:32], place, is_unsolicited=not data[4] & _SOLICITED)
         if data[0] == _SOLICITATION and any(by):
-            self._asks(by, data[8:24], place)
+            self._note_request(by, data[8:24], place)
         elif data[0] == _ADVERTISEMENT:
             self._answers(host_text(data[8:24]))
         elif data[0] in (1, 2) and len(data) >= 52 and data[14] == _TCP:
@@ -146,30 +148,32 @@ class Notices:
     ) -> None:
         if len(ports) < 4:
             return
-        host, port, asker = host_text(destination), int.from_bytes(ports[2:4], "big"), host_text(source)
+        host, port, requester = host_text(destination), int.from_bytes(ports[2:4], "big"), host_text(source)
         # Routers that predate RFC 1191 leave the MTU at 0.
-        self._events.append(HostNotice(kind, host, port, asker, host_text(by), place, place, 1, mtu or None))
+        self._events.append(HostNotice(kind, host, port, requester, host_text(by), place, place, 1, mtu or None))
 
-    def _asks(self, by: bytes, address: bytes, place: Place) -> None:
-        key = asker, target = host_text(by), host_text(address)
-        resolution = self._asked.get(key)
+    def _note_request(self, by: bytes, address: bytes, place: Place) -> None:
+        key = requester, target = host_text(by), host_text(address)
+        resolution = self._resolutions.get(key)
         if resolution is not None and place.time_ns - resolution.last.time_ns < _COPY_NS:
             return
-        self._asked.pop(key, None)
+        self._resolutions.pop(key, None)
         if resolution is None or place.time_ns - resolution.last.time_ns > _ASKED_AGAIN_NS:
             resolution = _Resolution(place, place, 0)
-        before_ns = resolution.heard_ns
-        heard_ns = max(self._heard_ns(address) or 0, self._asks_ns.get(target, 0))
-        self._asked[key] = resolution = _Resolution(resolution.first, place, resolution.times + 1, heard_ns)
-        self._asks_ns[asker] = place.time_ns
-        if len(self._asked) > _MAX_ASKED:
-            del self._asked[next(iter(self._asked))]
-        if len(self._asks_ns) > _MAX_ASKED:
-            del self._asks_ns[next(iter(self._asks_ns))]
+        before_ns = resolution.last_seen_ns
+        last_seen_ns = max(self._last_seen_ns(address) or 0, self._last_request_ns.get(target, 0))
+        self._resolutions[key] = resolution = _Resolution(resolution.first, place, resolution.times + 1, last_seen_ns)
+        self._last_request_ns[requester] = place.time_ns
+        if len(self._resolutions) > _MAX_ASKED:
+            del self._resolutions[next(iter(self._resolutions))]
+        if len(self._last_request_ns) > _MAX_ASKED:
+            del self._last_request_ns[next(iter(self._last_request_ns))]
         if resolution.times >= _UNANSWERED_REQUESTS:
             times = resolution.first, place, resolution.times
-            self._events.append(HostNotice("unresolved", target, None, asker, asker, *times, None, before_ns or None))
+            self._events.append(
+                HostNotice("unresolved", target, None, requester, requester, *times, None, before_ns or None)
+            )
 
     def _answers(self, host: str) -> None:
-        for key in [key for key in self._asked if key[1] == host]:
-            del self._asked[key]
+        for key in [key for key in self._resolutions if key[1] == host]:
+            del self._resolutions[key]

@@ -19,9 +19,9 @@ cdef class Chunk:
 
 cdef class Reassembly(ReassemblyState):
     cdef object _before
-    cdef bint _has_called
-    cdef Chunk _doubted
-    cdef bint _has_true_sums
+    cdef bint _has_delivered
+    cdef Chunk _damaged
+    cdef bint _has_reliable_checksums
     cdef long long _longest
     cdef list _pending
     cdef long long _reference

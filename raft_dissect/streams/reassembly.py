@@ -10,7 +10,7 @@ from raft_dissect.streams.directions import UNKNOWN, ReassemblyState
 if TYPE_CHECKING:
     from raft_dissect.streams.directions import FramerState
     from raft_dissect.streams.segments import Segment
-    from raft_dissect.streams.sinks import DoubtingSink, Sink
+    from raft_dissect.streams.sinks import RetractableSink, Sink
     from raft_dissect.values import Place
 
 _UNKNOWN = UNKNOWN  # a C constant in the compiled build
@@ -66,9 +66,9 @@ class Reassembly(ReassemblyState):
 
     __slots__ = (
         "_before",
-        "_doubted",
-        "_has_called",
-        "_has_true_sums",
+        "_damaged",
+        "_has_delivered",
+        "_has_reliable_checksums",
         "_longest",
         "_pending",
         "_reference",
@@ -81,11 +81,11 @@ class Reassembly(ReassemblyState):
     def __init__(self, sink: Sink) -> None:
         super().__init__()
         self._sink = sink
-        self._has_called = False  # whether the sink got anything during the current `take`
+        self._has_delivered = False  # whether the sink got anything during the current `take`
         self._reference = _UNKNOWN  # the highest position received, for unwrapping
         self._pending = _NO_CHUNKS  # ordered by position
-        self._doubted: Chunk | None = None  # has a wrong checksum; used only if no good copy arrives
-        self._has_true_sums = True  # some network cards coalesce segments and keep the checksum of one
+        self._damaged: Chunk | None = None  # has a wrong checksum; used only if no good copy arrives
+        self._has_reliable_checksums = True  # some network cards coalesce segments and keep the checksum of one
         self._before: Place | None = None  # the last packet before the first hole
         self._longest = 0  # bytes of the longest chunk that was ever queued
         self.framer: FramerState | None = None
@@ -106,12 +106,12 @@ class Reassembly(ReassemblyState):
     @property
     def is_waiting(self) -> bool:
         """Whether bytes are queued behind a hole, or are held until an undamaged copy arrives."""
-        return bool(self._pending) or self._doubted is not None
+        return bool(self._pending) or self._damaged is not None
 
     @property
-    def is_doubting(self) -> bool:
+    def holds_damaged(self) -> bool:
         """Whether a chunk with a wrong checksum is held until an undamaged copy arrives."""
-        return self._doubted is not None
+        return self._damaged is not None
 
     @property
     def has_data(self) -> bool:
@@ -187,7 +187,7 @@ class Reassembly(ReassemblyState):
 
         `before` may be None while other chunks are queued.
         """
-        self._has_called = False
+        self._has_delivered = False
         self._reference = max(self._reference, received.position)
         chunk = self._agreed(received) if self._pending else received
         if chunk is None:
@@ -201,7 +201,7 @@ class Reassembly(ReassemblyState):
             self._deliver(chunk, received.header)
             self._before = chunk.place
             self._drain()
-        return self._has_called
+        return self._has_delivered
 
     def _queue(self, chunk: Chunk) -> None:
         """Insert a chunk. Chunks at the same position are ordered by length, and then by arrival."""
@@ -218,32 +218,32 @@ class Reassembly(ReassemblyState):
             self.limit_reached = True
             self.skip_hole()
 
-    def doubt(self, chunk: Chunk, header: TcpHeader | None) -> None:
+    def verify(self, chunk: Chunk, header: TcpHeader | None) -> None:
         """Verify a delivered chunk whose content is implausible. If it is damaged, wait for a good copy."""
-        sink = cast("DoubtingSink", self._sink)
+        sink = cast("RetractableSink", self._sink)
         size = chunk.end - chunk.position
-        if not self._has_true_sums or size > _LONGEST_ON_THE_WIRE or not is_damaged(header, chunk.data, size):
-            sink.believe()
+        if not self._has_reliable_checksums or size > _LONGEST_ON_THE_WIRE or not is_damaged(header, chunk.data, size):
+            sink.accept()
             return
         self.next = sink.retract(chunk.position)
         self._before = chunk.place
-        self._forget_doubted()
-        self._doubted = chunk
+        self._forget_damaged()
+        self._damaged = chunk
         self.pending_bytes += len(chunk.data)
 
-    def _take_doubted(self) -> bool:
+    def _take_damaged(self) -> bool:
         """Deliver the damaged chunk, because no good copy has arrived. Return whether a damaged chunk was held."""
-        chunk = self._forget_doubted()
+        chunk = self._forget_damaged()
         if chunk is None:
             return False
         if self.acknowledged >= chunk.end:
-            self._has_true_sums = False  # the receiver has accepted it
+            self._has_reliable_checksums = False  # the receiver has accepted it
         self._deliver(chunk, None)
         self._drain()
         return True
 
-    def _forget_doubted(self) -> Chunk | None:
-        chunk, self._doubted = self._doubted, None
+    def _forget_damaged(self) -> Chunk | None:
+        chunk, self._damaged = self._damaged, None
         if chunk is not None:
             self.pending_bytes -= len(chunk.data)
         return chunk
@@ -277,7 +277,7 @@ class Reassembly(ReassemblyState):
 
     def skip_hole(self) -> None:
         """Skip the first hole, and deliver the bytes behind it."""
-        if not self._take_doubted() and self._pending:
+        if not self._take_damaged() and self._pending:
             self._skip_to(self._pending[0].position, self._pending[0].place)
 
     def give_up(self, acknowledged: int) -> None:
@@ -285,7 +285,7 @@ class Reassembly(ReassemblyState):
         if self.next == _UNKNOWN:
             self.skip_hole()
         while self.is_waiting and self.next < acknowledged:
-            if not self._take_doubted():
+            if not self._take_damaged():
                 self._skip_to(min(acknowledged, self._pending[0].position), self._pending[0].place)
 
     def flush(self, fin: int, place: Place, before: Place) -> None:
@@ -298,7 +298,7 @@ class Reassembly(ReassemblyState):
             self._skip_to(fin, place)
 
     def _skip_to(self, position: int, place: Place) -> None:
-        self._has_called = True
+        self._has_delivered = True
         if self.next == _UNKNOWN:
             self._sink.midway()
         else:
@@ -330,14 +330,14 @@ class Reassembly(ReassemblyState):
             part = Chunk(min(self.next, known), chunk.data[skipped:], chunk.end, chunk.order, chunk.place)
         hole, self.next = max(self.next, known), chunk.end
         if part.data and (self.framer is None or not self.framer.passes(part.data, part.order, part.place)):
-            self._has_called = True
+            self._has_delivered = True
             if self._sink.data(part):
-                self.doubt(chunk, header)
+                self.verify(chunk, header)
         if chunk.end > known:
-            self._has_called = True
+            self._has_delivered = True
             self._sink.hole(hole, chunk.end - hole, chunk.place, chunk.place, cut=True)
-        if self._doubted is not None and self.next >= self._doubted.end:
-            self._forget_doubted()
+        if self._damaged is not None and self.next >= self._damaged.end:
+            self._forget_damaged()
 
 
 def _is_damaged(chunk: Chunk) -> bool:

@@ -6,7 +6,7 @@ import re
 from typing import TYPE_CHECKING, Literal, NamedTuple
 
 from raft_dissect import wire
-from raft_dissect.streams.doubts import FIRST_LOOK, MAX_SOUGHT_HEADER, can_begin
+from raft_dissect.streams.plausibility import FIRST_CHECK_BYTES, MAX_SOUGHT_HEADER, can_begin
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -99,10 +99,10 @@ class Search:
             begins = can_begin(bytes(content[end:]))
             return begins and self._gaps.is_raft if final else (None if begins else False)
         start = end + _PREAMBLE
-        header = bytes(content[start : start + min(preamble.header_length, FIRST_LOOK)])
+        header = bytes(content[start : start + min(preamble.header_length, FIRST_CHECK_BYTES)])
         if not wire.is_consistent(preamble, header):
             return False
-        if final or len(header) >= min(preamble.header_length, FIRST_LOOK):
+        if final or len(header) >= min(preamble.header_length, FIRST_CHECK_BYTES):
             return True
         return None
 
@@ -115,7 +115,7 @@ class Search:
         if len(content) < size:
             if not final:
                 return None
-            return "cut" if self._is_cut_header_believed() else "none"
+            return "cut" if self._is_cut_header_accepted() else "none"
         payload = wire.payload_length(preamble.type, bytes(content[_PREAMBLE:size]))
         if size + payload > len(content):
             return "unconfirmed"
@@ -130,14 +130,14 @@ class Search:
             return True
         size = 0
         while True:
-            size = min(max(size * 2, self._judged, FIRST_LOOK), available)
+            size = min(max(size * 2, self._judged, FIRST_CHECK_BYTES), available)
             if not wire.is_consistent(preamble, bytes(content[_PREAMBLE : _PREAMBLE + size])):
                 return False
             if size == available:
                 self._judged = available
                 return True
 
-    def _is_cut_header_believed(self) -> bool:
+    def _is_cut_header_accepted(self) -> bool:
         """Whether to accept the truncated header at the start of the buffer.
 
         The header must start a segment that the snaplen truncated. Unless the stream is known to be Raft, there must
@@ -147,11 +147,11 @@ class Search:
         if self.cut_end < 0 or not buffer.begins_segment:
             return False
         term = bytes(buffer.content[_PREAMBLE : _PREAMBLE + _TERM])
-        believed = (
+        is_accepted = (
             self._gaps.is_raft or buffer.position == self._hint or (len(term) == _TERM and term == self._hint_term)
         )
         self._hint, self._hint_term = self.cut_end, term
-        return believed
+        return is_accepted
 
     def _preamble_follows(self, end: int, final: bool) -> bool | None:
         """Whether a preamble starts at buffer offset `end`; None if more bytes are needed."""

@@ -19,16 +19,16 @@ class Sink(Protocol):
         """Note that the capture lacks an unknown number of bytes at the start of the stream."""
 
     def data(self, chunk: Chunk) -> bool | None:
-        """Receive the next bytes. Only a `DoubtingSink` may return True, which means that the bytes may be damaged."""
+        """Receive the next bytes. Only a `RetractableSink` returns True, which means that they may be damaged."""
 
     def hole(self, position: int, size: int, before: Place, place: Place, cut: bool) -> None:
         """Record missing bytes between the packets `before` and `place`. `cut` means that the snaplen removed them."""
 
 
-class DoubtingSink(Sink, Protocol):
+class RetractableSink(Sink, Protocol):
     """A sink that can undo a chunk. After `data` has returned True, one of these methods is called."""
 
-    def believe(self) -> None:
+    def accept(self) -> None:
         """Accept the last bytes as undamaged, and continue."""
 
     def retract(self, position: int) -> int:

@@ -43,7 +43,7 @@ class Statistics:
         self.raft_ports: set[int] = set()
         """The destination ports of Raft connections."""
 
-    def begin_anew(self) -> None:
+    def reset(self) -> None:
         """Reset all counters."""
         self.packets = self.bytes = self.cut_packets = self.gaps = self.malformed = self.unfinished = 0
         self.first_ns = self.last_ns = None

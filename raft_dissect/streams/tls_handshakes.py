@@ -34,7 +34,7 @@ class Handshake:
     __slots__ = (
         "_certificate_ns",
         "_certificate_size",
-        "_is_ciphered",
+        "_is_encrypted",
         "_messages",
         "_observations",
         "_route",
@@ -46,7 +46,7 @@ class Handshake:
         self.is_open = True
         self._messages = {True: b"", False: b""}
         """The plaintext handshake messages, indexed by whether the client sent them."""
-        self._is_ciphered = {True: False, False: False}
+        self._is_encrypted = {True: False, False: False}
         self._certificate_ns = self._certificate_size = 0
         """When a TLS 1.3 client sent its Certificate message, and the size of that record."""
 
@@ -55,13 +55,13 @@ class Handshake:
         if kind == APPLICATION_DATA:
             self._encrypted(by_client, size, place)
         elif kind == CHANGE_CIPHER:
-            self._is_ciphered[by_client] = True
+            self._is_encrypted[by_client] = True
         elif kind == ALERT:
             is_fatal = size == len(body) == _CLEAR_ALERT and body[1] in ALERTS
             self._end(self._abort(by_client, place, ALERTS[body[1]]) if is_fatal else None)
-        elif all(self._is_ciphered.values()):  # the second Finished of TLS 1.2
+        elif all(self._is_encrypted.values()):  # the second Finished of TLS 1.2
             self._succeed(place)
-        elif not self._is_ciphered[by_client]:
+        elif not self._is_encrypted[by_client]:
             self._messages[by_client] = (self._messages[by_client] + body)[:_MAX_MESSAGES]
 
     def _encrypted(self, by_client: bool, size: int, place: Place) -> None:

@@ -103,7 +103,7 @@ class RecordFollower:
         is_heartbeat = length == _HEADER + self._size and self._size <= _HEARTBEAT_RECORD and not self._remaining
         is_expected = is_heartbeat and self._activity in self._senders
         if self._senders and not is_expected:
-            self._connection.observations.heartbeats.is_met = False
+            self._connection.observations.heartbeats.only_heartbeats = False
         is_turn = time_ns - self._last_ns >= _TURN_NS
         self._next, self._last_ns = position + length, time_ns
         completed = start

@@ -37,7 +37,7 @@ _STAMPS = 1 << 32
 class Unacknowledged:
     """A segment that was retransmitted and has not been acknowledged yet."""
 
-    __slots__ = ("begin", "is_told", "since", "stamp", "times")
+    __slots__ = ("begin", "is_reported", "since", "stamp", "times")
 
     def __init__(self, begin: int, since: Place, stamp: int) -> None:
         self.begin = begin
@@ -47,10 +47,10 @@ class Unacknowledged:
         self.stamp = stamp
         """TCP timestamp of its first retransmission."""
         self.times = 1
-        self.is_told = False
+        self.is_reported = False
 
 
-class Shut(NamedTuple):
+class ZeroWindow(NamedTuple):
     """A zero window advertised by a receiver."""
 
     last: tuple[int, int]
@@ -76,7 +76,7 @@ class Transport:
         connection = direction.connection
         client = connection.client
         if segment.flags & SYN and not segment.flags & ACK:
-            self._asks(direction, segment, place)
+            self._note_syn(direction, segment, place)
         elif client is None or connection.answered:
             return
         elif not segment.flags & RST and (direction is not client or segment.flags & ACK):
@@ -88,14 +88,14 @@ class Transport:
             event = TransportEvent(client.stream, "refused", connection.asked, place, connection.attempts)
             self._events.append(event)
 
-    def asks_after_refusal(self, direction: Direction, segment: Segment, place: Place) -> bool:
+    def is_syn_after_refusal(self, direction: Direction, segment: Segment, place: Place) -> bool:
         """Whether a SYN was retransmitted after a refusal, which means that the RST did not reach the client."""
         if not segment.flags & SYN or segment.flags & ACK or direction.connection.client is not direction:
             return False
         was_refused = direction.connection.answered and direction.stream.opening is None
         return was_refused and bool(_is_later(segment, _last_of(direction), direction.connection.again, place))
 
-    def _asks(self, direction: Direction, segment: Segment, place: Place) -> None:
+    def _note_syn(self, direction: Direction, segment: Segment, place: Place) -> None:
         connection = direction.connection
         if connection.client is None:
             connection.client = direction
@@ -106,9 +106,9 @@ class Transport:
         connection.attempts += 1
         direction.remember(segment.identification, segment.stamp)
         if _is_syn_overdue(connection):
-            heard_ns = direction.peer.host.heard_ns
+            last_seen_ns = direction.peer.host.last_seen_ns
             event = TransportEvent(
-                direction.stream, "asking", connection.asked, place, connection.attempts, heard_ns=heard_ns
+                direction.stream, "asking", connection.asked, place, connection.attempts, heard_ns=last_seen_ns
             )
             self._events.append(event)
 
@@ -132,7 +132,7 @@ class Transport:
             direction.unacknowledged = None
             if waits.times > 1 and not _was_spurious(waits, segment):
                 self._observer.lost(direction, waits.since)
-            if waits.is_told:
+            if waits.is_reported:
                 back = direction.peer.host.back
                 self._events.append(
                     TransportEvent(
@@ -158,9 +158,9 @@ class Transport:
         if is_alone and self.sees_acknowledgements and not stream.synthesized and direction.unacknowledged is None:
             place, size = direction.last, direction.sent_end - direction.sent
             waits = direction.unacknowledged = Unacknowledged(direction.sent, place, NO_STAMP)
-            waits.is_told = True
-            heard_ns = direction.peer.host.heard_ns
-            self._events.append(TransportEvent(stream, "unacknowledged", place, place, 1, size, heard_ns))
+            waits.is_reported = True
+            last_seen_ns = direction.peer.host.last_seen_ns
+            self._events.append(TransportEvent(stream, "unacknowledged", place, place, 1, size, last_seen_ns))
 
     def data(self, direction: Direction, segment: Segment, position: int, place: Place) -> None:
         """Process a data segment. Must be called before reassembly, and before `direction.last` is updated."""
@@ -183,7 +183,7 @@ class Transport:
         size = segment.length
         direction.segments_at_loss += bool(direction.segments_at_loss)  # the loss rate counts each segment once
         if position + size <= direction.reassembly.acknowledged:
-            self._unheard(direction, place)
+            self._report_lost_ack(direction, place)
             return
         waits = direction.unacknowledged
         if waits is None:
@@ -197,15 +197,17 @@ class Transport:
         waits.begin = position
         waits.times += 1
         if place.time_ns - waits.since.time_ns >= _UNANSWERED_NS:
-            waits.is_told = True
+            waits.is_reported = True
             host = direction.peer.host
-            if host.heard_ns < waits.since.time_ns + MIN_RTO_NS:
+            if host.last_seen_ns < waits.since.time_ns + MIN_RTO_NS:
                 host.back_ns = 0
             self._events.append(
-                TransportEvent(direction.stream, "unacknowledged", waits.since, place, waits.times, size, host.heard_ns)
+                TransportEvent(
+                    direction.stream, "unacknowledged", waits.since, place, waits.times, size, host.last_seen_ns
+                )
             )
 
-    def _unheard(self, direction: Direction, place: Place) -> None:
+    def _report_lost_ack(self, direction: Direction, place: Place) -> None:
         """Record a retransmission of acknowledged data, which shows that even small packets (the ACKs) are lost."""
         if place.time_ns - direction.last_ns >= _UNANSWERED_NS:
             self._events.append(TransportEvent(direction.stream, "unheard", direction.last, place))
@@ -225,13 +227,15 @@ class Transport:
         """Record a zero window, unless the segment is a capture duplicate of the previous one."""
         if segment.window != 0 or segment.flags & (SYN | FIN | RST):
             return
-        shut, times = direction.shut, 1
-        if shut is not None:
-            if not _is_later(segment, shut.last, shut.place, place):
+        zero_window, times = direction.zero_window, 1
+        if zero_window is not None:
+            if not _is_later(segment, zero_window.last, zero_window.place, place):
                 return
-            if segment.acknowledgement == shut.acknowledgement:
-                times += shut.times
-        direction.shut = Shut((segment.identification, segment.stamp), place, segment.acknowledgement, times)
+            if segment.acknowledgement == zero_window.acknowledgement:
+                times += zero_window.times
+        direction.zero_window = ZeroWindow(
+            (segment.identification, segment.stamp), place, segment.acknowledgement, times
+        )
         waiting = direction.peer
         if waiting.framer.is_raft:
             self._events.append(TransportEvent(waiting.stream, "zero_window", place, place, times))
@@ -273,7 +277,7 @@ class Transport:
             connection.asked,
             connection.again,
             connection.attempts,
-            heard_ns=client.peer.host.heard_ns,
+            heard_ns=client.peer.host.last_seen_ns,
         )
         self._events.append(event)
 

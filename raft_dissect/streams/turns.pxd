@@ -18,19 +18,19 @@ cdef frozenset _USUAL_WRITES
 cdef int _usual_effect(bytes body) except -1
 
 
-cdef class Turns:
+cdef class ClientTurns:
     cdef long long _long_wait
     cdef long long _members_ns
     cdef public object activity
-    cdef public bint are_taken
+    cdef public bint has_statements
     cdef public list waits
 
     @cython.locals(session=Session)
-    cpdef bint speak(self, Direction direction, bytes data, Py_ssize_t at, Py_ssize_t stop) except -1
+    cpdef bint feed_payload(self, Direction direction, bytes data, Py_ssize_t at, Py_ssize_t stop) except -1
 
     cdef _recognise(self, Direction direction, bytes data, Py_ssize_t at, Py_ssize_t stop)
 
-    @cython.locals(type_=int, waited_ns="long long", body=bytes, is_news=bint, schema=Py_ssize_t)
+    @cython.locals(type_=int, waited_ns="long long", body=bytes, is_notable=bint, schema=Py_ssize_t)
     cdef bint _response(self, Session session, Direction direction, bytes data, Py_ssize_t at, Py_ssize_t stop) except -1
 
     cdef bint _waited(self, Session session, Direction direction) except -1
@@ -38,5 +38,5 @@ cdef class Turns:
     @cython.locals(effect=int, server=ServerActivity, was_holder=bint)
     cdef bint _executed(self, Session session, Direction direction, bytes body, bytes data, Py_ssize_t at) except -1
 
-    @cython.locals(server=ServerActivity, is_news=bint)
-    cdef bint _lock_passed(self, Session session, Direction direction, bint is_kept) except -1
+    @cython.locals(server=ServerActivity, is_notable=bint)
+    cdef bint _lock_passed(self, Session session, Direction direction, bint is_committed) except -1

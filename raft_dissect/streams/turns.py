@@ -132,14 +132,14 @@ def _holder(session: Session) -> tuple[Request | None, bool]:
     return None, False
 
 
-class Turns:
+class ClientTurns:
     """Processes every segment that is not known to carry Raft."""
 
-    __slots__ = ("_long_wait", "_members_ns", "activity", "are_taken", "waits")
+    __slots__ = ("_long_wait", "_members_ns", "activity", "has_statements", "waits")
 
     def __init__(self) -> None:
         self.activity = ClientActivity()
-        self.are_taken = False
+        self.has_statements = False
         """Whether any client has sent a statement."""
         self.reset()
 
@@ -151,11 +151,11 @@ class Turns:
         """The waits that set a new maximum; each is at least twice as long as the previous one."""
         self.activity.reset()
 
-    def speak(self, direction: Direction, data: bytes, at: int, stop: int) -> bool:
+    def feed_payload(self, direction: Direction, data: bytes, at: int, stop: int) -> bool:
         """Process the payload of a segment, `data[at:stop]`. Return whether it may change a finding."""
         session = direction.session
         if session is None:
-            if not direction.speaks:
+            if not direction.sent_last:
                 self._recognise(direction, data, at, stop)
             return False
         if session.stream is not direction.stream:
@@ -184,44 +184,44 @@ class Turns:
     def _recognise(self, direction: Direction, data: bytes, at: int, stop: int) -> None:
         """Examine the first segment of a turn on a connection that is not known to belong to a client."""
         if direction.framer.kind == "tls":
-            direction.speaks = direction.peer.speaks = True  # permanently
+            direction.sent_last = direction.peer.sent_last = True  # permanently
             return
         if data.startswith(_PROTOCOL, at, stop):
             at += _HEAD
         if stop - at < _HEAD:
             return
-        direction.speaks, direction.peer.speaks = True, False
+        direction.sent_last, direction.peer.sent_last = True, False
         stream = direction.stream
         if stream.observed is not None and _is_request(direction, data[at:stop]):
             session = Session(stream, stream.observed, self.activity.server(str(stream.destination)))
             session.server.add(session)
             direction.session = direction.peer.session = session
-            self.are_taken = True
-            self.speak(direction, data, at, stop)
+            self.has_statements = True
+            self.feed_payload(direction, data, at, stop)
 
     def _response(self, session: Session, direction: Direction, data: bytes, at: int, stop: int) -> bool:
         """Process the first segment of a response."""
         type_, waited_ns, body = data[at + _TYPE_AT], direction.last_ns - session.asked_ns, session.body
-        is_news = (waited_ns >= self._long_wait or waited_ns >= _LONG_NS) and self._waited(session, direction)
+        is_notable = (waited_ns >= self._long_wait or waited_ns >= _LONG_NS) and self._waited(session, direction)
         if type_ in (_ROWS, _RESULT):
             if session.type in (_EXEC, _QUERY):
                 body = session.prepared.get(body[:_HEAD]) or body[:_HEAD]
             if type_ == _RESULT:
-                return self._executed(session, direction, body, data, at) or is_news
+                return self._executed(session, direction, body, data, at) or is_notable
             if waited_ns < _LONG_WAIT:
                 session.server.note_quick(body)
             schema = at + _SCHEMA_AT
             if schema < stop and data[schema] == _S and data.startswith(_MEMBER_COLUMNS, schema):
-                return self._members(session, direction, data[at:stop]) or is_news
+                return self._members(session, direction, data[at:stop]) or is_notable
         elif type_ == _STMT and session.type == _PREPARE:
             if len(session.prepared) >= _MAX_PREPARED:
                 session.prepared.clear()
             session.prepared[data[at + _HEAD : at + 16]] = body
         elif type_ == _FAILURE:
-            return self._failed(session, direction, data[at:stop]) or is_news
+            return self._failed(session, direction, data[at:stop]) or is_notable
         elif type_ == _DB and session.type == _OPEN:
             session.database = body.partition(b"\0")[0]
-        return is_news
+        return is_notable
 
     def _waited(self, session: Session, direction: Direction) -> bool:
         wait = session.wait(direction.last)
@@ -257,20 +257,20 @@ class Turns:
             server.holders[session] = session.asked_ns, session.asked_frame, session.asked_file, body
         return self._lock_passed(session, direction, effect != _ROLLBACK)
 
-    def _lock_passed(self, session: Session, direction: Direction, is_kept: bool) -> bool:
-        """Record that a client took or released the write lock. `is_kept` is false for a rollback."""
-        server, is_news = session.server, False
+    def _lock_passed(self, session: Session, direction: Direction, is_committed: bool) -> bool:
+        """Record that a client took or released the write lock. `is_committed` is false for a rollback."""
+        server, is_notable = session.server, False
         if server.failing:
-            is_news = server.unlocked(session, direction.last)
+            is_notable = server.unlocked(session, direction.last)
         if session.has_changes and not session.in_transaction:
             session.has_changes = False
-            if is_kept:
+            if is_committed:
                 server.writes += 1
                 server.written.note(direction.last_ns, direction.last_frame, direction.last_file)
                 server.latencies.append(direction.last_ns - session.asked_ns)
-        if is_news:
+        if is_notable:
             self.activity.changed_ns = direction.last_ns
-        return is_news
+        return is_notable
 
     def _failed(self, session: Session, direction: Direction, response: bytes) -> bool:
         if session.type not in (_PREPARE, *client_activity.EXECUTING):
@@ -286,10 +286,10 @@ class Turns:
             return False
         holder = _holder(session) if fault == "locked" else (None, False)
         run = server.refused(session, fault, Refusal(request, direction.last, code, message, *holder))
-        is_news = fault != "locked" or run.held_ns >= _LONG_NS
-        if is_news:
+        is_notable = fault != "locked" or run.held_ns >= _LONG_NS
+        if is_notable:
             self.activity.changed_ns = direction.last_ns
-        return is_news
+        return is_notable
 
     def _members(self, session: Session, direction: Direction, response: bytes) -> bool:
         """Record the rows that list the version of each LXD or Incus cluster member."""

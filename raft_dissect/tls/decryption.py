@@ -33,13 +33,13 @@ if TYPE_CHECKING:
 GRACE_NS = 1_000_000_000
 """How long to wait for a reordered packet, in capture time. The stream engine uses the same grace period."""
 MAX_CONNECTIONS = 50_000
-MOST_GIVEN = 2 * 1024 * 1024 * 1024
+MAX_SENT_BYTES = 2 * 1024 * 1024 * 1024
 """Maximum bytes sent to one tshark process. Its memory use grows by roughly the amount of data that it decrypts."""
-PATIENCE_NS = 500_000_000
+SECRETS_WAIT_NS = 500_000_000
 """How long after a handshake to wait for its secrets, if the key log is still being written."""
 _POLL_SECONDS = 0.02
-_MOST_HELD = 64
-_MOST_QUEUED = 64
+_MAX_HELD = 64
+_MAX_QUEUED = 64
 _PREFERENCES = (
     "tcp.analyze_sequence_numbers:FALSE",
     "tls.desegment_ssl_application_data:TRUE",
@@ -304,7 +304,7 @@ class Decryption:
             if not segment.length:
                 return [packet]
             connection.held.append((packet, segment))
-            if len(connection.held) <= _MOST_HELD:
+            if len(connection.held) <= _MAX_HELD:
                 return []
             connection.state = _CLEAR
             return self._released(connection)
@@ -367,7 +367,7 @@ class Decryption:
         connection.random = random
         while self._refresh is not None and not self._secrets.is_complete(random):
             self._refresh()
-            if time.time_ns() - time_ns > PATIENCE_NS or self._secrets.is_complete(random):
+            if time.time_ns() - time_ns > SECRETS_WAIT_NS or self._secrets.is_complete(random):
                 break
             time.sleep(_POLL_SECONDS)
         if not self._secrets.of(random):
@@ -436,20 +436,20 @@ class Decryption:
                 return
         is_first_flight = direction is connection.client and not direction.fed
         if not is_first_flight and not direction.peer.fed:
-            if len(direction.queue) < _MOST_QUEUED:
+            if len(direction.queue) < _MAX_QUEUED:
                 direction.queue.append(record)
             return
-        self._give(direction, record)
+        self._send_record(direction, record)
         queue, direction.peer.queue = direction.peer.queue, []
         for other in queue:
-            self._give(direction.peer, other)
+            self._send_record(direction.peer, other)
 
-    def _give(self, direction: _Decrypted, record: records.Record) -> None:
+    def _send_record(self, direction: _Decrypted, record: records.Record) -> None:
         assert self._tshark is not None
         connection = direction.connection
         direction.records += 1
         if direction.records <= _HANDSHAKE_RECORDS:
-            self._give_secrets(connection)
+            self._send_secrets(connection)
         packet = _packet(connection.number, direction is connection.client, direction.fed, record.data)
         direction.fed += len(record.data)
         self._given += len(record.data)
@@ -457,7 +457,7 @@ class Decryption:
         if self._slot is not None:
             self._asked[number] = self._slot, direction, record
 
-    def _give_secrets(self, connection: _Connection) -> None:
+    def _send_secrets(self, connection: _Connection) -> None:
         """Send tshark any of a connection's secrets that it does not have yet."""
         random = connection.random
         assert self._tshark is not None
@@ -483,7 +483,7 @@ class Decryption:
                 data = None
             slot.results.append(_Result(direction, record.end, record.kind, data))
         self._asked.clear()
-        if self._given > MOST_GIVEN:
+        if self._given > MAX_SENT_BYTES:
             self._renew()
 
     def _renew(self) -> None:

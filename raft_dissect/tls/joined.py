@@ -9,7 +9,7 @@ from raft_dissect.capture.capturing import Capturing, SourceStatistics
 from raft_dissect.capture.interfaces.live import RING_SIZE, open_interfaces
 from raft_dissect.capture.interfaces.ring_scan import LINK_ETHERNET, RingColumns
 from raft_dissect.capture.processes.reader import ProcessReader
-from raft_dissect.tls.carrying import HOLD_NS, Carrying
+from raft_dissect.tls.plaintext_merger import HOLD_NS, PlaintextMerger
 from raft_dissect.util.units import NEVER_NS
 from raft_dissect.values import CaptureProblem, TimePassed
 from raft_dissect.values.batches import PacketBlock
@@ -56,7 +56,7 @@ class JoinedCapture(Capturing):
         self._interfaces = interfaces
         # libpcap reads only files with one link type, so the packets of processes take that of the interfaces.
         link_type = min(interfaces.link_types, default=LINK_ETHERNET)
-        self._carrying = Carrying(names.received, file, link_type)
+        self._carrying = PlaintextMerger(names.received, file, link_type)
         self._reader = ProcessReader(
             processes, names, file, self._carrying, interfaces.shutdown, ring_size, clients=clients
         )

@@ -19,7 +19,7 @@ def remarks(decryption: Decryption) -> list[str]:
         lines.append(
             f"the capture holds secrets for {count}, but tshark is needed: {decryption.without_tshark.problem}"
         )
-    if fits_nothing(decryption):
+    if no_secret_matches(decryption):
         lines.append(
             f"no secret matches any of the {counted(counts['without_secret'], 'TLS connection')}: "
             "the key log belongs to other connections, or was started too late"
@@ -35,7 +35,7 @@ def remarks(decryption: Decryption) -> list[str]:
     return lines
 
 
-def fits_nothing(decryption: Decryption) -> bool:
+def no_secret_matches(decryption: Decryption) -> bool:
     """Whether the capture has TLS, but no secret matches any of its connections."""
     counts = decryption.counts
     opened = counts["decrypted"] or counts["failed"] or counts["without_tshark"]

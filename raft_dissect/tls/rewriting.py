@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 _IPV4, _IPV6 = 228, 229
 _HOSTS_OF_IPV4 = 8
 _MASK = 0xFFFFFFFF
-_MOST_MARKS = 1024
+_MAX_MARKS = 1024
 
 
 class Positions:
@@ -36,8 +36,8 @@ class Positions:
         self.total += size
         self._ends.append(end)
         self._totals.append(self.total)
-        if len(self._ends) > 2 * _MOST_MARKS:
-            del self._ends[:_MOST_MARKS], self._totals[:_MOST_MARKS]
+        if len(self._ends) > 2 * _MAX_MARKS:
+            del self._ends[:_MAX_MARKS], self._totals[:_MAX_MARKS]
 
     def forget(self) -> None:
         """Keep only the latest mapping, because the connection has ended."""

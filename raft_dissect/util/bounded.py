@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING, TypeVar
 if TYPE_CHECKING:
     from collections.abc import Callable
 
-MOST = 4096
+MAX_ITEMS = 4096
 """Default maximum number of tracked servers, server pairs or connections."""
-MOST_TERMS = 256
+MAX_TERMS = 256
 """Maximum number of tracked terms, per server or per cluster.
 
 A message from an evicted term is checked without that term's state.
@@ -18,35 +18,35 @@ K = TypeVar("K")
 V = TypeVar("V")
 
 
-def put(known: dict[K, V], key: K, value: V, most: int = MOST) -> None:
-    """Store a value, and evict the oldest key if there are more than `most`."""
+def put(known: dict[K, V], key: K, value: V, limit: int = MAX_ITEMS) -> None:
+    """Store a value, and evict the oldest key if there are more than `limit`."""
     known[key] = value
-    if len(known) > most:
+    if len(known) > limit:
         del known[next(iter(known))]
 
 
-def kept(known: dict[K, V], key: K, make: Callable[[], V], most: int = MOST) -> V:
+def get_or_create(known: dict[K, V], key: K, make: Callable[[], V], limit: int = MAX_ITEMS) -> V:
     """Return the value for `key`. If there is none, create it with `make` and store it with `put`."""
     found = known.get(key)
     if found is None:
         found = make()
-        put(known, key, found, most)
+        put(known, key, found, limit)
     return found
 
 
-def kept_latest(known: dict[K, V], key: K, make: Callable[[], V]) -> V:
-    """Like `kept`, for per-term state: the limit is `MOST_TERMS`."""
-    return kept(known, key, make, MOST_TERMS)
+def get_or_create_term(known: dict[K, V], key: K, make: Callable[[], V]) -> V:
+    """Like `get_or_create`, for per-term state: the limit is `MAX_TERMS`."""
+    return get_or_create(known, key, make, MAX_TERMS)
 
 
-def put_last(known: list[V], value: V, most: int) -> None:
-    """Append a value, and evict the oldest if there are more than `most`.
+def put_last(known: list[V], value: V, limit: int) -> None:
+    """Append a value, and evict the oldest if there are more than `limit`.
 
     This uses a list because a deque would take ten times the memory. Every pair of servers has such lists, and most of
     them stay short.
     """
     known.append(value)
-    if len(known) > most:
+    if len(known) > limit:
         del known[0]
 
 
@@ -56,15 +56,15 @@ def put_newest(known: dict[K, V], key: K, value: V) -> None:
     put(known, key, value)
 
 
-def put_latest(known: dict[K, V], key: K, value: V) -> None:
-    """Like `put`, for per-term state: the limit is `MOST_TERMS`."""
-    put(known, key, value, MOST_TERMS)
+def put_term(known: dict[K, V], key: K, value: V) -> None:
+    """Like `put`, for per-term state: the limit is `MAX_TERMS`."""
+    put(known, key, value, MAX_TERMS)
 
 
 def put_highest(known: dict[int, V], term: int, value: V) -> int | None:
     """Store the value of a term, keeping the terms sorted.
 
-    If there are more than `MOST_TERMS`, evict the lowest term and return it.
+    If there are more than `MAX_TERMS`, evict the lowest term and return it.
     """
     if known and term not in known and term < next(reversed(known)):
         later = {higher: known.pop(higher) for higher in list(known) if higher > term}
@@ -72,7 +72,7 @@ def put_highest(known: dict[int, V], term: int, value: V) -> int | None:
         known.update(later)
     else:
         known[term] = value
-    if len(known) <= MOST_TERMS:
+    if len(known) <= MAX_TERMS:
         return None
     lowest = next(iter(known))
     del known[lowest]
@@ -82,7 +82,7 @@ def put_highest(known: dict[int, V], term: int, value: V) -> int | None:
 def of_term(known: dict[int, dict[K, V]], term: int) -> tuple[dict[K, V], int]:
     """Return the dictionary for a term, creating it if needed, and the term evicted to make room (-1 if none).
 
-    If `MOST_TERMS` higher terms are already stored, the evicted term is `term` itself.
+    If `MAX_TERMS` higher terms are already stored, the evicted term is `term` itself.
     """
     found = known.get(term)
     if found is not None:

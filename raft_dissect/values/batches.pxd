@@ -41,7 +41,7 @@ cdef class PacketBlock:
     cdef public long long frame
     cdef public long file
     cdef public bint losing
-    cdef public bint is_told
+    cdef public bint is_from_process
 
 
 cdef class MessageBatch:

@@ -118,7 +118,7 @@ class PacketColumns:
 class PacketBlock:
     """Consecutive packets of one file. The block is valid until the file's reader gets new data."""
 
-    __slots__ = ("begin", "buffer", "columns", "end", "file", "frame", "is_told", "link_type", "losing")
+    __slots__ = ("begin", "buffer", "columns", "end", "file", "frame", "is_from_process", "link_type", "losing")
 
     def __init__(
         self, columns: PacketColumns, begin: int, end: int, buffer: bytes, link_type: int, frame: int, file: int
@@ -134,8 +134,13 @@ class PacketBlock:
         self.file = file
         self.losing = False
         """Whether packets were dropped within this block or shortly before it."""
-        self.is_told = False
+        self.is_from_process = False
         """Whether the packets were synthesized from a process's system calls, with synthetic sequence numbers."""
+
+    @property
+    def is_told(self) -> bool:
+        """The released name of `is_from_process`."""
+        return self.is_from_process
 
     def __len__(self) -> int:
         return self.end - self.begin
@@ -153,7 +158,7 @@ class PacketBlock:
     def part(self, begin: int, end: int) -> PacketBlock:
         frame = self.frame + begin - self.begin
         part = PacketBlock(self.columns, begin, end, self.buffer, self.link_type, frame, self.file)
-        part.losing, part.is_told = self.losing, self.is_told
+        part.losing, part.is_from_process = self.losing, self.is_from_process
         return part
 
     def replacing(self, found: Iterable[tuple[int, Iterable[T]]]) -> Iterator[PacketBlock | T]:

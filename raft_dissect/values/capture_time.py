@@ -28,12 +28,12 @@ class RunningTime:
         self._now = -1
         self._ahead = self._before = 0
         self._since = [-1]
-        self._aheads = [0]
+        self._offsets = [0]
         self._last = 0, 0  # frame and file of the last packet
 
     def clock_ns(self, running_ns: int) -> int:
         """Convert a running time to the time shown by the capture clock."""
-        return running_ns - self._aheads[bisect_right(self._since, running_ns) - 1]
+        return running_ns - self._offsets[bisect_right(self._since, running_ns) - 1]
 
     def present_ns(self) -> int:
         """Return the current running time, assuming that the packets are timestamped by this host's clock."""
@@ -45,13 +45,13 @@ class RunningTime:
             if isinstance(item, PacketBlock):
                 yield from self._block(item)
             elif isinstance(item, (Packet, TimePassed)):
-                if changed := self._pass_to(item.time_ns):
+                if changed := self._advance_to(item.time_ns):
                     yield self._problem(changed)
                 yield item._replace(time_ns=item.time_ns + self._ahead) if self._ahead else item
                 if isinstance(item, Packet):
                     self._last = item.frame, item.file
             elif isinstance(item, ProcessEvent):
-                if changed := self._pass_to(item.time_ns):
+                if changed := self._advance_to(item.time_ns):
                     yield self._problem(changed)
                 yield item.shifted(self._ahead)
             elif isinstance(item, CaptureProblem) and item.time_ns is not None:
@@ -66,7 +66,7 @@ class RunningTime:
             row = columns.set_back(begin, block.end, self._now, SET_BACK_NS)
             self._now = max(self._now, columns.newest(begin, row))
         for index in range(row, block.end):
-            if changed := self._pass_to(columns.times[index]):
+            if changed := self._advance_to(columns.times[index]):
                 if index > begin:
                     yield self._part(block, begin, index)
                 yield self._problem(changed)
@@ -78,7 +78,7 @@ class RunningTime:
         self._last = block.frame + end - block.begin - 1, block.file
         return block if end - begin == len(block) else block.part(begin, end)
 
-    def _pass_to(self, clock_ns: int) -> int:
+    def _advance_to(self, clock_ns: int) -> int:
         """Advance to `clock_ns`.
 
         Return the size of the clock jump (positive if backward, negative if forward), or 0.
@@ -96,9 +96,9 @@ class RunningTime:
     def _change(self, ahead: int) -> None:
         self._before, self._ahead = self._ahead, ahead
         self._since.append(self._now + 1)
-        self._aheads.append(ahead)
+        self._offsets.append(ahead)
         if len(self._since) > _MAX_CHANGES:
-            del self._since[1], self._aheads[1]
+            del self._since[1], self._offsets[1]
 
     def _problem(self, changed: int) -> CaptureProblem:
         frame, file = self._last
@@ -107,7 +107,7 @@ class RunningTime:
         return CaptureProblem("clock_set", file, frame, 0, detail)
 
 
-class Beats:
+class Ticks:
     """Tracks the next tick ("beat"). Ticks fall on multiples of `every_ns` in capture time."""
 
     def __init__(self, every_ns: int) -> None:
@@ -115,11 +115,11 @@ class Beats:
         self.next_ns = -1
         """Time of the next tick; -1 before the first packet."""
 
-    def pass_over(self, time_ns: int) -> None:
+    def skip_to(self, time_ns: int) -> None:
         """Skip the ticks up to and including `time_ns`."""
         self.next_ns = max(self.next_ns, time_ns // self._every * self._every + self._every)
 
-    def pass_to(self, time_ns: int) -> list[TimePassed]:
+    def advance_to(self, time_ns: int) -> list[TimePassed]:
         """Return the ticks up to and including `time_ns` that have not been returned yet."""
         last = time_ns // self._every * self._every
         first, self.next_ns = self.next_ns, max(self.next_ns, last + self._every)

@@ -19,7 +19,7 @@ _last_ns = attrgetter("last_ns")
 class ExpectedHeartbeats:
     """The heartbeats that the analysis expects. The stream engine checks incoming TLS records against them."""
 
-    __slots__ = ("is_met", "senders", "until_ns")
+    __slots__ = ("only_heartbeats", "senders", "until_ns")
 
     def __init__(self) -> None:
         self.senders: list[Activity] = []
@@ -27,14 +27,14 @@ class ExpectedHeartbeats:
 
         The stream engine holds a reference to this list, so modify it in place.
         """
-        self.is_met = True
+        self.only_heartbeats = True
         """False once a TLS record other than an expected heartbeat has arrived."""
         self.until_ns = 0
         """The time at which the analysis polls even if only heartbeats have arrived."""
 
     def expect(self, senders: list[Activity], until_ns: int) -> None:
         """Replace the expected heartbeats. An empty `senders` list means that none are expected."""
-        self.senders[:], self.until_ns, self.is_met = senders, until_ns, True
+        self.senders[:], self.until_ns, self.only_heartbeats = senders, until_ns, True
 
     def is_overdue(self, now_ns: int) -> bool:
         """Whether any sender has been silent for at least `OVERDUE_NS`."""

@@ -40,7 +40,7 @@ _ALERT_NS = 50_000_000
 _BRIEF_NS = 200_000_000
 """A server that closes a connection within this time may be a proxy whose backend is not running."""
 
-Sign = Literal[
+EvidenceKind = Literal[
     "sent", "served", "accepted", "lived", "held", "brief", "greeted", "stalled", "secured", "refused", "selective"
 ]
 """The kinds of evidence that the connections to a port can provide.
@@ -53,8 +53,16 @@ Sign = Literal[
 - `secured`: a TLS handshake succeeded.
 - `selective`: small segments arrived, but a large one did not.
 """
-_PAYLOAD_SIGNS: tuple[Sign, ...] = ("sent", "served")
-_CONNECTION_SIGNS: tuple[Sign, ...] = (*_PAYLOAD_SIGNS, "accepted", "lived", "held", "brief", "greeted", "stalled")
+_PAYLOAD_KINDS: tuple[EvidenceKind, ...] = ("sent", "served")
+_CONNECTION_KINDS: tuple[EvidenceKind, ...] = (
+    *_PAYLOAD_KINDS,
+    "accepted",
+    "lived",
+    "held",
+    "brief",
+    "greeted",
+    "stalled",
+)
 _is_over = attrgetter("is_over")
 
 
@@ -203,29 +211,29 @@ class ObservedConnection:
         is_served = self.end.by_client and self.served.last_ns
         return not is_served and self.end.place.time_ns - self.accepted.time_ns <= _BRIEF_NS
 
-    def timeline(self, sign: Sign) -> Timeline | None:
-        """Return the intervals in which the connection provided the evidence `sign`; None if it never did."""
-        if sign in _PAYLOAD_SIGNS:
-            activity = self.sent if sign == "sent" else self.served
+    def timeline(self, evidence_kind: EvidenceKind) -> Timeline | None:
+        """Return the intervals in which the connection provided the evidence `evidence_kind`; None if it never did."""
+        if evidence_kind in _PAYLOAD_KINDS:
+            activity = self.sent if evidence_kind == "sent" else self.served
             return activity.timeline() if activity.last_ns else None
-        places = self._places(sign)
+        places = self._places(evidence_kind)
         if not places:
             return None
         found = Timeline()
         found.edges = [min(places), max(places)]
         return found
 
-    def _places(self, sign: Sign) -> list[Place]:
-        if sign == "lived":
+    def _places(self, evidence_kind: EvidenceKind) -> list[Place]:
+        if evidence_kind == "lived":
             return [] if self.is_brief else self._lifetime(self.served, of_client=False)
-        if sign == "held":
+        if evidence_kind == "held":
             return self._lifetime(self.sent, of_client=True)
-        if sign in ("greeted", "stalled"):
-            return [self.hello] if self.hello is not None and self._outcome_of_hello() == sign else []
-        applies = sign == "accepted" or (sign == "brief" and self.is_brief)
+        if evidence_kind in ("greeted", "stalled"):
+            return [self.hello] if self.hello is not None and self._outcome_of_hello() == evidence_kind else []
+        applies = evidence_kind == "accepted" or (evidence_kind == "brief" and self.is_brief)
         return [self.accepted] if applies and self.accepted is not None else []
 
-    def _outcome_of_hello(self) -> Sign | None:
+    def _outcome_of_hello(self) -> EvidenceKind | None:
         """Return `greeted` or `stalled`; None if the connection ended before the server had time to respond."""
         if self.served.last_ns:
             return "greeted"
@@ -250,7 +258,7 @@ class Connections:
 
     def __init__(self) -> None:
         self.open: list[ObservedConnection] = []
-        self._finished: dict[Sign, Timeline] = {}
+        self._finished: dict[EvidenceKind, Timeline] = {}
         self._limit = 4
         self._round_trips: Histogram | None = None
         self.ends: list[End] = []
@@ -275,9 +283,9 @@ class Connections:
             self._limit = 2 * len(self.open) + 4
         self.open.append(connection)
 
-    def mark(self, sign: Sign, place: Place) -> None:
+    def mark(self, evidence_kind: EvidenceKind, place: Place) -> None:
         """Record evidence that does not belong to an established connection."""
-        self._timeline(sign).add(place, place, PAUSE_NS)
+        self._timeline(evidence_kind).add(place, place, PAUSE_NS)
 
     def lost(self, loss: Loss) -> None:
         """Record a lost segment."""
@@ -291,11 +299,11 @@ class Connections:
         if len(self.aborts) > MAX_MARKS:
             del self.aborts[: MAX_MARKS // 2]
 
-    def timelines(self, sign: Sign) -> list[Timeline]:
+    def timelines(self, evidence_kind: EvidenceKind) -> list[Timeline]:
         """Return the timelines of one kind of evidence, for all connections."""
         self._reduce()
-        found = [timeline for connection in self.open if (timeline := connection.timeline(sign)) is not None]
-        return [self._finished[sign], *found] if sign in self._finished else found
+        found = [timeline for connection in self.open if (timeline := connection.timeline(evidence_kind)) is not None]
+        return [self._finished[evidence_kind], *found] if evidence_kind in self._finished else found
 
     def round_trips(self) -> list[Histogram]:
         """Return the round-trip times of the clients' segments, in nanoseconds."""
@@ -316,15 +324,15 @@ class Connections:
     def forget(self, before_ns: int) -> None:
         """Drop everything that ended before `before_ns`."""
         self._reduce()
-        for sign in (*_PAYLOAD_SIGNS, *self._finished):
-            for timeline in self.timelines(sign):
+        for evidence_kind in (*_PAYLOAD_KINDS, *self._finished):
+            for timeline in self.timelines(evidence_kind):
                 timeline.forget(before_ns)
         del self.ends[: max(bisect_left(self.ends, ((before_ns,),)) - 1, 0)]
         self.losses = [loss for loss in self.losses if loss.place.time_ns >= before_ns]
         self.aborts = [abort for abort in self.aborts if abort.place.time_ns >= before_ns]
 
-    def _timeline(self, sign: Sign) -> Timeline:
-        return self._finished.get(sign) or self._finished.setdefault(sign, Timeline())
+    def _timeline(self, evidence_kind: EvidenceKind) -> Timeline:
+        return self._finished.get(evidence_kind) or self._finished.setdefault(evidence_kind, Timeline())
 
     def _reduce(self) -> None:
         if not any(map(_is_over, self.open)):
@@ -332,10 +340,10 @@ class Connections:
         finished = [connection for connection in self.open if connection.is_over]
         self.open = [connection for connection in self.open if not connection.is_over]
         for connection in finished:
-            for sign in _CONNECTION_SIGNS:
-                timeline = connection.timeline(sign)
+            for evidence_kind in _CONNECTION_KINDS:
+                timeline = connection.timeline(evidence_kind)
                 if timeline is not None:
-                    self._timeline(sign).update(timeline, PAUSE_NS if sign in _PAYLOAD_SIGNS else 0)
+                    self._timeline(evidence_kind).update(timeline, PAUSE_NS if evidence_kind in _PAYLOAD_KINDS else 0)
             if connection.round_trips is not None:
                 self._round_trips = self._round_trips or Histogram()
                 self._round_trips.merge(connection.round_trips)

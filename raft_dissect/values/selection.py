@@ -162,11 +162,13 @@ class Selection(NamedTuple):
 def _names(identity: Identity, end: Endpoint) -> set[str]:
     """Return every name by which the user can refer to a server."""
     host = None if identity.address is None else split(identity.address)[0]
-    return {spelled(str(name)) for name in (identity.id, identity.address, host, end, end.host) if name is not None}
+    return {
+        normalized_name(str(name)) for name in (identity.id, identity.address, host, end, end.host) if name is not None
+    }
 
 
 @lru_cache(1024)
-def spelled(name: str) -> str:
+def normalized_name(name: str) -> str:
     """Normalize an id, a host or an address for comparison: lower case, and IPv6 in its shortest form."""
     name = name.lower()
     if name.count(":") < 2:
@@ -192,4 +194,4 @@ def is_called(name: str, names: set[str]) -> bool:
     """
     if "~" in name:
         return any(known.isdigit() and known.endswith(name.partition("~")[2]) for known in names)
-    return spelled(name) in names
+    return normalized_name(name) in names

@@ -4,7 +4,7 @@ import cython
 
 from raft_dissect.values.batches cimport MessageBatch
 
-cdef long long _KIND, _ENTRY, _MOST_ENTRIES, _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT, _LASTING
+cdef long long _KIND, _ENTRY, _MAX_ENTRIES, _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT, _LASTING
 
 
 cdef class Template:

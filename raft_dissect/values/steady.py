@@ -19,14 +19,14 @@ if TYPE_CHECKING:
     from raft_dissect.values.batches import MessageBatch
     from raft_dissect.wire import Preamble
 
-GOING_ON = frozenset(
+STEADY_FIELDS = frozenset(
     ("prev_log_index", "prev_log_term", "leader_commit", "n_entries", "last_log_index", "capacity"),
 )
 """The fields of AppendEntries and its result that vary during normal operation."""
 _KIND = 0xFFFFFFFF
 """Mask of the type and version bits in a value of the `shapes` column."""
 _ENTRY = table.ENTRY_LENGTH
-_MOST_ENTRIES = 1 << 20
+_MAX_ENTRIES = 1 << 20
 _APPEND_ENTRIES, _APPEND_ENTRIES_RESULT = table.APPEND_ENTRIES, table.APPEND_ENTRIES_RESULT
 _LASTING = 16
 """Minimum number of consecutive AppendEntries and results for which the fast path pays off."""
@@ -71,7 +71,7 @@ class Template:
         if batch.headers[row] < 0 and not batch.preamble(row).reserved_zero:
             return False
         entries = batch.word4[row] if self.has_entries else 0
-        if batch.shapes[row] & _KIND != self.kind or entries > _MOST_ENTRIES:
+        if batch.shapes[row] & _KIND != self.kind or entries > _MAX_ENTRIES:
             return False
         if batch.size(row) != self.length + entries * _ENTRY:
             return False
@@ -109,20 +109,20 @@ def lasting(batch: MessageBatch, row: int, end: int) -> int:
     return first
 
 
-def template(message: Message, going_on: frozenset[str]) -> Template | None:
-    """Return the template for messages that differ from `message` only in the fields listed in `going_on`.
+def template(message: Message, variable_fields: frozenset[str]) -> Template | None:
+    """Return the template for messages that differ from `message` only in the fields listed in `variable_fields`.
 
     A message matches only if its unused bytes are zero. Unused bytes in and after the entries are not checked. Returns
     None if a field that must not change has no column in a batch.
     """
     preamble, header = message.preamble, message.header
     make = _template_once if len(header) <= _SHORT else _template
-    return make(preamble, header, going_on)
+    return make(preamble, header, variable_fields)
 
 
-def _template(preamble: Preamble, header: bytes, going_on: frozenset[str]) -> Template | None:
+def _template(preamble: Preamble, header: bytes, variable_fields: frozenset[str]) -> Template | None:
     form = form_of(preamble.type, preamble.version, header)
-    pattern = None if form is None else _pattern(form, going_on)
+    pattern = None if form is None else _pattern(form, variable_fields)
     return None if pattern is None else Template(shape_column(preamble) & _KIND, pattern, header)
 
 
@@ -131,12 +131,12 @@ _template_once = lru_cache(maxsize=16)(_template)
 
 
 @cache
-def _pattern(form: table.Form, going_on: frozenset[str]) -> _Pattern | None:
+def _pattern(form: table.Form, variable_fields: frozenset[str]) -> _Pattern | None:
     variable = next((at for at, field in enumerate(form.fields) if field.kind == "entries"), None)
     head, tail = form.fields[:variable], () if variable is None else form.fields[variable + 1 :]
     same, meaningful = bytearray(), bytearray()
     for field in head:
-        may_vary = field.name in going_on
+        may_vary = field.name in variable_fields
         same += (b"\0" if may_vary else b"\xff") * field.size
         meaningful += (b"\0" if may_vary or field.kind == "unused" else b"\xff") * field.size
     if len(same) > _ROOM or any(field.kind != "unused" for field in tail):

@@ -430,7 +430,7 @@ MAX_HEADER_LENGTH = 16 * 1024 * 1024
 
 This is four times the 4 MiB limit on dqlite's main branch. Earlier decoders have no limit.
 """
-MOST_HEADER, MOST_PAYLOAD = 4 * 1024 * 1024, 500 * 1024 * 1024
+MAX_RAFT_HEADER, MAX_RAFT_PAYLOAD = 4 * 1024 * 1024, 500 * 1024 * 1024
 """The size limits in bytes that receivers enforce in dqlite after v1.17.3 and v1.18.6.
 
 A receiver closes the connection if a message exceeds either limit.

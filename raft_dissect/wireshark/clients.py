@@ -54,9 +54,9 @@ def client_filters() -> list[Filter]:
     found = []
     for name, places in by_name.items():
         meanings = dict.fromkeys(field.meaning for _, field in places)
-        wheres = dict.fromkeys(where for where, _ in places)
+        locations = dict.fromkeys(where for where, _ in places)
         type_ = _TYPES.get(places[0][1].kind, "uint64")
-        found.append(Filter(f"dqlite.{name}", type_, "; or ".join(meanings), ", ".join(wheres)))
+        found.append(Filter(f"dqlite.{name}", type_, "; or ".join(meanings), ", ".join(locations)))
     return [*GENERATED, *found]
 
 

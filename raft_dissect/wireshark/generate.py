@@ -167,9 +167,9 @@ def filters() -> list[Filter]:
     found = []
     for name, places in by_name.items():
         meanings_of = dict.fromkeys(field.meaning for _, field in places)
-        wheres = dict.fromkeys(where for where, _ in places)
+        locations = dict.fromkeys(where for where, _ in places)
         kind = _type_of([field for _, field in places])
-        found.append(Filter(name, kind, "; or ".join(meanings_of), ", ".join(wheres)))
+        found.append(Filter(name, kind, "; or ".join(meanings_of), ", ".join(locations)))
     return [*found, *GENERATED]
 
 

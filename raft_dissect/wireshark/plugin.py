@@ -54,13 +54,13 @@ def install(tshark: str = "tshark") -> Path:
         raise ForeignScriptError(f"{target} was not created by raft-dissect; move it away first")
     target.parent.mkdir(parents=True, exist_ok=True)
     write_whole(target, script().encode())
-    trouble = problem(tshark)
-    if trouble is not None:
+    load_error = problem(tshark)
+    if load_error is not None:
         if before is None:
             target.unlink()
         else:
             write_whole(target, before)
-        raise NotLoadedError(f"{tshark} does not load {target}: {trouble}")
+        raise NotLoadedError(f"{tshark} does not load {target}: {load_error}")
     return target
 
 

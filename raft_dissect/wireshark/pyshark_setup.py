@@ -142,14 +142,14 @@ def _loading(tshark: str) -> list[str]:
     """Return tshark's arguments for loading the dissector; empty if this version is installed as a plugin."""
     script = path()
     given = ["-X", f"lua_script:{script}"]
-    trouble = problem(tshark, *given)
-    if trouble is None:
+    load_error = problem(tshark, *given)
+    if load_error is None:
         return given
     from raft_dissect import __version__  # avoids a circular import
 
     if installed_version(tshark) == __version__ and problem(tshark) is None:
         return []
-    raise NotLoadedError(f"{tshark} does not load {script}: {trouble}")
+    raise NotLoadedError(f"{tshark} does not load {script}: {load_error}")
 
 
 def _preferences(

@@ -70,7 +70,7 @@ CASES: dict[str, list[bytes]] = {
 def anonymized(packets: Sequence[Packet]) -> list[Packet]:
     anonymizer = Anonymizer()
     for packet in packets:
-        anonymizer.look(packet)
+        anonymizer.scan(packet)
     anonymizer.finish()
     return [item for item in anonymizer.rewritten(packets) if isinstance(item, Packet)]
 

@@ -176,7 +176,7 @@ def test_an_unrequested_vote_is_reported() -> None:
 
 
 def test_a_resumed_voter_responds_to_requests_of_evicted_terms(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(bounded, "MOST_TERMS", 2)
+    monkeypatch.setattr(bounded, "MAX_TERMS", 2)
     terms = range(2, 7)
     asks = "".join(f"at {1000 * term}ms 2 -> 3 RequestVote term={term} last=5/1\n" for term in terms)
     votes = "".join(f"at {9000 + term}ms 3 -> 2 RequestVoteResult term={term} granted\n" for term in terms)

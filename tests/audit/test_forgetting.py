@@ -34,7 +34,7 @@ SNAPSHOT = "InstallSnapshot term=1 last=5/1 conf=5(1 voter, 2 voter, 3 voter) si
 @pytest.fixture
 def few_terms(monkeypatch: pytest.MonkeyPatch) -> None:
     """Retain only the two highest terms."""
-    monkeypatch.setattr(bounded, "MOST_TERMS", 2)
+    monkeypatch.setattr(bounded, "MAX_TERMS", 2)
 
 
 def elections(terms: range, last: str = "5/1", candidate: int = 2, voter: int = 3) -> str:

@@ -13,7 +13,7 @@ from raft_dissect.audit.knowledge.committed import CommittedEntry, LastCommitted
 from raft_dissect.audit.knowledge.indexes import Ends, Indexes
 from raft_dissect.audit.knowledge.runs import Runs
 from raft_dissect.audit.knowledge.sightings import SeenIndex
-from raft_dissect.util.bounded import MOST_TERMS, put_highest
+from raft_dissect.util.bounded import MAX_TERMS, put_highest
 from raft_dissect.values import Place
 from tests.support.build.packets import START
 
@@ -32,11 +32,11 @@ def test_last_committed_entry_before_each_term(seed: int) -> None:
 
 @pytest.mark.parametrize("seed", range(5))
 def test_the_lowest_terms_are_evicted_regardless_of_arrival_order(seed: int) -> None:
-    terms = list(range(MOST_TERMS + 9))
+    terms = list(range(MAX_TERMS + 9))
     Random(seed).shuffle(terms)
     known: dict[int, int] = {}
     forgotten = [put_highest(known, term, -term) for term in terms]
-    assert list(known.items()) == [(term, -term) for term in range(9, MOST_TERMS + 9)]
+    assert list(known.items()) == [(term, -term) for term in range(9, MAX_TERMS + 9)]
     assert sorted(evicted for evicted in forgotten if evicted is not None) == list(range(9))
 
 

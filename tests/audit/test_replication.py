@@ -84,7 +84,7 @@ def test_requests_that_are_not_in_the_capture_prove_nothing() -> None:
 
 def test_a_rejection_of_a_request_from_an_evicted_term(monkeypatch: pytest.MonkeyPatch) -> None:
     """The capture lacks the term 3 request that server 3 rejects late."""
-    monkeypatch.setattr(bounded, "MOST_TERMS", 2)
+    monkeypatch.setattr(bounded, "MAX_TERMS", 2)
     later = "".join(
         f"""
 at {1000 * term}ms  2 -> 3  RequestVote term={term} last=5/3

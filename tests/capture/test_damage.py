@@ -463,7 +463,7 @@ def test_the_search_through_a_large_file_does_not_fill_the_memory(name: str) -> 
 
 def test_recovery_is_abandoned_for_a_file_full_of_damage(monkeypatch: pytest.MonkeyPatch) -> None:
     """Each damaged place costs at least 50 steps."""
-    monkeypatch.setattr(records, "MOST_STEPS", 5000)
+    monkeypatch.setattr(records, "MAX_STEPS", 5000)
     record = pcap_record(packet(1, size=2))
     items = fed(PcapReader(), [pcap_header(), *[record * 3 + b"\xff" * 17] * 120])
     assert isinstance(items[-1], CaptureProblem)

@@ -220,6 +220,6 @@ def test_interfaces_after_a_damaged_one_keep_their_numbers() -> None:
 
 def test_too_many_interfaces_are_damage(monkeypatch: pytest.MonkeyPatch) -> None:
     for module in (pcapng, pcapng_blocks):
-        monkeypatch.setattr(module, "MOST_INTERFACES", 50)
+        monkeypatch.setattr(module, "MAX_INTERFACES", 50)
     file = section() + interface() * 60
     assert "50 interfaces" in only_problem(fed(PcapngReader(), [file])).detail

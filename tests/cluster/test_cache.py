@@ -9,7 +9,7 @@ import pytest
 
 from raft_dissect.cluster import Analysis, Clusters, tail
 from raft_dissect.dissection import Dissection
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from tests.support.build.absences import opened, unacknowledged, without_server_2
 from tests.support.build.heartbeats import beat
 from tests.support.build.packets import MILLISECOND
@@ -52,9 +52,9 @@ def flapping(seed: int) -> Script:
     return script
 
 
-def look(clusters: Clusters[Analysis], beat_ns: int) -> list[ClusterFacts]:
+def poll(clusters: Clusters[Analysis], tick_ns: int) -> list[ClusterFacts]:
     """Return the facts at a tick, without the paths' segment counts, which a poll does not update."""
-    found = [analysis.facts(beat_ns, counted=False, since_ns=beat_ns - RECENT_NS) for analysis in clusters.present()]
+    found = [analysis.facts(tick_ns, counted=False, since_ns=tick_ns - RECENT_NS) for analysis in clusters.present()]
     return [
         facts._replace(paths=[path._replace(segments=0) for path in facts.paths])
         for facts in found
@@ -64,19 +64,19 @@ def look(clusters: Clusters[Analysis], beat_ns: int) -> list[ClusterFacts]:
 
 def assert_same_at_any_look(source: object, looks: int) -> None:
     """Compare an analysis that is polled at every tick with others that are polled once, each at a different tick."""
-    beats = sum(beat_ns is not None for _, beat_ns in Dissection(source).beats(BEAT_NS))
+    beats = sum(tick_ns is not None for _, tick_ns in Dissection(source).beats(TICK_NS))
     always = Clusters(Analysis)
     once = {beats * number // looks: Clusters(Analysis) for number in range(1, looks + 1)}
     number = 0
-    for batch, beat_ns in Dissection(source).beats(BEAT_NS):
+    for batch, tick_ns in Dissection(source).beats(TICK_NS):
         for clusters in (always, *once.values()):
             clusters.feed_batch(batch)
-        if beat_ns is None:
+        if tick_ns is None:
             continue
         number += 1
-        kept = look(always, beat_ns)
+        kept = poll(always, tick_ns)
         if number in once:
-            assert kept == look(once.pop(number), beat_ns)
+            assert kept == poll(once.pop(number), tick_ns)
     assert not once
 
 

@@ -8,7 +8,7 @@ from raft_dissect import Dissection, analyze
 from raft_dissect.api import audit
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.events import Watch
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from tests.support.build.capture_files import pcap
 from tests.support.build.elections import beat, elect
 from tests.support.build.growth import steps
@@ -50,16 +50,16 @@ def steps_of_looks(trouble, *times):
     """Count the steps of the polls during the given occurrences of a fault."""
     clusters, found = Clusters(Analysis), dict.fromkeys(times, 0)
     watch = Watch(clusters)
-    for batch, beat_ns in Dissection(repeated(trouble, max(times) + 1).packets()).beats(10 * BEAT_NS):
+    for batch, tick_ns in Dissection(repeated(trouble, max(times) + 1).packets()).beats(10 * TICK_NS):
         clusters.feed_batch(batch)
         watch.note(batch)
-        if beat_ns is None:
+        if tick_ns is None:
             continue
-        number = (beat_ns - START) // (PERIOD_MS * MILLISECOND)
+        number = (tick_ns - START) // (PERIOD_MS * MILLISECOND)
         if number in found:
-            found[number] += steps(lambda now_ns=beat_ns: watch.look(now_ns))
+            found[number] += steps(lambda now_ns=tick_ns: watch.poll(now_ns))
         else:
-            watch.look(beat_ns)
+            watch.poll(tick_ns)
     return found.values()
 
 

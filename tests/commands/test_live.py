@@ -88,12 +88,12 @@ def sending_from(first: int) -> Iterator[list[int]]:
     sent: list[int] = []
     enough = threading.Event()
 
-    def go_on() -> None:
+    def consume_steady() -> None:
         while not enough.wait(0.1):
             sent.append(first + len(sent))
             send("lo", numbered(1, first=sent[-1]))
 
-    thread = threading.Thread(target=go_on)
+    thread = threading.Thread(target=consume_steady)
     thread.start()
     try:
         yield sent

@@ -9,8 +9,8 @@ import pytest
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch, estimated_pace, findings
-from raft_dissect.events.following import Following
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.driver import WatchDriver
+from raft_dissect.events.watch import TICK_NS
 from raft_dissect.values import Packet
 from tests.support.build.packets import MILLISECOND, SECOND, START, Address, Connection
 from tests.support.drive.runs import InBlocks
@@ -63,17 +63,17 @@ def watching(packets: list[Packet]) -> tuple[Dissection, Clusters[Analysis], Wat
 
 def from_file(packets: list[Packet]) -> list[tuple[int, object]]:
     dissection, clusters, watch = watching(packets)
-    following = Following(clusters, watch, dissection)
-    looks = (look for beat in dissection.beats(BEAT_NS, together=True) for look in following.take(*beat))
+    following = WatchDriver(clusters, watch, dissection)
+    looks = (look for beat in dissection.beats(TICK_NS, together=True) for look in following.take(*beat))
     return [(now_ns, event) for now_ns, events in looks for event in events]
 
 
 def live(packets: list[Packet]) -> Iterator[tuple[int, list, Watch]]:
     dissection, _, watch = watching(packets)
-    for batch, beat_ns in dissection.beats(BEAT_NS):
+    for batch, tick_ns in dissection.beats(TICK_NS):
         watch.note(batch)
-        if beat_ns is not None:
-            yield beat_ns, watch.look(beat_ns), watch
+        if tick_ns is not None:
+            yield tick_ns, watch.poll(tick_ns), watch
 
 
 @pytest.mark.parametrize("fault", ["hang", "silence", "transfer", "surplus"])

@@ -11,8 +11,8 @@ import pytest
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
-from raft_dissect.events.following import Following
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.driver import WatchDriver
+from raft_dissect.events.watch import TICK_NS
 from tests.support.build.capture_files import enhanced, interface, pcap, section
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.scripts import Script
@@ -30,14 +30,14 @@ def followed(path: Path) -> tuple[list[tuple[ClusterEvent, int]], int]:
     """Like `told`, but skipping ticks. Also return the number of polls."""
     dissection, clusters = Dissection(path), Clusters(Analysis)
     watch = Watch(clusters)
-    following = Following(clusters, watch, dissection)
+    following = WatchDriver(clusters, watch, dissection)
     found, looks = [], 0
-    for batch, beat_ns in dissection.beats(BEAT_NS, together=True):
-        for now_ns, events in following.take(batch, beat_ns):
+    for batch, tick_ns in dissection.beats(TICK_NS, together=True):
+        for now_ns, events in following.take(batch, tick_ns):
             found += [(event, now_ns) for event in events]
             looks += 1
     end_ns = dissection.statistics.last_ns or 0
-    return found + [(event, end_ns) for event in watch.look(end_ns, is_last=True)], looks
+    return found + [(event, end_ns) for event in watch.poll(end_ns, is_last=True)], looks
 
 
 def troubled(seed: int) -> Script:
@@ -95,8 +95,8 @@ def test_damage_before_the_first_packet_does_not_start_the_ticks_in_1970(tmp_pat
     path = tmp_path / "damaged.pcapng"
     path.write_bytes(b"".join([section(), interface(), enhanced(bytes(60), 2**63), *blocks]))
     dissection, clusters = Dissection(path), Clusters(Analysis)
-    following = Following(clusters, Watch(clusters), dissection)
-    looks = (look for beat in dissection.beats(BEAT_NS, together=True) for look in following.take(*beat))
+    following = WatchDriver(clusters, Watch(clusters), dissection)
+    looks = (look for beat in dissection.beats(TICK_NS, together=True) for look in following.take(*beat))
     times = [now_ns for now_ns, _ in islice(looks, 1000)]
     assert packets[0].time_ns <= times[0]
 

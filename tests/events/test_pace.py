@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch, throttle
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.storms import storm
 from tests.support.drive.events import SECOND, told
@@ -30,13 +30,13 @@ def work(script: Script) -> list[int]:
     def count(_frame: FrameType, event: str, _argument: object) -> None:
         calls[-1] += event == "call"
 
-    for batch, beat_ns in dissection.beats(BEAT_NS):
+    for batch, tick_ns in dissection.beats(TICK_NS):
         clusters.feed_batch(batch)
         watch.note(batch)
-        if beat_ns is not None:
+        if tick_ns is not None:
             calls.append(0)
             sys.setprofile(count)
-            watch.look(beat_ns, dissection.arriving())
+            watch.poll(tick_ns, dissection.arriving())
             sys.setprofile(None)
     return calls
 

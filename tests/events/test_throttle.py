@@ -7,8 +7,8 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
-from raft_dissect.events.following import Following
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.driver import WatchDriver
+from raft_dissect.events.watch import TICK_NS
 from tests.support.build.capture_files import pcap
 from tests.support.build.scripts import SPARE, VOTER, Script, change
 from tests.support.drive.events import SECOND, told
@@ -42,11 +42,11 @@ def polls(path: Path) -> Iterator[tuple[int, list[ClusterEvent]]]:
     """Poll as the `events` command does."""
     dissection, clusters = Dissection(path), Clusters(Analysis)
     watch = Watch(clusters)
-    following = Following(clusters, watch, dissection)
-    for batch, beat_ns in dissection.beats(BEAT_NS, together=True):
-        yield from following.take(batch, beat_ns)
+    following = WatchDriver(clusters, watch, dissection)
+    for batch, tick_ns in dissection.beats(TICK_NS, together=True):
+        yield from following.take(batch, tick_ns)
     end_ns = dissection.statistics.last_ns or 0
-    yield end_ns, watch.look(end_ns, is_last=True)
+    yield end_ns, watch.poll(end_ns, is_last=True)
 
 
 def delays(script: Script, kind: str) -> list[int]:
@@ -54,7 +54,7 @@ def delays(script: Script, kind: str) -> list[int]:
 
 
 def test_the_first_five_hundred_events_are_not_delayed() -> None:
-    assert max(delays(churn(245), "configuration")) <= BEAT_NS
+    assert max(delays(churn(245), "configuration")) <= TICK_NS
 
 
 def test_sustained_churn_is_polled_every_ten_seconds_and_loses_no_event(tmp_path: Path) -> None:
@@ -62,7 +62,7 @@ def test_sustained_churn_is_polled_every_ten_seconds_and_loses_no_event(tmp_path
     path.write_bytes(pcap(*churn(500, 200).packets()))
     found = [(event, now_ns) for now_ns, events in polls(path) for event in events if event.kind == "configuration"]
     assert len(found) == 500
-    assert max(now_ns - event.place.time_ns for event, now_ns in found) <= 10 * SECOND + BEAT_NS
+    assert max(now_ns - event.place.time_ns for event, now_ns in found) <= 10 * SECOND + TICK_NS
     assert len({now_ns for _, now_ns in found[-150:]}) <= 5  # in 30 seconds
 
 
@@ -82,7 +82,7 @@ def test_a_recovery_is_emitted_before_its_loss_counts_as_lasting() -> None:
     """Otherwise the text output would show a brief outage, and fold its end away."""
     script = heartbeats(heartbeats(churn(330), 11, answered=False), 15)
     found = {event.kind: (event.place.time_ns, now_ns) for event, now_ns in told(script.packets())}
-    assert found["follower_returned"][1] <= found["follower_silent"][0] + 10 * SECOND + BEAT_NS
+    assert found["follower_returned"][1] <= found["follower_silent"][0] + 10 * SECOND + TICK_NS
 
 
 def test_skipping_ticks_does_not_change_when_events_are_emitted(tmp_path: Path) -> None:

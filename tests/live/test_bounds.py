@@ -36,7 +36,7 @@ class Growth(View):
         self.blocks: list[int] = []
         """Blocks of Python's allocator."""
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         if self._times and snapshot.now_ns >= self._times[0]:
             del self._times[0]
             gc.collect()
@@ -61,7 +61,7 @@ def test_memory_stops_growing_once_history_is_trimmed(
     ]:
         monkeypatch.setattr(place, name, getattr(place, name) // shorter)
     monkeypatch.setattr(clusters, "_MAX_EVENTS", 50)  # the first events, which are retained for a while
-    monkeypatch.setattr(bounded, "MOST_TERMS", _TERMS)
+    monkeypatch.setattr(bounded, "MAX_TERMS", _TERMS)
     begin = _FORGOTTEN + _TERMS
     growth = Growth(begin, begin + minutes)
     total = begin + minutes + 1

@@ -53,7 +53,7 @@ class Recorder(View):
     def found(self, finding: AuditFinding) -> None:
         self.findings.append(finding)
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         self.snapshots.append(snapshot)
 
     def finish(self, snapshot: LiveState) -> None:

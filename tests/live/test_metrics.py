@@ -16,7 +16,7 @@ from raft_dissect.events import KINDS, ClusterEvent
 from raft_dissect.live.loop import Loop
 from raft_dissect.live.metrics import MetricsView
 from raft_dissect.live.metrics.counts import EventCounts
-from raft_dissect.live.metrics.known import GONE_NS, MOST_CLUSTERS, MOST_SERVERS
+from raft_dissect.live.metrics.known import GONE_NS, MAX_CLUSTERS, MAX_SERVERS
 from raft_dissect.live.metrics.table import BUCKETS
 from raft_dissect.wire import table
 from tests.support import captures
@@ -302,7 +302,7 @@ def test_counters_never_go_back(file: str) -> None:
 
 def test_the_first_election_shows_as_an_increase(view: MetricsView) -> None:
     """Prometheus sees no increase in a counter that starts at 1."""
-    view.beat(snapshot(cluster(server(1))))
+    view.tick(snapshot(cluster(server(1))))
     found = Scrape(view)
     for name in ("elections", "elections_ended", "leaderships", "rejections", "snapshots", "snapshots_ended"):
         values = found.get(f"raft_dissect_{name}_total")
@@ -324,7 +324,7 @@ def test_the_endpoint_serves_before_the_first_packet(view: MetricsView) -> None:
 
 
 def test_the_end_of_the_capture_shows(view: MetricsView) -> None:
-    view.beat(snapshot())
+    view.tick(snapshot())
     assert Scrape(view).one("raft_dissect_capturing") == 1
     view.finish(snapshot())
     assert Scrape(view).one("raft_dissect_capturing") == 0
@@ -359,7 +359,7 @@ def test_servers_that_have_left_are_dropped_after_ten_minutes() -> None:
 
 def test_a_server_of_the_configuration_is_never_dropped(view: MetricsView) -> None:
     gone = server(1, role="voter", seen_ns=1, term=2)
-    view.beat(snapshot(cluster(gone, server(2, seen_ns=1, term=2)), now_ns=2 * GONE_NS))
+    view.tick(snapshot(cluster(gone, server(2, seen_ns=1, term=2)), now_ns=2 * GONE_NS))
     assert Scrape(view).get("raft_dissect_server_term") == {("1", "1"): 2}
 
 
@@ -368,13 +368,13 @@ def test_too_many_servers_and_clusters_are_counted_and_not_shown(view: MetricsVi
     members = [server(number, role="voter", term=1) for number in range(3)]
     known = [server(3, seen_ns=0, term=1)]
     more = [cluster(server(1), number=number) for number in range(1, 100)]
-    view.beat(snapshot(cluster(*strangers, *members, *known), *more, now_ns=2000))
+    view.tick(snapshot(cluster(*strangers, *members, *known), *more, now_ns=2000))
     found = Scrape(view)
     names = {name for _, name in found.get("raft_dissect_server_term")}
-    assert len(names) == MOST_SERVERS
+    assert len(names) == MAX_SERVERS
     assert {"0", "1", "2", "3", "10.1.1.1:1999 (sender)"} <= names
     assert found.one("raft_dissect_cluster_servers", cluster="1") == 2003
-    assert len(found.get("raft_dissect_cluster_servers")) == MOST_CLUSTERS
+    assert len(found.get("raft_dissect_cluster_servers")) == MAX_CLUSTERS
     assert found.one("raft_dissect_clusters") == 100
 
 
@@ -402,7 +402,7 @@ def snapshot_begun(number: int) -> ClusterEvent:
 
 def test_text_from_the_wire_is_harmless(view: MetricsView) -> None:
     address = 'a"b\\\n\x1b[2J\u202e' + "x" * 1000
-    view.beat(snapshot(cluster(server(1, address=address)), sources=(SourceStatistics('e"\n\x1b0', 1, 0),)))
+    view.tick(snapshot(cluster(server(1, address=address)), sources=(SourceStatistics('e"\n\x1b0', 1, 0),)))
     found = Scrape(view)
     (labels,) = found.get("raft_dissect_server_info", cluster="1")
     assert labels[0].startswith('a"b\\\\n\\x1b[2J\\u202e'), labels
@@ -415,7 +415,7 @@ def test_text_from_the_wire_is_harmless(view: MetricsView) -> None:
 
 def test_kernel_drops_are_counted_per_interface(view: MetricsView) -> None:
     sources = (SourceStatistics("eth0", 1000, 7), SourceStatistics("eth1", 20, 0))
-    view.beat(snapshot(sources=sources, packets=1020, bytes=99))
+    view.tick(snapshot(sources=sources, packets=1020, bytes=99))
     found = Scrape(view)
     assert found.get("raft_dissect_received_packets_total") == {("eth0",): 1000, ("eth1",): 20}
     assert found.get("raft_dissect_dropped_packets_total") == {("eth0",): 7, ("eth1",): 0}

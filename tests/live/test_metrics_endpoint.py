@@ -128,7 +128,7 @@ def test_both_formats_give_the_same_series(view: MetricsView) -> None:
 
 
 def test_a_single_metric_can_be_requested(view: MetricsView) -> None:
-    view.beat(snapshot(packets=5))
+    view.tick(snapshot(packets=5))
     assert Scrape(view, "?name[]=raft_dissect_packets_total").values == {("raft_dissect_packets_total", frozenset()): 5}
 
 

@@ -27,7 +27,7 @@ from raft_dissect.live.screen.picture import (
     SampledMessage,
     ServerRow,
 )
-from raft_dissect.live.screen.sampling import PER_BEAT, Sampler
+from raft_dissect.live.screen.sampling import PER_TICK, Sampler
 from raft_dissect.live.screen.timeline import timeline
 from raft_dissect.report.text.terminal import Style
 from raft_dissect.report.times import Clock
@@ -98,7 +98,7 @@ def test_paused_and_ended_headers_differ_from_the_live_one() -> None:
 @pytest.mark.parametrize("width", [80, 104, 130])
 def test_servers_with_long_addresses_stay_distinguishable(width: int) -> None:
     hosts = [f"2001:db8:1234:5678:9abc:def0:1234:567{number}" for number in range(3)]
-    rows = tuple(row(1)._replace(id=host, name=host, address=host, heard_ns=SECOND) for host in hosts)
+    rows = tuple(row(1)._replace(id=host, name=host, address=host, last_message_ns=SECOND) for host in hosts)
     known = cluster(LeaderSpan(SECOND, hosts[0], 4))._replace(
         leader=hosts[0], servers=rows, rates=Rates(1, 2, (), None)
     )
@@ -134,20 +134,20 @@ def test_the_timeline_fills_its_width(lengths: list[tuple[int, int | str | None]
 def test_a_second_with_too_many_messages_is_sampled_and_rare_ones_are_seen() -> None:
     messages = [message for message in captures.run_file("s5-canon-0.18.1.pcap").messages if not message.partial]
     rare = [message for message in messages if message.type in (table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT)]
-    assert len(messages) > 20 * PER_BEAT
+    assert len(messages) > 20 * PER_TICK
     sampler = Sampler()
-    sampler.beat(10 * SECOND)
+    sampler.tick(10 * SECOND)
     found = sampler.take(MessageBatch.of(messages))
-    sampler.beat(11 * SECOND)
-    assert len(found) == PER_BEAT
-    assert sampler.sampled == (PER_BEAT, len(messages))
+    sampler.tick(11 * SECOND)
+    assert len(found) == PER_TICK
+    assert sampler.sampled == (PER_TICK, len(messages))
     looked_at = Counter(one.name for _, one in found)
-    assert looked_at["RequestVote"] + looked_at["RequestVoteResult"] == min(len(rare), PER_BEAT)
+    assert looked_at["RequestVote"] + looked_at["RequestVoteResult"] == min(len(rare), PER_TICK)
     # In the next second all messages are sampled.
-    assert len(sampler.take(MessageBatch.of(messages[:PER_BEAT]))) == PER_BEAT
+    assert len(sampler.take(MessageBatch.of(messages[:PER_TICK]))) == PER_TICK
     assert sampler.take(MessageBatch.of(messages[:1])) == []
-    sampler.beat(11 * SECOND + SECOND // 10)
-    assert [one.serial for _, one in sampler.take(MessageBatch.of(messages[:1]))] == [len(messages) + PER_BEAT + 1]
+    sampler.tick(11 * SECOND + SECOND // 10)
+    assert [one.serial for _, one in sampler.take(MessageBatch.of(messages[:1]))] == [len(messages) + PER_TICK + 1]
 
 
 @pytest.mark.parametrize(

@@ -12,7 +12,7 @@ from raft_dissect.capture import open_capture
 from raft_dissect.streams import Engine, Statistics
 from raft_dissect.values import Diagnostic, HostNotice, MemberList, Message, Packet, ProcessEvent
 from raft_dissect.values.batches import PacketBlock, PacketColumns
-from raft_dissect.values.observations import Sign
+from raft_dissect.values.observations import EvidenceKind
 from tests.support.build.packets import Address
 from tests.support.effort import EVERY
 from tests.support.paths import PCAPS, TEST_DATA
@@ -170,7 +170,7 @@ def observed(observations: Observations) -> dict[object, object]:
     found: dict[object, object] = {host: activity.timeline().edges for host, activity in observations.hosts.items()}
     found["records"] = [(record.connection.client, *record[1:]) for record in observations.records or ()]
     for client, address, route in observations.all_routes():
-        for sign in get_args(Sign):
+        for sign in get_args(EvidenceKind):
             found[client, address, sign] = [timeline.edges for timeline in route.timelines(sign)]
         found[client, address] = route.losses, route.aborts, route.ended(0), [t.spread() for t in route.round_trips()]
     return found

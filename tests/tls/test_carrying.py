@@ -7,7 +7,7 @@ from itertools import pairwise
 import pytest
 
 from raft_dissect.capture.processes.packets import ACK, PUSH, SYN, OnWire
-from raft_dissect.tls.carrying import MAX_QUEUED, Carrying
+from raft_dissect.tls.plaintext_merger import MAX_QUEUED, PlaintextMerger
 from raft_dissect.values import Packet, TransportEvent
 from raft_dissect.values.batches import PacketBlock
 from tests.support import captures
@@ -24,7 +24,7 @@ class Sender:
 
     def __init__(self, client_isn: int = 1_000_000) -> None:
         self.connection = Connection(client_isn=client_isn)
-        self._carrying = Carrying({}, 1, ETHERNET)
+        self._carrying = PlaintextMerger({}, 1, ETHERNET)
         self._packets: list[Packet] = []
         self._clear = self._wire = 0
 
@@ -216,7 +216,7 @@ def test_a_skipped_payload_costs_no_message_and_no_delay() -> None:
 
 
 def test_the_queue_releases_packets_early_rather_than_grow() -> None:
-    carrying, data, released = Carrying({}, 1, ETHERNET), bytes(30_000), 0
+    carrying, data, released = PlaintextMerger({}, 1, ETHERNET), bytes(30_000), 0
     count = 2 * MAX_QUEUED // len(data)
     for number in range(count):
         carrying.put(0, START, HERE, THERE, PUSH, 1 + number * len(data), data=data)

@@ -241,7 +241,7 @@ def test_a_snaplen_ends_decryption_with_that_reason(whole: Whole) -> None:
 
 
 def test_tshark_is_restarted_at_its_input_limit(whole: Whole, monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("raft_dissect.tls.decryption.MOST_GIVEN", 70_000)
+    monkeypatch.setattr("raft_dissect.tls.decryption.MAX_SENT_BYTES", 70_000)
     packets = whole.packets
     decryption = Decryption(KeyLog(str(whole.log)))
     items = [item for packet in packets for item in decryption.feed(packet)]

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Any
 import pytest
 
 from raft_dissect.values import CaptureProblem, Packet, TimePassed
-from raft_dissect.values.capture_time import Beats, Item, RunningTime
+from raft_dissect.values.capture_time import Item, RunningTime, Ticks
 from tests.support import captures
 from tests.support.build.capture_files import FIRST, SECOND, packet, pcap
 from tests.support.drive.command import run
@@ -119,6 +119,6 @@ def test_ticks_continue_without_packets() -> None:
         for second in range(5):
             yield TimePassed(FIRST - HOUR + second * SECOND)
 
-    beats = Beats(SECOND)
+    ticks = Ticks(SECOND)
     times = [item.time_ns for item in RunningTime().run(items()) if isinstance(item, (Packet, TimePassed))]
-    assert sum(len(beats.pass_to(time_ns)) for time_ns in times) == 4
+    assert sum(len(ticks.advance_to(time_ns)) for time_ns in times) == 4

@@ -20,7 +20,7 @@ from raft_dissect.audit.rule import Rule
 from raft_dissect.cluster import Analysis
 from raft_dissect.cluster.clusters import feed_batch
 from raft_dissect.dissection import Dissection
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 from tests.support.build.capture_files import pcap
 from tests.support.build.scripts import Script, command
@@ -140,7 +140,7 @@ def found(path: Path) -> int:
     return sum(finding.times for finding in audit(str(path)).findings if finding.rule is RULE)
 
 
-@pytest.mark.parametrize("declared", [None, GOING_ON - {"capacity"}])
+@pytest.mark.parametrize("declared", [None, STEADY_FIELDS - {"capacity"}])
 def test_a_new_rule_sees_every_field_that_it_does_not_declare_steady(
     declared: frozenset[str] | None, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -154,7 +154,7 @@ def test_a_new_rule_sees_every_field_that_it_does_not_declare_steady(
 def test_a_new_rule_that_declares_its_own_field_steady_is_detected(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    add(rules_about("capacity", GOING_ON | {"capacity"}), monkeypatch)
+    add(rules_about("capacity", STEADY_FIELDS | {"capacity"}), monkeypatch)
     monkeypatch.setattr(auditor, "GROUPS", auditor.GROUPS[-1:])  # other groups may not declare it steady
     with pytest.raises(AssertionError):
         check(talk(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), tmp_path / "changing.pcap")
@@ -192,7 +192,7 @@ table.MESSAGES = tuple(messages)
 
 from tests.values import test_steady as tests
 
-tests.add(tests.rules_about("own", tests.GOING_ON), tests.pytest.MonkeyPatch())
+tests.add(tests.rules_about("own", tests.STEADY_FIELDS), tests.pytest.MonkeyPatch())
 (name,) = (name for name in tests.fields() if " own " in name)
 script = tests.talk(tests.Changing(*tests.fields()[name]))
 tests.check(script, path)

@@ -13,7 +13,7 @@ from hypothesis import example, given
 from hypothesis import strategies as st
 
 from raft_dissect import wire
-from raft_dissect.streams import doubts
+from raft_dissect.streams import plausibility
 from raft_dissect.wire import table
 from raft_dissect.wireshark import generate
 from tests.support.build import vectors
@@ -138,7 +138,7 @@ def test_header_plausibility_agrees(version: str, case: tuple[wire.Preamble, byt
     assert call(version, "is_plausible", kind, layout_version, of_lua)[0] == wire.is_plausible(
         kind, layout_version, length
     )
-    assert call(version, "is_acceptable", kind, of_lua)[0] == doubts.acceptable(preamble)
+    assert call(version, "is_acceptable", kind, of_lua)[0] == plausibility.acceptable(preamble)
 
 
 @pytest.mark.parametrize("version", LUAS)
@@ -236,7 +236,7 @@ def test_preamble_search_agrees(version: str, parts: list[bytes]) -> None:
         start = place + 1
     assert found == [match.start() for match in shape.finditer(data)]
     for size in range(min(len(data), 15)):
-        assert call(version, "can_begin", data[:size], 0)[0] == doubts.can_begin(data[:size])
+        assert call(version, "can_begin", data[:size], 0)[0] == plausibility.can_begin(data[:size])
 
 
 @pytest.mark.parametrize("version", LUAS)

@@ -32,7 +32,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Place
 
 _VOTES = table.REQUEST_VOTE, table.REQUEST_VOTE_RESULT
-MOST_COMMITTED = 65_536
+MAX_COMMITTED = 65_536
 """Maximum number of entries that one message can mark as committed; older entries are not retained anyway."""
 
 
@@ -209,7 +209,7 @@ class Knowledge:
 
     def _commit(self, leadership: LeaderTerm, place: Place) -> None:
         """Mark the leader's known entries up to its commit index as committed."""
-        first = max(leadership.committed + 1, leadership.commit - MOST_COMMITTED)
+        first = max(leadership.committed + 1, leadership.commit - MAX_COMMITTED)
         for begin, end, term in leadership.terms.between(first, leadership.commit):
             self._commit_run(leadership, begin, end, term, place)
         leadership.committed = leadership.commit

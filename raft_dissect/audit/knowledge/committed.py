@@ -5,7 +5,7 @@ from __future__ import annotations
 from bisect import bisect_left, bisect_right
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.util.bounded import MOST_TERMS
+from raft_dissect.util.bounded import MAX_TERMS
 
 if TYPE_CHECKING:
     from raft_dissect.values import Place
@@ -45,7 +45,7 @@ class LastCommitted:
         while end < len(last) and last[end].log_index <= index:
             end += 1
         terms[begin:end], last[begin:end] = [committed.leader_term], [committed]
-        if len(terms) > MOST_TERMS:
+        if len(terms) > MAX_TERMS:
             del terms[0], last[0]
 
     def before(self, term: int) -> CommittedEntry | None:

@@ -3,7 +3,7 @@
 import cython
 
 cdef bint COMPILED
-cdef Py_ssize_t _FIRST_ROOM, _MOST_ROOM
+cdef Py_ssize_t _FIRST_CAPACITY, _MAX_CAPACITY
 cdef int _UNKNOWN
 
 

@@ -14,10 +14,10 @@ if TYPE_CHECKING:
     from raft_dissect.wire import EntryHeader
 
 COMPILED = not __file__.endswith(".py")
-_FIRST_ROOM = 256
-_MOST_ROOM = 65_536
+_FIRST_CAPACITY = 256
+_MAX_CAPACITY = 65_536
 """The maximum size of the ring buffer. If two indexes map to the same slot, the higher index is kept."""
-_MOST_REPLACED = 1024
+_MAX_REPLACED = 1024
 """Maximum number of overwritten entries to retain."""
 LARGEST = 2**62
 """Indexes and terms at or above this value are implausible, and are not recorded."""
@@ -93,8 +93,8 @@ class ClusterLog:
     """The cluster's log, including entries that were sent but never committed."""
 
     def __init__(self) -> None:
-        self._sent = _Entries(_FIRST_ROOM)
-        self._committed = _Entries(_FIRST_ROOM)
+        self._sent = _Entries(_FIRST_CAPACITY)
+        self._committed = _Entries(_FIRST_CAPACITY)
         self._replaced: dict[tuple[int, int], LogEntry] = {}
         self.forgotten = 0
         """Sent entries up to this index may have been evicted."""
@@ -163,7 +163,7 @@ class ClusterLog:
 
     def _replace(self, entry: LogEntry) -> None:
         self._replaced[entry.log_index, entry.term] = entry
-        if len(self._replaced) > _MOST_REPLACED:
+        if len(self._replaced) > _MAX_REPLACED:
             first = next(iter(self._replaced))
             del self._replaced[first]
             self.forgotten = max(self.forgotten, first[0])
@@ -171,7 +171,7 @@ class ClusterLog:
     def _slot(self, index: int) -> int:
         ring = self._sent
         slot = index % ring.room
-        while ring.room < _MOST_ROOM and ring.index[slot] >= 0 and ring.index[slot] != index:
+        while ring.room < _MAX_CAPACITY and ring.index[slot] >= 0 and ring.index[slot] != index:
             self._sent = ring = _grown(ring)
             slot = index % ring.room
         return slot
@@ -254,7 +254,7 @@ class ClusterLog:
         ring = self._sent
         slot = index % ring.room
         known = ring.index[slot]
-        if known >= index or (known >= 0 and ring.room < _MOST_ROOM):
+        if known >= index or (known >= 0 and ring.room < _MAX_CAPACITY):
             return False
         self.forgotten = max(self.forgotten, known)
         ring.index[slot] = index
@@ -295,7 +295,7 @@ class ClusterLog:
         while index <= last:
             slot = index % ring.room
             known = ring.index[slot]
-            if known > index or (known >= 0 and known != index and ring.room < _MOST_ROOM):
+            if known > index or (known >= 0 and known != index and ring.room < _MAX_CAPACITY):
                 break
             if known != index or ring.leader_term[slot] > leader_term:
                 if known != index:
@@ -316,7 +316,7 @@ class ClusterLog:
         if index >= LARGEST or committed.term >= LARGEST or committed.leader_term >= LARGEST:
             return
         ring, slot = self._committed, index % self._committed.room
-        while ring.room < _MOST_ROOM and ring.index[slot] >= 0 and ring.index[slot] != index:
+        while ring.room < _MAX_CAPACITY and ring.index[slot] >= 0 and ring.index[slot] != index:
             self._committed = ring = _grown(ring)
             slot = index % ring.room
         known = ring.index[slot]

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, NamedTuple
 from raft_dissect.audit.knowledge.indexes import Indexes
 from raft_dissect.audit.knowledge.order import SLACK_NS
 from raft_dissect.audit.knowledge.sightings import AckedIndex, SeenIndex, TermIndex
-from raft_dissect.util.bounded import kept, put_highest, put_last
+from raft_dissect.util.bounded import get_or_create, put_highest, put_last
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -69,10 +69,10 @@ class Pair:
         """Return the highest index acknowledged in `term`; -1 if none."""
         return self.acks.get(term, -1)
 
-    def add_request_run(self, previous: Span, *, brings: bool) -> None:
+    def add_request_run(self, previous: Span, *, has_entries: bool) -> None:
         """Record a run of AppendEntries with these values of prev_log_index."""
         self.prev_indexes.put_run(previous)
-        if brings:
+        if has_entries:
             self.entry_prev_indexes.put_run(previous)
 
     @property
@@ -174,7 +174,7 @@ class Pairs:
             return
         if step.type in (table.APPEND_ENTRIES, table.INSTALL_SNAPSHOT):
             key = step.sender, step.receiver
-            (self._pairs.get(key) or kept(self._pairs, key, Pair)).request(step)
+            (self._pairs.get(key) or get_or_create(self._pairs, key, Pair)).request(step)
         elif step.type == table.APPEND_ENTRIES_RESULT:
             key = step.receiver, step.sender
-            (self._pairs.get(key) or kept(self._pairs, key, Pair)).response(step)
+            (self._pairs.get(key) or get_or_create(self._pairs, key, Pair)).response(step)

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING, NamedTuple
 
-from raft_dissect.util.bounded import kept, put_last
+from raft_dissect.util.bounded import get_or_create, put_last
 
 if TYPE_CHECKING:
     from collections.abc import Hashable, Sequence
@@ -14,7 +14,7 @@ if TYPE_CHECKING:
 
 RETRY_NS = 1_000_000_000
 """How long every release waits before it retries a failed connection."""
-MOST = 5
+STORM_CONNECTIONS = 5
 """The number of connections within `WITHIN_NS` that counts as a storm.
 
 Normal behaviour produces at most four: the failed connection, an immediate retry and two timed retries.
@@ -99,13 +99,13 @@ class Reconnects:
 
     def attempt(self, key: Hashable, attempt: Attempt) -> Storm | None:
         """Record a connection, and return the storm that it starts, if any."""
-        pair = kept(self._pairs, key, _Pair)
-        put_last(pair.latest, attempt, MOST)
+        pair = get_or_create(self._pairs, key, _Pair)
+        put_last(pair.latest, attempt, STORM_CONNECTIONS)
         if pair.storm is not None:
             pair.storm.add(attempt)
             return None
         begun = min(recent.place.time_ns for recent in pair.latest)
-        if len(pair.latest) < MOST or attempt.place.time_ns - begun > WITHIN_NS:
+        if len(pair.latest) < STORM_CONNECTIONS or attempt.place.time_ns - begun > WITHIN_NS:
             return None
         pair.storm = Storm(pair.latest)
         return pair.storm

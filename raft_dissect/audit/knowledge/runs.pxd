@@ -2,7 +2,7 @@
 
 import cython
 
-cdef Py_ssize_t _MOST_RUNS
+cdef Py_ssize_t _MAX_RUNS
 
 
 cdef class Runs:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from bisect import bisect_right
 
-_MOST_RUNS = 256
+_MAX_RUNS = 256
 """Maximum number of runs to retain; those with the lowest indexes are evicted first."""
 
 
@@ -60,7 +60,7 @@ class Runs:
         if at + 1 < len(starts) and starts[at + 1] == index + 1 and terms[at + 1] == term:
             ends[at] = ends.pop(at + 1)
             del starts[at + 1], terms[at + 1]
-        if len(starts) > _MOST_RUNS:
+        if len(starts) > _MAX_RUNS:
             del starts[0], ends[0], terms[0]
 
     def put_run(self, first: int, last: int, term: int) -> None:

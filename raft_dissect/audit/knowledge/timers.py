@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING
 
-from raft_dissect.cluster.leadership.timeouts import MOST_HEARTBEATS
+from raft_dissect.cluster.leadership.timeouts import MAX_HEARTBEATS
 from raft_dissect.util.percentiles import Histogram
 
 if TYPE_CHECKING:
@@ -128,4 +128,4 @@ class Timers:
     def election_ns(self, leader: int | None = None) -> int | None:
         """Return an upper bound for the election timeout; None if no heartbeat interval is known."""
         heartbeat = self.heartbeat_ns(leader)
-        return None if heartbeat is None else MOST_HEARTBEATS * heartbeat
+        return None if heartbeat is None else MAX_HEARTBEATS * heartbeat

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import TYPE_CHECKING, TypeVar
 
-from raft_dissect.util.bounded import kept, of_term, put
+from raft_dissect.util.bounded import get_or_create, of_term, put
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -158,7 +158,7 @@ class Votes:
         if response.pre_vote is None:
             put(self._unflagged, (response.voter, response.candidate), response.place)
         voters = self._granted.get(response.term) or self._of_term(self._granted, response.term)
-        granted = voters.get(response.voter) or kept(voters, response.voter, list, _MAX_CANDIDATES)
+        granted = voters.get(response.voter) or get_or_create(voters, response.voter, list, _MAX_CANDIDATES)
         if len(granted) < _MAX_PER_ROUND:
             granted.append(response)
 

@@ -22,7 +22,7 @@ from raft_dissect.diagnosis.visibility import shows_leaders
 from raft_dissect.diagnosis.words import REASONS, capital, seconds_between, server, servers
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import SECOND_NS, counted, duration, size
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -182,7 +182,7 @@ _HEARTBEAT_BYTES = 64
 
 
 class AvailabilityRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def end(self, facts: ClusterFacts) -> None:
         _, timeout = facts.election_timeout_bounds
@@ -259,7 +259,7 @@ class AvailabilityRules(Group):
                 self.judge.skip(STORM, reason or "unknown_timers")
             return
         for rounds in failed_rounds(facts):
-            storm = list(_stormy(rounds, timeout))
+            storm = list(_storm_rounds(rounds, timeout))
             if not storm:
                 self.judge.hold(STORM)
             elif _is_one_sided(facts):
@@ -589,7 +589,7 @@ def _span(facts: ClusterFacts, silence: Silence) -> tuple[int, int]:
     return last_ns - round(silence.seconds * SECOND_NS), last_ns
 
 
-def _stormy(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
+def _storm_rounds(rounds: Sequence[Election], timeout: float) -> Iterator[Election]:
     """Yield the failed election rounds that are part of an election storm.
 
     A storm is a time window that contains three terms, or three pre-vote rounds from the same candidate.

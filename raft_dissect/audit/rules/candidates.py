@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
-from raft_dissect.util.bounded import kept
+from raft_dissect.util.bounded import get_or_create
 from raft_dissect.util.quorum import majority
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of
 
 if TYPE_CHECKING:
@@ -84,14 +84,14 @@ _MAX_TIMEOUTS = 64
 
 
 class CandidateRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._timeouts: dict[int, deque[tuple[int, Place]]] = {}  # TimeoutNow terms, by receiver
 
     def timeout_now(self, step: Step) -> None:
         if step.known and step.term is not None:
-            timeouts = kept(self._timeouts, step.receiver or 0, partial(deque, maxlen=_MAX_TIMEOUTS))
+            timeouts = get_or_create(self._timeouts, step.receiver or 0, partial(deque, maxlen=_MAX_TIMEOUTS))
             timeouts.append((step.term, step.place))
 
     def request_vote(self, step: Step) -> None:

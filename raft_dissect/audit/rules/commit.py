@@ -13,7 +13,7 @@ from raft_dissect.audit.words import servers_by_id
 from raft_dissect.util.bounded import put
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.leader_terms import LeaderTerm
@@ -132,7 +132,7 @@ class _Commit(NamedTuple):
 
 
 class CommitRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._claimed: dict[int, _Commit] = {}  # by stream: the last commit index beyond the known log

@@ -9,7 +9,7 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.sightings import Sighting
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -34,7 +34,7 @@ _CONSEQUENCES = {"refused": "it closes the connection", "read_beyond_end": "it r
 
 
 class CompatibilityRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._firsts: dict[tuple[int, ServerName, ServerName], Sighting] = {}  # by type, writer and reader

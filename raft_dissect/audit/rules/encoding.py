@@ -12,7 +12,7 @@ from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import receiver_of, sender_of
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -205,12 +205,12 @@ _RIGHT_ENTRIES = frozenset((type_, 0) for type_ in table.ENTRY_TYPES)
 
 
 class EncodingRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._shapes: dict[wire.Preamble, int] = {}  # valid preambles, each with its mask of invalid header bits
         self._carriers: dict[int, tuple[Place, int, int]] = {}  # by stream: its last message, if that had a payload
-        self._doubtful: set[int] = set()  # streams whose last message is invalid, so its end is uncertain
+        self._invalid_streams: set[int] = set()  # streams whose last message is invalid, so its end is uncertain
 
     def max_bypass_ns(self, step: Step) -> int | None:
         return NEVER_NS if step.coverage.is_framed else None
@@ -219,8 +219,8 @@ class EncodingRules(Group):
 
     def message(self, step: Step) -> None:
         message = step.message
-        if self._doubtful:
-            self._doubtful.discard(message.stream.number)
+        if self._invalid_streams:
+            self._invalid_streams.discard(message.stream.number)
         if message.payload_length:
             self._carriers[step.coverage.number] = step.place, step.type, message.payload_length
         elif self._carriers:
@@ -244,7 +244,7 @@ class EncodingRules(Group):
 
     def closed(self, coverage: Coverage, place: Place, reason: StreamEnd) -> None:  # noqa: ARG002  # the hook's signature
         self._carriers.pop(coverage.number, None)
-        self._doubtful.discard(coverage.number)
+        self._invalid_streams.discard(coverage.number)
 
     def diagnostic(self, coverage: Coverage, diagnostic: Diagnostic) -> None:
         malformed, message = diagnostic.malformed, diagnostic.message
@@ -252,7 +252,7 @@ class EncodingRules(Group):
             self._malformed(coverage, diagnostic, malformed, malformed.preamble)
         elif diagnostic.kind == "unfinished" and message is not None and coverage.synchronous(message.offset):
             self._too_long(coverage, message.preamble, message.first)
-            self._too_much(coverage, message.name, message.payload_length or 0, message.first)
+            self._check_payload_size(coverage, message.name, message.payload_length or 0, message.first)
 
     # The preamble
 
@@ -293,10 +293,10 @@ class EncodingRules(Group):
         return False
 
     def _too_long(self, coverage: Coverage, preamble: wire.Preamble, place: Place) -> bool:
-        if preamble.header_length <= table.MOST_HEADER:
+        if preamble.header_length <= table.MAX_RAFT_HEADER:
             return False
         what = f"a header of {preamble.header_length} bytes to {receiver_of(coverage)}"
-        self._too_large(LENGTH, coverage, place, what, table.MOST_HEADER)
+        self._too_large(LENGTH, coverage, place, what, table.MAX_RAFT_HEADER)
         return True
 
     def _too_large(self, rule: Rule, coverage: Coverage, place: Place, what: str, most: int) -> None:
@@ -326,7 +326,7 @@ class EncodingRules(Group):
         self, coverage: Coverage, diagnostic: Diagnostic, malformed: Malformed, preamble: wire.Preamble
     ) -> None:
         rule = _broken_rule(malformed, preamble)
-        if not coverage.synchronous(diagnostic.offset) or coverage.number in self._doubtful:
+        if not coverage.synchronous(diagnostic.offset) or coverage.number in self._invalid_streams:
             self.judge.skip(rule, "begun_midway" if coverage.lost is None else "gap")
             return
         carrier = self._carriers.get(coverage.number)
@@ -425,7 +425,7 @@ class EncodingRules(Group):
         size = step.message.payload_length
         if size is None:
             self.judge.skip(PAYLOAD, "cut_short")
-        elif self._too_much(step.coverage, what, size, step.place):
+        elif self._check_payload_size(step.coverage, what, size, step.place):
             pass
         elif not size and step.type == table.APPEND_ENTRIES:
             after = ", all of them empty. Most releases then free an uninitialized pointer"
@@ -433,11 +433,11 @@ class EncodingRules(Group):
         else:
             self.judge.hold(PAYLOAD)
 
-    def _too_much(self, coverage: Coverage, what: str, size: int, place: Place) -> bool:
-        if size <= table.MOST_PAYLOAD:
+    def _check_payload_size(self, coverage: Coverage, what: str, size: int, place: Place) -> bool:
+        if size <= table.MAX_RAFT_PAYLOAD:
             return False
         self._too_large(
-            PAYLOAD, coverage, place, f"{what} of {size} bytes to {receiver_of(coverage)}", table.MOST_PAYLOAD
+            PAYLOAD, coverage, place, f"{what} of {size} bytes to {receiver_of(coverage)}", table.MAX_RAFT_PAYLOAD
         )
         return True
 
@@ -534,7 +534,7 @@ class EncodingRules(Group):
     ) -> None:
         """Report that the sender sent `what` to the receiver; `after` is appended to the message text."""
         if (severity or rule.severity) == "error":
-            self._doubtful.add(step.message.stream.number)
+            self._invalid_streams.add(step.message.stream.number)
         self.judge.find(
             rule,
             step.place,
@@ -582,7 +582,11 @@ def _broken_rule(malformed: Malformed, preamble: wire.Preamble) -> Rule:
 
 def _is_sane(preamble: wire.Preamble) -> bool:
     """Whether the preamble is plausible apart from its type."""
-    return preamble.reserved_zero and 0 < preamble.header_length <= table.MOST_HEADER and not preamble.header_length % 8
+    return (
+        preamble.reserved_zero
+        and 0 < preamble.header_length <= table.MAX_RAFT_HEADER
+        and not preamble.header_length % 8
+    )
 
 
 def _wrong_servers(servers: Sequence[wire.ConfigurationServer]) -> str | None:

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
-from raft_dissect.util.bounded import put, put_latest
+from raft_dissect.util.bounded import put, put_term
 from raft_dissect.util.quorum import majority
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.votes import VoteResponse
@@ -77,7 +77,7 @@ _SERVERS = 16
 
 
 class LeaderRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._leaders: dict[int, int] = {}  # by term
@@ -124,7 +124,7 @@ class LeaderRules(Group):
         leader, term = step.sender, step.term
         first = self._leaders.get(term)
         if first is None:
-            put_latest(self._leaders, term, leader)
+            put_term(self._leaders, term, leader)
             self.judge.later(partial(self._elected, leader, term, step.place), step.place, 2 * GRACE_NS)
         if first is None or first == leader:
             self.judge.hold(ONE_LEADER)

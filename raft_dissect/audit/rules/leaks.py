@@ -10,7 +10,7 @@ from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.leaks import Leaks
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import id_of
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
     from collections.abc import Mapping
@@ -39,7 +39,7 @@ UNUSED = Rule(
 
 
 class LeakRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._leaks: dict[int | str, Leaks] = {}

@@ -9,10 +9,10 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.knowledge.timers import TIMEOUT_NOTE
 from raft_dissect.audit.rule import Rule
-from raft_dissect.util.bounded import kept, kept_latest, put
+from raft_dissect.util.bounded import get_or_create, get_or_create_term, put
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import NEVER_NS, SECOND_NS, duration
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -142,7 +142,7 @@ class _Ballots:
 
 
 class LivenessRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._gaps: dict[tuple[int, int], _Gaps] = {}
@@ -156,8 +156,8 @@ class LivenessRules(Group):
         pair = step.sender or 0, step.receiver or 0
         gaps, watch = self._gaps.get(pair), self._watches.get((pair[0], step.term or 0))
         early = self._early.get(pair)
-        calm = watch is not None and not watch.silent and (early is None or early[2].file == step.place.file)
-        return gaps.floor_ns if gaps is not None and calm else None
+        is_undisturbed = watch is not None and not watch.silent and (early is None or early[2].file == step.place.file)
+        return gaps.floor_ns if gaps is not None and is_undisturbed else None
 
     def bypassed(self, step: Step, times: int) -> None:
         gaps = self._gaps.get((step.sender or 0, step.receiver or 0))
@@ -171,7 +171,7 @@ class LivenessRules(Group):
         if leader is None or follower is None or term is None:
             return
         pair = leader, follower
-        gaps = self._gaps.get(pair) or kept(self._gaps, pair, _Gaps, _MAX_KNOWN)
+        gaps = self._gaps.get(pair) or get_or_create(self._gaps, pair, _Gaps, _MAX_KNOWN)
         if step.coverage.commit.term == term:
             gaps.appends += 1
             elapsed = step.place.time_ns - step.coverage.appended_ns
@@ -184,7 +184,7 @@ class LivenessRules(Group):
 
     def _majority(self, step: Step, leader: int, term: int) -> None:
         key = leader, term
-        watch = self._watches.get(key) or kept_latest(self._watches, key, _QuorumWatch)
+        watch = self._watches.get(key) or get_or_create_term(self._watches, key, _QuorumWatch)
         now_ns = step.place.time_ns
         if watch.found or now_ns // _CHECK_NS == watch.checked:
             return
@@ -287,7 +287,7 @@ class LivenessRules(Group):
         if candidate is None or voter is None or term is None:
             return
         pair = candidate, voter
-        ballots = self._ballots.get(pair) or kept(self._ballots, pair, _Ballots, _MAX_KNOWN)
+        ballots = self._ballots.get(pair) or get_or_create(self._ballots, pair, _Ballots, _MAX_KNOWN)
         pre_vote = bool(step.fields.get("pre_vote", 0))
         if not pre_vote:
             ballots.places.clear()

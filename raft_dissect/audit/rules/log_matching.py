@@ -8,7 +8,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.knowledge.log import LARGEST
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import receiver_of
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -102,7 +102,7 @@ NOTHING = Rule(
 
 
 class LogMatchingRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def append_entries(self, step: Step) -> None:
         fields, judge = step.fields, self.judge

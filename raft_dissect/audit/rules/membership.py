@@ -11,12 +11,12 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.words import receiver_of, servers_by_id
-from raft_dissect.cluster.servers.addresses import own_alone
+from raft_dissect.cluster.servers.addresses import with_unroutable_address
 from raft_dissect.util.addresses import is_loopback
-from raft_dissect.util.bounded import kept_latest, put
+from raft_dissect.util.bounded import get_or_create_term, put
 from raft_dissect.util.quorum import majority
 from raft_dissect.util.units import NEVER_NS, duration
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -193,7 +193,7 @@ class _Acks:
 
 
 class MembershipRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._former: dict[tuple[int, int], _FormerVoter] = {}  # by leader and term
@@ -348,7 +348,7 @@ class MembershipRules(Group):
         """Return the servers whose configured address is host-local in a multi-host cluster."""
         stream = step.coverage.stream
         on_one_machine = stream.source.host == stream.destination.host or is_loopback(stream.source.host)
-        found = [] if on_one_machine else own_alone(servers)
+        found = [] if on_one_machine else with_unroutable_address(servers)
         if not found:
             self.judge.hold(REACHABLE)
         return found
@@ -403,7 +403,7 @@ class MembershipRules(Group):
         elif timeout is None:
             self.judge.skip(CAUGHT_UP, "unknown_timers")
         else:
-            self._has_little(change, leadership, sent, server, timeout)
+            self._check_small_backlog(change, leadership, sent, server, timeout)
 
     def _has_nothing(self, change: _Change, sent: SentState, server: int) -> None:
         if self.judge.holds(CAUGHT_UP, sent.matched >= 0):
@@ -414,7 +414,9 @@ class MembershipRules(Group):
         else:
             self._report_promotion(change, server, "no entries")
 
-    def _has_little(self, change: _Change, leadership: LeaderTerm, sent: SentState, server: int, timeout: int) -> None:
+    def _check_small_backlog(
+        self, change: _Change, leadership: LeaderTerm, sent: SentState, server: int, timeout: int
+    ) -> None:
         term = leadership.terms.get(sent.matched + 1)
         entry = None if term is None else self.knowledge.log.entry(sent.matched + 1, term)
         if entry is None:
@@ -533,7 +535,7 @@ class MembershipRules(Group):
         if step.receiver is None or step.fields.get("rejected") != 0:
             return
         leadership = step.receiver, term
-        acks = self._acks.get(leadership) or kept_latest(self._acks, leadership, dict)
+        acks = self._acks.get(leadership) or get_or_create_term(self._acks, leadership, dict)
         period = acks.get(follower)
         if period is None:
             if len(acks) < _MAX_KNOWN:

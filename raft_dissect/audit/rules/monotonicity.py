@@ -14,7 +14,7 @@ from raft_dissect.audit.words import receiver_of
 from raft_dissect.cluster.leadership.terms import FROM_LEADERS
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.coverage import Coverage, Peak
@@ -116,7 +116,7 @@ _COWSQL = 2
 
 
 class MonotonicityRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._timeouts: dict[int, Step] = {}  # by stream: a TimeoutNow not yet compared with a later request
@@ -327,13 +327,13 @@ class MonotonicityRules(Group):
                 f"sent commit index {commit} to {receiver_of(step.coverage)} in term {step.term}, after commit index "
                 f"{before.index}"
             )
-            self._fell(COMMIT, step, commit, before, what)
+            self._report_decrease(COMMIT, step, commit, before, what)
 
     def _falls(self, rule: Rule, step: Step, index: int | None, before: Peak) -> bool:
         """Whether `index` is below the highest value seen in its term on this connection. Counts passed checks."""
         return index is not None and step.term == before.term and not self.judge.holds(rule, index >= before.index)
 
-    def _fell(self, rule: Rule, step: Step, index: int | None, before: Peak, what: str) -> None:
+    def _report_decrease(self, rule: Rule, step: Step, index: int | None, before: Peak, what: str) -> None:
         text = f"Leader {step.sender} {what}."
         self.judge.find(rule, step.place, text, step.subject(index), sure=step.sure, evidence=(before.place,))
 
@@ -388,6 +388,6 @@ class MonotonicityRules(Group):
         last, ends = step.fields.get("last_log_index"), step.coverage.ends
         if self._falls(APPEND_ONLY, step, last, ends):
             sent = f"after sending entries up to {ends.index} in the same term"
-            self._fell(
+            self._report_decrease(
                 APPEND_ONLY, step, last, ends, f"sent TimeoutNow with last index {last} in term {step.term}, {sent}"
             )

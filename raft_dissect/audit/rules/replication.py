@@ -7,9 +7,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
-from raft_dissect.util.bounded import MOST, put
+from raft_dissect.util.bounded import MAX_ITEMS, put
 from raft_dissect.util.units import NEVER_NS, SECOND_NS
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -91,7 +91,7 @@ _STILL_NS = 5 * SECOND_NS
 _PROMOTION_NS = 100 * 50 * SECOND_NS
 """The catch-up time that dqlite and cowsql allow before a promotion: 100 rounds of 50 seconds."""
 _WINDOW = 32
-_MOST_BEYOND = 64
+_MAX_EXCESS = 64
 _MAX_CONNECTIONS = 64
 _COWSQL = 2
 """The preamble version of responses and votes in cowsql/raft v0.20.0 and later."""
@@ -130,11 +130,11 @@ class _FollowerState:
         """The packet in which the entries of `resent` were first sent."""
         self.acknowledged = -1
         """The highest acknowledged index."""
-        self.beyond: list[_Beyond] = []
+        self.beyond: list[_ExcessRequest] = []
         """Requests that exceeded the in-flight window and are waiting for their deferred check."""
 
 
-class _Beyond:
+class _ExcessRequest:
     """A request that exceeded the in-flight window, judging by the responses captured so far."""
 
     __slots__ = ("acknowledged", "ends", "step")
@@ -162,7 +162,7 @@ class _Deposition:
 
 
 class ReplicationRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._followers: dict[tuple[int, int], _FollowerState] = {}
@@ -199,7 +199,7 @@ class ReplicationRules(Group):
     def _versioned(self, step: Step) -> None:
         """Record whether the sender's release has flow control, as shown by the preamble version."""
         new = step.version >= _COWSQL
-        if step.sender is not None and new != (step.sender in self._cowsql) and len(self._cowsql) < MOST:
+        if step.sender is not None and new != (step.sender in self._cowsql) and len(self._cowsql) < MAX_ITEMS:
             (self._cowsql.add if new else self._cowsql.discard)(step.sender)
 
     request_vote = _versioned
@@ -230,7 +230,7 @@ class ReplicationRules(Group):
         if self._deposed:
             self._check_step_down(step, leader, term)
         if self._spares or self._configuration is not self.knowledge.configurations.latest:
-            self._spare(step, leader, follower, term)
+            self._check_spare(step, leader, follower, term)
         return self._follower(leader, follower, term)
 
     def _repeated(self, step: Step, state: _FollowerState) -> None:
@@ -289,10 +289,10 @@ class ReplicationRules(Group):
             self.judge.skip(WINDOW, "begun_midway")
         elif ends - acknowledged <= _WINDOW:
             self.judge.hold(WINDOW)
-        elif len(state.beyond) == _MOST_BEYOND:
+        elif len(state.beyond) == _MAX_EXCESS:
             self.judge.skip(WINDOW, "forgotten")
         else:
-            beyond = _Beyond(step, ends, acknowledged)
+            beyond = _ExcessRequest(step, ends, acknowledged)
             state.beyond.append(beyond)
             self.judge.later(lambda: self._too_many(state, beyond, leader, follower, term), step.place)
 
@@ -300,7 +300,7 @@ class ReplicationRules(Group):
         pair = self.knowledge.pairs.of(leader, follower)
         return -1 if pair is None else pair.acked(term)
 
-    def _too_many(self, state: _FollowerState, beyond: _Beyond, leader: int, follower: int, term: int) -> None:
+    def _too_many(self, state: _FollowerState, beyond: _ExcessRequest, leader: int, follower: int, term: int) -> None:
         """Run the deferred check of a request that exceeded the in-flight window."""
         state.beyond.remove(beyond)
         step, ends, acknowledged = beyond.step, beyond.ends, beyond.acknowledged
@@ -325,7 +325,7 @@ class ReplicationRules(Group):
 
     # Spares
 
-    def _spare(self, step: Step, leader: int, follower: int, term: int) -> None:
+    def _check_spare(self, step: Step, leader: int, follower: int, term: int) -> None:
         configurations = self.knowledge.configurations
         if configurations.latest is not self._configuration:
             self._configuration = configurations.latest
@@ -404,7 +404,7 @@ class ReplicationRules(Group):
     # Leaders that do not step down
 
     def _depose(self, step: Step, state: _FollowerState, leader: int, follower: int, term: int) -> None:
-        if len(self._deposed) >= MOST:
+        if len(self._deposed) >= MAX_ITEMS:
             return
         deposition = self._deposed.get(leader)
         if deposition is None or deposition.led < state.term:

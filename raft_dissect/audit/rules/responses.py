@@ -12,7 +12,7 @@ from raft_dissect.audit.verdicts import NO_DEFECT
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import duration
 from raft_dissect.values import Place
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -111,7 +111,7 @@ class _FollowerState:
 
 
 class ResponseRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._followers: dict[tuple[int, int], _FollowerState] = {}  # by leader and follower
@@ -281,7 +281,7 @@ class ResponseRules(Group):
         )
         behind = (
             leadership is not None
-            and _has_own(step, leadership, pair, last)
+            and _has_acked_own_term(step, leadership, pair, last)
             and self._ends_below_later(step, sent, last)
         )
         if not behind and self.judge.skips(CHECKED, reason):
@@ -415,7 +415,7 @@ class ResponseRules(Group):
         self._report_late(step, follower, leader, GRACE_NS)
 
 
-def _has_own(step: Step, leadership: LeaderTerm, pair: Pair, last: int) -> bool:
+def _has_acked_own_term(step: Step, leadership: LeaderTerm, pair: Pair, last: int) -> bool:
     """Whether the follower has already acknowledged an entry of this term.
 
     If it has, the rest of its log cannot contain entries from earlier terms.

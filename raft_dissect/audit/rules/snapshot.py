@@ -9,7 +9,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -59,7 +59,7 @@ class _Content(NamedTuple):
 
 
 class SnapshotRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._configurations: dict[int, tuple[frozenset[wire.ConfigurationServer], Place]] = {}  # by conf_index

@@ -11,7 +11,7 @@ from raft_dissect.audit.knowledge.snapshots import answers
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS, duration
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ _ENDS = {"fin": "its connection was closed", "rst": "its connection was reset", 
 
 
 class SnapshotInstallingRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._waiting: dict[tuple[int, int], list[int]] = {}  # the term, and its number of unanswered AppendEntries
@@ -258,11 +258,11 @@ class SnapshotInstallingRules(Group):
             self.judge.skip(COMPLETE, "unknown_server")
         else:
             total = 16 + message.preamble.header_length + (message.payload_length or 0)
-            came = f" after {total - rest:,} of {total:,} bytes" if rest is not None else " in its header"
+            progress = f" after {total - rest:,} of {total:,} bytes" if rest is not None else " in its header"
             self.judge.find(
                 COMPLETE,
                 message.place,
-                f"The snapshot from leader {coverage.sender} to server {coverage.receiver} was interrupted{came}: "
+                f"The snapshot from leader {coverage.sender} to server {coverage.receiver} was interrupted{progress}: "
                 f"{_ENDS[reason]}.",
                 Subject(
                     coverage.sender, coverage.receiver, message.fields.get("term"), message.fields.get("last_index")

@@ -9,7 +9,7 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import duration
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.snapshots import SentSnapshot
@@ -31,7 +31,7 @@ AGAIN = Rule(
     "No data loss. The whole database is transferred again.",
     fault="Snapshot resent before a response",
 )
-BLIND = Rule(
+RESPONSIVE = Rule(
     "SN-03",
     "Snapshots go only to responsive servers",
     "warning",
@@ -76,17 +76,17 @@ class _Rejection(NamedTuple):
 
 
 class SnapshotSendingRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._hints: dict[tuple[int, int], _Rejection] = {}  # by follower and leader
 
     def install_snapshot(self, step: Step) -> None:
         if step.sender is None or step.receiver is None:
-            self.judge.skip_all("unknown_server", AGAIN, BLIND, TRAILING)
+            self.judge.skip_all("unknown_server", AGAIN, RESPONSIVE, TRAILING)
             return
         if "conf_index" not in step.fields:
-            self.judge.skip_all("cut_short", AGAIN, BLIND, TRAILING)
+            self.judge.skip_all("cut_short", AGAIN, RESPONSIVE, TRAILING)
             return
         before = self.knowledge.snapshots.last(step.sender, step.receiver)
         self._again(step, before, step.sender, step.receiver)
@@ -113,11 +113,11 @@ class SnapshotSendingRules(Group):
             asked_for = rejection is not None and rejection.rejected == before.last_index and before.appends is None
             self.judge.later(partial(self._repeated, step, before, leader, follower, asked_for), step.place)
         if before.coverage is step.coverage:
-            self._blind(step, before, leader, follower)
+            self._check_responsive(step, before, leader, follower)
 
-    def _blind(self, step: Step, before: SentSnapshot, leader: int, follower: int) -> None:
+    def _check_responsive(self, step: Step, before: SentSnapshot, leader: int, follower: int) -> None:
         if not step.coverage.from_start:
-            self.judge.skip(BLIND, "begun_midway")
+            self.judge.skip(RESPONSIVE, "begun_midway")
             return
         opened = step.coverage.first
         connections = self.knowledge.connections.between(follower, leader)
@@ -127,7 +127,7 @@ class SnapshotSendingRules(Group):
             since = max(last_seen, opened)
             self.judge.later(partial(self._check_unresponsive, step, before, leader, follower, since), step.place)
         else:
-            self.judge.hold(BLIND)
+            self.judge.hold(RESPONSIVE)
 
     def _repeated(self, step: Step, before: SentSnapshot, leader: int, follower: int, asked_for: bool) -> None:
         """Run the deferred check of a resent snapshot.
@@ -156,10 +156,10 @@ class SnapshotSendingRules(Group):
         reason = self._missing_in_period(follower, leader, since.time_ns)
         if reason == "other_direction" and self._others_respond(leader, follower, step, since.time_ns):
             reason = None
-        if self.judge.skips(BLIND, reason):
+        if self.judge.skips(RESPONSIVE, reason):
             return
         self.judge.find(
-            BLIND,
+            RESPONSIVE,
             step.place,
             f"Leader {leader} sent server {follower} a second snapshot (the first in frame {before.place.frame}), "
             f"with no message from it since frame {since.frame}.",

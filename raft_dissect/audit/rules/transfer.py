@@ -10,7 +10,7 @@ from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.util.bounded import put
 from raft_dissect.util.units import NEVER_NS
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 
 if TYPE_CHECKING:
     from raft_dissect.audit.knowledge.coverage import Coverage
@@ -111,7 +111,7 @@ class Handover(NamedTuple):
 
 
 class TransferRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._latest: dict[tuple[int, int], Handover] = {}  # by leader and term
@@ -168,9 +168,9 @@ class TransferRules(Group):
             after = f"only {elapsed / 1e6:.0f} ms after sending it to server {other.target} (frame {other.place.frame})"
             self._sent_to(f"server {handover.target} {after}", ONE_TARGET, handover, other)
 
-    def _sent_to(self, whom: str, rule: Rule, handover: Handover, other: Handover | None = None) -> None:
+    def _sent_to(self, target_text: str, rule: Rule, handover: Handover, other: Handover | None = None) -> None:
         """Report a wrong transfer target; `other` is the conflicting transfer, if any."""
-        text = f"Leader {handover.leader} sent TimeoutNow in term {handover.term} to {whom}."
+        text = f"Leader {handover.leader} sent TimeoutNow in term {handover.term} to {target_text}."
         sure = handover.sure and (other is None or other.sure)
         evidence = () if other is None else (other.place,)
         subject = handover.subject()

@@ -13,7 +13,7 @@ from raft_dissect.audit.words import receiver_of, sender_of
 from raft_dissect.diagnosis.words import capital
 from raft_dissect.util.addresses import is_loopback
 from raft_dissect.util.bounded import put_newest
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -150,7 +150,7 @@ _BOTH = -1
 
 
 class TransportRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._advertised: dict[int, tuple[str, Place]] = {}
@@ -372,12 +372,12 @@ class TransportRules(Group):
     def _refused(self, event: TransportEvent) -> None:
         stream = event.stream
         host = stream.source.host
-        residents = self._host_servers.get(host, set())
-        if stream.destination not in self._listeners or len(residents) != 1:
+        on_host = self._host_servers.get(host, set())
+        if stream.destination not in self._listeners or len(on_host) != 1:
             return
         if is_loopback(host) or host == stream.destination.host:
             return
-        (sender,) = residents
+        (sender,) = on_host
         self._attempted((host, stream.destination), Attempt(event.place, "refused"), sender, stream)
 
     def _attempted(self, key: Hashable, attempt: Attempt, sender: int | None, stream: Stream) -> None:
@@ -411,9 +411,9 @@ class TransportRules(Group):
         refused = cause.outcome == "refused"
         receiver = self._listener(destination)
         who = "an unknown server" if sender is None else f"server {sender}"
-        whom = f"server {destination if receiver is None else receiver}"
+        target = f"server {destination if receiver is None else receiver}"
         opens = f"The host of {who} attempted" if refused else f"{capital(who)} opened"
-        how = f"{opens} {storm.count} connections to {whom} within {storm.seconds:.1f} s"
+        how = f"{opens} {storm.count} connections to {target} within {storm.seconds:.1f} s"
         self.judge.find(
             RECONNECTS,
             storm.first,

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING
 from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
-from raft_dissect.util.bounded import MOST, kept
+from raft_dissect.util.bounded import MAX_ITEMS, get_or_create
 from raft_dissect.util.units import counted
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire import table
 
 if TYPE_CHECKING:
@@ -88,7 +88,7 @@ class _PairCount:
 
 
 class UnsolicitedRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._counters: dict[tuple[int, int], _StreamCount] = {}  # by stream and message type
@@ -118,7 +118,7 @@ class UnsolicitedRules(Group):
         counter = self._counters.get(key)
         if counter is None:
             counter = self._counters[key] = _StreamCount(step.coverage)
-            if len(self._counters) > MOST:
+            if len(self._counters) > MAX_ITEMS:
                 self._forget(next(iter(self._counters)))
         counter.count += times
         sent = self._sent.get((step.sender, step.receiver))
@@ -155,7 +155,7 @@ class UnsolicitedRules(Group):
     def _counts(self, sender: int, receiver: int) -> dict[int, int]:
         """Return the number of messages so far from `sender` to `receiver`, by type."""
         known, pair = self.knowledge.connections, (sender, receiver)
-        sent = self._sent.get(pair) or kept(self._sent, pair, _PairCount)
+        sent = self._sent.get(pair) or get_or_create(self._sent, pair, _PairCount)
         if sent.changes != known.changes:
             connections = known.between(sender, receiver)
             self._add(sent, set(connections).difference(sent.connections), 1)

@@ -9,8 +9,8 @@ from raft_dissect.audit.group import Group
 from raft_dissect.audit.judge import GRACE_NS, Subject
 from raft_dissect.audit.rule import Rule
 from raft_dissect.audit.rules.candidates import VOTERS
-from raft_dissect.util.bounded import kept
-from raft_dissect.values.steady import GOING_ON
+from raft_dissect.util.bounded import get_or_create
+from raft_dissect.values.steady import STEADY_FIELDS
 from raft_dissect.wire.releases import CANONICAL, COWSQL, DQLITE, Versions, layouts_of
 
 if TYPE_CHECKING:
@@ -77,7 +77,7 @@ ANSWERS = Rule(
     "A vote can be counted in a term in which it went to another server, so the term can have two leaders.",
     fault="Vote response with the wrong term",
 )
-LOYAL = Rule(
+LEADER_STICKINESS = Rule(
     "EL-09",
     "A follower with an active leader grants no votes",
     "warning",
@@ -100,7 +100,7 @@ Reply = tuple[int, int, int, "Place", "Coverage"]
 
 
 class VoteRules(Group):
-    steady_fields = GOING_ON
+    steady_fields = STEADY_FIELDS
 
     def begin(self) -> None:
         self._replies: dict[int, list[Reply]] = {}  # append-only, so a saved length identifies an earlier state
@@ -125,7 +125,7 @@ class VoteRules(Group):
     def append_entries_result(self, step: Step) -> None:
         if step.sender is None or step.receiver is None or step.term is None:
             return
-        replies = self._replies.get(step.sender) or kept(self._replies, step.sender, list)
+        replies = self._replies.get(step.sender) or get_or_create(self._replies, step.sender, list)
         if len(replies) == 2 * _MAX_REPLIES:
             replies = self._replies[step.sender] = replies[_MAX_REPLIES:]
         replies.append((step.place.time_ns, step.receiver, step.term, step.place, step.coverage))
@@ -146,7 +146,7 @@ class VoteRules(Group):
         if pre_vote is None:
             self.judge.skip(ANSWERS, "ambiguous")
             if response.granted:
-                self.judge.skip_all("ambiguous", ONE_VOTE, UP_TO_DATE, LOYAL)
+                self.judge.skip_all("ambiguous", ONE_VOTE, UP_TO_DATE, LEADER_STICKINESS)
             return
         request = votes.request_to(response.candidate, response.voter, response.term, pre_vote=pre_vote)
         if request is not None:
@@ -157,7 +157,7 @@ class VoteRules(Group):
             return
         if request is None and pre_vote:
             request = votes.request(response) or votes.last_pre_vote(response.candidate, response.voter)
-        self._loyal(response, request, replies, range(before - 1, -1, -1)[:_MAX_REPLIES])
+        self._check_leader_stickiness(response, request, replies, range(before - 1, -1, -1)[:_MAX_REPLIES])
         if pre_vote:
             return
         known = self.knowledge.durable.has(response.voter, response.term)
@@ -320,11 +320,11 @@ class VoteRules(Group):
             evidence=(request.place,),
         )
 
-    def _loyal(
+    def _check_leader_stickiness(
         self, response: VoteResponse, request: VoteRequest | None, replies: list[Reply], latest_first: range
     ) -> None:
         if request is None:
-            self.judge.skip(LOYAL, "other_direction")
+            self.judge.skip(LEADER_STICKINESS, "other_direction")
             return
         if request.disrupt:
             return
@@ -334,24 +334,24 @@ class VoteRules(Group):
             if latest < now and leader != response.candidate:
                 break
         else:
-            self.judge.hold(LOYAL)
+            self.judge.hold(LEADER_STICKINESS)
             return
         heartbeat = self.knowledge.timers.pace_ns(leader)
         if heartbeat is None:
-            self.judge.skip(LOYAL, "unknown_timers")
+            self.judge.skip(LEADER_STICKINESS, "unknown_timers")
             return
         restarted = coverage.end is not None and coverage.reason != "capture_end" and coverage.end.time_ns <= now
         if restarted or term >= request.term or now - latest > 3 * heartbeat // 2 or self._campaigned(response, term):
-            self.judge.hold(LOYAL)
+            self.judge.hold(LEADER_STICKINESS)
             return
         follows = any(
             reply[1:3] == (leader, term) and latest - reply[0] >= heartbeat // 2 and now - reply[0] <= 3 * heartbeat
             for reply in map(replies.__getitem__, latest_first)
         )
-        if self.judge.holds(LOYAL, not follows):
+        if self.judge.holds(LEADER_STICKINESS, not follows):
             return
         self.judge.find(
-            LOYAL,
+            LEADER_STICKINESS,
             response.place,
             f"Server {response.voter} granted server {response.candidate} a {'pre-' if request.pre_vote else ''}vote "
             f"in term {request.term}, only {(now - latest) / 1e6:.0f} ms after responding to leader {leader} of term "

@@ -79,10 +79,10 @@ def _process(server: LocalServer, servers: Sequence[LocalServer]) -> str:
     its helpers. For a name such as `python3`, any other process does.
     """
     if server.name in KNOWN:
-        namesakes = {other.pid for other in servers if other.name == server.name}
+        same_name = {other.pid for other in servers if other.name == server.name}
     else:
-        namesakes = set(processes_of(server.name))
-    is_unambiguous = namesakes <= {server.pid} and server.name != "auto" and not server.name.isdecimal()
+        same_name = set(processes_of(server.name))
+    is_unambiguous = same_name <= {server.pid} and server.name != "auto" and not server.name.isdecimal()
     return server.name if server.name and is_unambiguous else str(server.pid)
 
 

@@ -19,10 +19,10 @@ if TYPE_CHECKING:
 LONGEST_PACKET = 262144
 """The snaplen. Offloading never produces longer packets, and Wireshark cannot read them."""
 
-MOST_PORTS = 50
+MAX_PORTS = 50
 """Above this number of ports the filter accepts all TCP, because a conditional jump spans at most 255 instructions."""
 
-MOST_INTERFACES = 2000
+MAX_INTERFACES = 2000
 """Maximum interfaces in a filter; the kernel limits a program to 4096 instructions."""
 
 _INSTRUCTION = struct.Struct("=HBBI")
@@ -59,7 +59,7 @@ _ETHERNET, _LOOPBACK = 1, 772
 
 _IPV4, _ARP, _IPV6 = 0x0800, 0x0806, 0x86DD
 _TAGS = (0x8100, 0x88A8, 0x9100)
-_MOST_TAGS = 3
+_MAX_TAGS = 3
 _ETHERTYPE, _TAG = 12, 4
 """The offset of the ethertype, and the size of a VLAN tag."""
 _ICMP, _TCP, _FRAGMENT, _ICMPV6 = 1, 6, 44, 58
@@ -205,15 +205,15 @@ def _among(indexes: Sequence[int]) -> list[Line]:
 def _ethernet() -> list[Line]:
     """Find the network header after the Ethernet header and its VLAN tags."""
     lines: list[Line] = []
-    for tags in range(_MOST_TAGS + 1):
+    for tags in range(_MAX_TAGS + 1):
         at = _ETHERTYPE + tags * _TAG
-        ipv4, ipv6, deeper = f"ipv4 in {tags} tags", f"ipv6 in {tags} tags", f"in {tags + 1} tags"
+        ipv4, ipv6, next_tag = f"ipv4 in {tags} tags", f"ipv6 in {tags} tags", f"in {tags + 1} tags"
         lines += [
             Instruction(_A_HALF_AT, at),
             Instruction(_IF_EQUAL, _IPV4, if_true=ipv4),
             Instruction(_IF_EQUAL, _IPV6, if_true=ipv6),
             Instruction(_IF_EQUAL, _ARP, if_true="all"),
-            *(Instruction(_IF_EQUAL, tag, if_true=deeper) for tag in _TAGS if tags < _MOST_TAGS),
+            *(Instruction(_IF_EQUAL, tag, if_true=next_tag) for tag in _TAGS if tags < _MAX_TAGS),
             _NOTHING,
             ipv4,
             Instruction(_X_IS, at + 2),
@@ -221,7 +221,7 @@ def _ethernet() -> list[Line]:
             ipv6,
             Instruction(_X_IS, at + 2),
             Instruction(_GO, if_true="ipv6"),
-            deeper,
+            next_tag,
         ]
     return lines
 
@@ -289,7 +289,7 @@ def _icmp() -> list[Line]:
 
 def _ports(ports: Collection[int] | None) -> list[Line]:
     """Accept or reject the packet whose TCP header is at the offset in register X."""
-    if ports is None or len(ports) > MOST_PORTS:
+    if ports is None or len(ports) > MAX_PORTS:
         return [Instruction(_GO, if_true="all")]
     equal = [Instruction(_IF_EQUAL, port, if_true="all") for port in sorted(ports)]
     return [Instruction(_A_HALF_BEHIND_X, 0), *equal, Instruction(_A_HALF_BEHIND_X, 2), *equal]

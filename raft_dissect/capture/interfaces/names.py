@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import NamedTuple
 
-MOST_NAMES = 4096
+MAX_NAMES = 4096
 """Maximum number of interfaces remembered. A container host creates new ones all the time."""
 
 
@@ -45,7 +45,7 @@ class InterfaceNames:
         if known is not None:
             self._gone.pop(known, None)
             return known
-        if len(self._interfaces) >= MOST_NAMES and self._gone:
+        if len(self._interfaces) >= MAX_NAMES and self._gone:
             self._forget(next(iter(self._gone)))
         number, self._next = self._next, self._next + 1
         self._interfaces[number] = interface

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, NamedTuple
 
 from raft_dissect.capture.errors import CaptureError
 from raft_dissect.capture.interfaces.devices import is_pattern, matches
-from raft_dissect.capture.interfaces.kernel_filter import MOST_INTERFACES, cooked_filter, device_filter, empty_filter
+from raft_dissect.capture.interfaces.kernel_filter import MAX_INTERFACES, cooked_filter, device_filter, empty_filter
 from raft_dissect.capture.interfaces.ring import Ring
 from raft_dissect.capture.interfaces.ring_scan import LINK_COOKED
 
@@ -232,7 +232,7 @@ class MatchingInterfaces(InterfaceSource):
         matching = [
             device for name, device in devices.items() if name not in self._others and matches(name, self._patterns)
         ]
-        present = {device.ifindex: device for device in matching[:MOST_INTERFACES]}
+        present = {device.ifindex: device for device in matching[:MAX_INTERFACES]}
         gone, new = self._present.keys() - present.keys(), present.keys() - self._present.keys()
         for ifindex in gone:
             self._removed(self._present[ifindex])

@@ -25,8 +25,8 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
 _HEADER = 8
-_IS_BUSY, _IS_VOID = 1 << 31, 1 << 30
-_LENGTH = _IS_VOID - 1
+_IS_BUSY, _IS_DISCARDED = 1 << 31, 1 << 30
+_LENGTH = _IS_DISCARDED - 1
 
 
 class Ring:
@@ -65,7 +65,7 @@ class Ring:
             if header & _IS_BUSY:
                 break  # it is being written
             length = header & _LENGTH
-            if not header & _IS_VOID:
+            if not header & _IS_DISCARDED:
                 records.append((at + _HEADER, length))
             position += -(-(_HEADER + length) // 8) * 8
         memory_barrier()  # acquire the headers

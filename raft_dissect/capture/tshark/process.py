@@ -85,7 +85,7 @@ class TsharkProcess:
         self._in = bytearray()
         self._interfaces = {_IPV4: 0}
         self._packets = 0
-        self._greet()
+        self._await_greeting()
 
     def secrets(self, lines: Iterable[bytes]) -> None:
         """Queue lines of a TLS key log, for the packets that follow."""
@@ -117,7 +117,7 @@ class TsharkProcess:
         for file in (self._stdin, self._stdout, self._errors):
             file.close()
 
-    def _greet(self) -> None:
+    def _await_greeting(self) -> None:
         """Wait for the script's initial output, which shows that it is running."""
         try:
             while not self._take([], _GREETING, 0):

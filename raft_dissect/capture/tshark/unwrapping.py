@@ -25,7 +25,7 @@ _IPV4, _IPV6 = 228, 229
 _TCP_HEADER = 20
 
 
-class Unwrapping:
+class TsharkUnwrapper:
     """Uses tshark to extract the TCP segment from packets in which the built-in decoder finds none."""
 
     def __init__(self) -> None:

@@ -8,7 +8,7 @@ from raft_dissect.cluster import thresholds
 from raft_dissect.cluster.estimated.backlogs import backlogs
 from raft_dissect.cluster.facts import ClusterFacts, Leaderless, Leadership, LeaderUnknown, ServerFact, Silence
 from raft_dissect.cluster.leadership.timeouts import DQLITE, from_heartbeat
-from raft_dissect.cluster.network.evidence import Evidence, RaftLink, Signs, topology
+from raft_dissect.cluster.network.evidence import Evidence, LifeSigns, RaftLink, topology
 from raft_dissect.cluster.state.conclusions import concluded
 from raft_dissect.cluster.state.quorum import FEW
 from raft_dissect.tls.estimates.estimates import heartbeat, leaders
@@ -151,7 +151,7 @@ class EstimatedAnalysis:
         addresses = (self._address(host),) if not links or evidence.routes(host) else ()
         return ServerFact(host, addresses, (), "unknown", "", first, last, host=links[0].source if links else host)
 
-    def _responses(self, host: str, evidence: Evidence) -> Signs:
+    def _responses(self, host: str, evidence: Evidence) -> LifeSigns:
         """Return the times at which a follower responded.
 
         Responses from a shared NAT address count only if there is an active connection for every follower behind it.
@@ -162,7 +162,7 @@ class EstimatedAnalysis:
         in_use = sum(connection.sent.last_ns >= recently_ns for link in shared for connection in link.connections.open)
         if in_use >= len({candidate for link in shared for candidate in link.candidates}):
             links += shared
-        return Signs((link.responses.timeline() for link in links), evidence.end.time_ns)
+        return LifeSigns((link.responses.timeline() for link in links), evidence.end.time_ns)
 
     def _backlogs(self, leaderships: Sequence[Leadership], evidence: Evidence) -> Iterator[Backlog]:
         end_ns = evidence.end.time_ns
@@ -211,15 +211,15 @@ class EstimatedAnalysis:
 
 def _gaps(leaderships: Sequence[Leadership], start: Place, end: Place) -> Iterator[Leaderless]:
     """Yield the periods in which no requests from any leader were seen."""
-    heard, before = start, None
+    last_seen, before = start, None
     for leadership in leaderships:
-        if leadership.first.time_ns - heard.time_ns > PAUSE_NS:
+        if leadership.first.time_ns - last_seen.time_ns > PAUSE_NS:
             ended_by: LeaderlessEnd = "returned" if before == leadership.leader else "elected"
-            yield Leaderless(heard, leadership.first, "heartbeats_absent", ended_by, begins=before is None)
-        if leadership.last >= heard:
-            heard, before = leadership.last, leadership.leader
+            yield Leaderless(last_seen, leadership.first, "heartbeats_absent", ended_by, begins=before is None)
+        if leadership.last >= last_seen:
+            last_seen, before = leadership.last, leadership.leader
     if not any(leadership.ended_by == "capture_end" for leadership in leaderships):
-        yield Leaderless(heard, end, "unknown", "capture_end", begins=before is None)
+        yield Leaderless(last_seen, end, "unknown", "capture_end", begins=before is None)
 
 
 def _unknown(gap: Leaderless) -> LeaderUnknown:

@@ -109,18 +109,22 @@ class EstimatedClusters:
     def _failures(self, observations: Observations, traffic: EncryptedTraffic | None) -> list[tuple[str, str, int]]:
         """Return the client, address and count for connection attempts that no process answered."""
         found = [
-            (str(sign.sender), sign.address, sign.times * (_REJECTION_WEIGHT if sign.kind == "rejected" else 1))
-            for sign in self.unreached()
-            if sign.kind not in ("unresolved", "too_big")
-            and sign.ended is None
-            and sign.last.time_ns - sign.place.time_ns >= SECOND_NS
+            (
+                str(attempt.sender),
+                attempt.address,
+                attempt.times * (_REJECTION_WEIGHT if attempt.kind == "rejected" else 1),
+            )
+            for attempt in self.unreached()
+            if attempt.kind not in ("unresolved", "too_big")
+            and attempt.ended is None
+            and attempt.last.time_ns - attempt.place.time_ns >= SECOND_NS
         ]
-        for sign in self.unreached():
+        for attempt in self.unreached():
             # Hosts that connect to the same port of each other are peers, so one rejection is enough.
-            host, port = split(sign.address)
-            is_rejected = sign.kind == "rejected" and port.isdecimal()
-            if is_rejected and host in observations.routes.get(str(Endpoint(str(sign.sender), int(port))), ()):
-                found.append((str(sign.sender), sign.address, _MANY_ATTEMPTS))
+            host, port = split(attempt.address)
+            is_rejected = attempt.kind == "rejected" and port.isdecimal()
+            if is_rejected and host in observations.routes.get(str(Endpoint(str(attempt.sender), int(port))), ()):
+                found.append((str(attempt.sender), attempt.address, _MANY_ATTEMPTS))
         for client, address, route in observations.all_routes() if observations.sees_hellos else ():
             found += [(client, address, len(timeline.intervals())) for timeline in route.timelines("stalled")]
         found += _mutual_aborts(observations)

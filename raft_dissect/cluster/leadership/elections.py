@@ -41,7 +41,7 @@ _MAX_WAITING = 256
 _MAX_WAITS = 100
 """Number of recent waits that are used to estimate the election timeout."""
 
-_MOST_GROUPS = 256
+_MAX_GROUPS = 256
 """Maximum number of interned tuples of servers."""
 
 _TERMS_KEPT = 16
@@ -132,7 +132,7 @@ class Elections:
         self._lost[sender, receiver] = place
         for pair in ((sender, receiver), (receiver, sender)):
             for request in self._open.get(pair, []):
-                request.doubts += 1
+                request.closed_connections += 1
 
     def opened(self, sender: Server, receiver: Server) -> None:
         """Record a new connection. The sender may have restarted, in which case it has no leader.
@@ -140,7 +140,7 @@ class Elections:
         Requests that it sent on the previous connection may never have arrived.
         """
         for request in self._open.get((sender, receiver), ()):
-            request.doubts += 1
+            request.closed_connections += 1
         following = self._following.get(sender)
         if following is not None and self._follower_exited(sender, following[0]):
             del self._following[sender]
@@ -177,7 +177,7 @@ class Elections:
     def _joined(self, group: tuple[Server, ...], server: Server) -> tuple[Server, ...]:
         """Return `group` plus `server` as an interned tuple. An election storm produces thousands of equal tuples."""
         joined = (*group, server)
-        if len(self._groups) >= _MOST_GROUPS:
+        if len(self._groups) >= _MAX_GROUPS:
             self._groups.clear()
         return self._groups.setdefault(joined, joined)
 
@@ -454,10 +454,10 @@ def _answered(waiting: Sequence[Request], fields: Mapping[str, int]) -> Request 
     fitting = [r for r in waiting if flag is None or r.round.pre_vote == flag]
     exact = [r for r in fitting if r.term == term]
     if exact and (flag or fields.get("vote_granted")):
-        return min(exact, key=_doubts_of)  # a granted vote carries the term of its request
+        return min(exact, key=_closed_connections_of)  # a granted vote carries the term of its request
     # A voter adopts a higher term, unless it refuses because it has a leader.
     possible = [r for r in fitting if r.term <= (term or 0)]
-    return min(possible or fitting, key=_doubts_of, default=None)
+    return min(possible or fitting, key=_closed_connections_of, default=None)
 
 
 def _names(servers: Sequence[Server]) -> tuple[ServerName, ...]:
@@ -475,8 +475,8 @@ _name_of = attrgetter("name")
 _first_of = attrgetter("first")
 
 
-def _doubts_of(request: Request) -> int:
-    return request.doubts
+def _closed_connections_of(request: Request) -> int:
+    return request.closed_connections
 
 
 def _last_of(round_: Round) -> int:

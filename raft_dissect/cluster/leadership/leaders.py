@@ -212,13 +212,13 @@ class Leaders:
             if successor is None and leader_term.closed is None and leader_term.over is None:
                 yield None
             else:
-                goes_on = leader_term.over is None and self._current.get(leader_term.leader) is leader_term
+                is_ongoing = leader_term.over is None and self._current.get(leader_term.leader) is leader_term
                 yield (
                     successor,
                     leader_term.closed,
                     leader_term.over,
                     leader_term.first,
-                    leader_term.shown if goes_on else None,
+                    leader_term.shown if is_ongoing else None,
                 )
 
     @property

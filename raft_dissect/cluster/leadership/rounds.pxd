@@ -8,7 +8,7 @@ cdef class Request:
     cdef readonly object term
     cdef readonly tuple last
     cdef readonly bint disrupts
-    cdef public long long doubts
+    cdef public long long closed_connections
 
 
 cdef class Round:

@@ -15,7 +15,7 @@ if TYPE_CHECKING:
 class Request:
     """One RequestVote message that has not been answered."""
 
-    __slots__ = ("disrupts", "doubts", "is_over", "last", "place", "round", "term")
+    __slots__ = ("closed_connections", "disrupts", "is_over", "last", "place", "round", "term")
 
     def __init__(self, round_: Round, place: Place, fields: Mapping[str, int], is_over: bool) -> None:
         self.round = round_
@@ -25,7 +25,7 @@ class Request:
         self.term = fields["term"]
         self.last = (fields.get("last_log_term", 0), fields.get("last_log_index", 0))
         self.disrupts = bool(fields.get("disrupt_leader"))
-        self.doubts = 0
+        self.closed_connections = 0
         """The number of connections between the two servers that have closed since the request was sent.
 
         Each closed connection makes a response less likely.

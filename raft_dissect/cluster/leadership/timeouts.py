@@ -22,7 +22,7 @@ C_RAFT, DQLITE = 1.0, 3.0
 _DEFAULTS = {0.1: C_RAFT, 0.5: DQLITE}
 """The default election timeout for each default heartbeat interval."""
 
-MOST_HEARTBEATS = 10
+MAX_HEARTBEATS = 10
 """Maximum number of heartbeat intervals per election timeout.
 
 C-Raft's defaults have this ratio, as does every timeout that dqlite derives from a network latency. With dqlite's
@@ -80,11 +80,11 @@ def election_timeout(pace: Pace | None, waits: Sequence[float] = (), *, is_dqlit
     """
     pace = pace or Pace(0.0, None)
     at_least = _FEWEST_HEARTBEATS * pace.at_least
-    at_most = None if pace.at_most is None else MOST_HEARTBEATS * pace.at_most
+    at_most = None if pace.at_most is None else MAX_HEARTBEATS * pace.at_most
     candidates = _candidates(pace, is_dqlite)
     seconds = candidates[0]
     if waits and at_most is None:
-        at_most = max(waits[len(waits) // 2], MOST_HEARTBEATS * pace.at_least)
+        at_most = max(waits[len(waits) // 2], MAX_HEARTBEATS * pace.at_least)
     timed = waits[bisect_left(waits, at_least) :]  # shorter waits cannot have come from the election timer
     if len(timed) >= (1 if pace.at_most is None else _MIN_WAITS):
         wait = timed[(len(timed) - 1) // 2]
@@ -112,9 +112,9 @@ def _candidates(pace: Pace, is_dqlite: bool) -> list[float]:
     if fitting:
         return fitting
     if pace.is_regular:
-        return [MOST_HEARTBEATS * longest]
+        return [MAX_HEARTBEATS * longest]
     if pace.at_least > max(_DEFAULTS):
-        return [MOST_HEARTBEATS * pace.at_least]
+        return [MAX_HEARTBEATS * pace.at_least]
     return [timeout for _, timeout in defaults]
 
 

@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.values.client_activity import ServerActivity
     from raft_dissect.values.hardware import Claim
     from raft_dissect.values.members import MemberList
-    from raft_dissect.values.observations import Connections, Observations, ObservedConnection, Sign
+    from raft_dissect.values.observations import Connections, EvidenceKind, Observations, ObservedConnection
 
 
 class Gap(NamedTuple):
@@ -35,7 +35,7 @@ class Gap(NamedTuple):
     """The first sign of life after the gap; None if the gap lasts until the end of the capture."""
 
 
-class Signs:
+class LifeSigns:
     """Signs of life: the union of several timelines, cut off at `end_ns`."""
 
     __slots__ = ("_end_ns", "_timelines")
@@ -44,8 +44,8 @@ class Signs:
         self._timelines = list(timelines)
         self._end_ns = end_ns
 
-    def __or__(self, other: Signs) -> Signs:
-        return Signs((*self._timelines, *other._timelines), self._end_ns)
+    def __or__(self, other: LifeSigns) -> LifeSigns:
+        return LifeSigns((*self._timelines, *other._timelines), self._end_ns)
 
     def last_until(self, time_ns: int) -> Place | None:
         """Return the last sign of life at or before the given time."""
@@ -163,10 +163,10 @@ class Evidence:
         self.sees_aborts = observations.sees_aborts
         self.since_ns = observations.since_ns
         self.has_drops = bool(observations.drops.edges)
-        self.drops = Signs([observations.drops], end.time_ns)
+        self.drops = LifeSigns([observations.drops], end.time_ns)
         """The times at which the capture itself dropped packets."""
-        self._at_port: dict[tuple[ServerName, Sign, ServerName | None], Signs] = {}
-        self._raft_from: dict[tuple[ServerName, ServerName | None], Signs] = {}
+        self._at_port: dict[tuple[ServerName, EvidenceKind, ServerName | None], LifeSigns] = {}
+        self._raft_from: dict[tuple[ServerName, ServerName | None], LifeSigns] = {}
 
     def hosts(self, name: ServerName) -> Collection[str]:
         """Return the hosts of a server. A server that is known only as a destination is named after its host."""
@@ -186,39 +186,39 @@ class Evidence:
         """Return the Raft links from and to a server."""
         return self._where.links.get(name, ())
 
-    def packets(self, name: ServerName) -> Signs:
+    def packets(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent any TCP packet."""
         return self._of_hosts(self.hosts(name))
 
-    def packets_of_others(self, names: Iterable[ServerName]) -> Signs:
+    def packets_of_others(self, names: Iterable[ServerName]) -> LifeSigns:
         """Return the times at which any host sent a packet, excluding the hosts of the given servers."""
         return self._of_hosts(self._observations.hosts.keys() - {host for name in names for host in self.hosts(name)})
 
-    def raft_from(self, name: ServerName, receiver: ServerName | None = None) -> Signs:
+    def raft_from(self, name: ServerName, receiver: ServerName | None = None) -> LifeSigns:
         """Return the times at which a server sent Raft traffic, optionally only to one receiver."""
         if (name, receiver) not in self._raft_from:
             links = (link for link in self.links(name) if link.sender == name and receiver in (None, link.receiver))
             self._raft_from[name, receiver] = self._signs((link.connections for link in links), "sent")
         return self._raft_from[name, receiver]
 
-    def raft_to(self, name: ServerName) -> Signs:
+    def raft_to(self, name: ServerName) -> LifeSigns:
         """Return the times at which Raft traffic was sent to a server."""
         return self._signs((link.connections for link in self.links(name) if link.receiver == name), "sent")
 
-    def at_port(self, name: ServerName, sign: Sign, client: ServerName | None = None) -> Signs:
-        """Return the times at which connections to a server's port showed activity of the kind `sign`.
+    def at_port(self, name: ServerName, evidence_kind: EvidenceKind, client: ServerName | None = None) -> LifeSigns:
+        """Return the times at which connections to a server's port showed activity of the kind `evidence_kind`.
 
         Both Raft and non-Raft connections count. If `client` is given, only connections from that server count.
         """
-        if (name, sign, client) not in self._at_port:
-            self._at_port[name, sign, client] = self._signs(self.routes(name, client), sign)
-        return self._at_port[name, sign, client]
+        if (name, evidence_kind, client) not in self._at_port:
+            self._at_port[name, evidence_kind, client] = self._signs(self.routes(name, client), evidence_kind)
+        return self._at_port[name, evidence_kind, client]
 
-    def requests_from(self, name: ServerName) -> Signs:
+    def requests_from(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's host sent data to any cluster port, as a Raft peer or as a client."""
         return self._signs((route for client, _, route in self.contacts if client == name), "sent")
 
-    def from_second_addresses(self) -> Signs:
+    def from_second_addresses(self) -> LifeSigns:
         """Return the times at which payload came from hosts without a listener, if a traced process is multi-homed.
 
         Its peers are then probably multi-homed too, and may respond from addresses that cannot be attributed to them.
@@ -230,7 +230,7 @@ class Evidence:
         unknown = (route for clients in ours.values() for host, route in clients.items() if host not in listeners)
         return self._signs(unknown, "sent")
 
-    def process(self, name: ServerName) -> Signs:
+    def process(self, name: ServerName) -> LifeSigns:
         """Return the times at which a server's process held a connection, and so existed, even if it was idle."""
         opened = self._signs((link.connections for link in self.links(name) if link.sender == name), "held")
         return opened | self.at_port(name, "lived")
@@ -248,9 +248,9 @@ class Evidence:
         return [(name, clients) for address, clients in observed if (name := self._listener(address)) is not None]
 
     @property
-    def writes(self) -> Signs:
+    def writes(self) -> LifeSigns:
         """The times at which a client write succeeded on any server."""
-        return Signs((clients.written.timeline() for _, clients in self.clients), self.end.time_ns)
+        return LifeSigns((clients.written.timeline() for _, clients in self.clients), self.end.time_ns)
 
     def idle_clients(self, name: ServerName, until: Place) -> list[Endpoint]:
         """Return a server's clients that connected before the capture began and sent nothing up to `until`."""
@@ -393,9 +393,11 @@ class Evidence:
                 found.setdefault(host, []).append(name)
         return {host: names[0] for host, names in found.items() if len(names) == 1}
 
-    def _of_hosts(self, hosts: Iterable[str]) -> Signs:
+    def _of_hosts(self, hosts: Iterable[str]) -> LifeSigns:
         known = self._observations.hosts
-        return Signs((known[host].timeline() for host in hosts if host in known), self.end.time_ns)
+        return LifeSigns((known[host].timeline() for host in hosts if host in known), self.end.time_ns)
 
-    def _signs(self, groups: Iterable[Connections], sign: Sign) -> Signs:
-        return Signs((timeline for group in groups for timeline in group.timelines(sign)), self.end.time_ns)
+    def _signs(self, groups: Iterable[Connections], evidence_kind: EvidenceKind) -> LifeSigns:
+        return LifeSigns(
+            (timeline for group in groups for timeline in group.timelines(evidence_kind)), self.end.time_ns
+        )

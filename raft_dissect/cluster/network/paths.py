@@ -62,9 +62,9 @@ class _Events:
             self.kept.append(event)
         self.interrupted = False
         if len(self.kept) > MAX_EVENTS:
-            self._thin_out()
+            self._trim_history()
 
-    def _thin_out(self) -> None:
+    def _trim_history(self) -> None:
         """Drop segment events from the middle of the history. If that is not enough, drop whole connections too."""
         middle = slice(FIRST_EVENTS, -MAX_EVENTS // 2)
         events = [event for event in self.kept[middle] if event.kind not in _OF_SEGMENTS]

@@ -49,7 +49,7 @@ class Reachability:
 
     def event(self, event: TransportEvent) -> None:
         """Record a TCP event."""
-        stream, kind, place, last, times, size, heard_ns, back = event
+        stream, kind, place, last, times, size, last_seen_ns, back = event
         key = stream.source.host, stream.destination.host, stream.destination.port
         if kind in ("acknowledged", "answered"):
             kept = self._found.get(key, [])
@@ -60,11 +60,11 @@ class Reachability:
             self._loses_all(stream.destination.host, stream.source.host)
         elif kind in ("refused", "unanswered", "asking", "unacknowledged", "untaken"):
             failure_kind: UnreachedKind = "unanswered" if kind == "asking" else kind
-            before, was_seen_ns = self._previous_attempt(key, place, heard_ns)
+            before, was_seen_ns = self._previous_attempt(key, place, last_seen_ns)
             if kind in ("unacknowledged", "asking") and (was_seen_ns is None or before != place):
-                was_seen_ns = heard_ns  # earlier failed attempts are not reported
+                was_seen_ns = last_seen_ns  # earlier failed attempts are not reported
             alive = kind in ("refused", "untaken") or _is_alive(was_seen_ns, place)
-            last_seen = Place(heard_ns, 0) if heard_ns and heard_ns <= place.time_ns else None
+            last_seen = Place(last_seen_ns, 0) if last_seen_ns and last_seen_ns <= place.time_ns else None
             address = str(stream.destination)
             new = Unreached("", "", failure_kind, address, times, place, last, None, alive, last_seen, size, None, None)
             self._add(key, new)
@@ -96,7 +96,7 @@ class Reachability:
         self._add(key, unreached)
 
     def _previous_attempt(
-        self, key: tuple[str, str, int | None], place: Place, heard_ns: int | None
+        self, key: tuple[str, str, int | None], place: Place, last_seen_ns: int | None
     ) -> tuple[Place, int | None]:
         """Record a failed connection attempt, and return the record of the previous attempt.
 
@@ -105,7 +105,7 @@ class Reachability:
         only if another attempt fails afterwards.
         """
         before = self._last_seen.pop(key, (place, None))
-        self._last_seen[key] = place, heard_ns
+        self._last_seen[key] = place, last_seen_ns
         return before
 
     def _add(self, key: tuple[str, str, int | None], new: Unreached) -> None:
@@ -159,9 +159,9 @@ class Reachability:
         )
 
 
-def _is_alive(heard_ns: int | None, since: Place) -> bool:
-    """Whether a packet captured at `heard_ns` must have been sent after the failure began."""
-    return heard_ns is not None and heard_ns > since.time_ns + _ALIVE_NS
+def _is_alive(last_seen_ns: int | None, since: Place) -> bool:
+    """Whether a packet captured at `last_seen_ns` must have been sent after the failure began."""
+    return last_seen_ns is not None and last_seen_ns > since.time_ns + _ALIVE_NS
 
 
 def _latest(kept: Sequence[Unreached], kind: UnreachedKind) -> Unreached | None:

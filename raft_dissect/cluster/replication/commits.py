@@ -15,16 +15,16 @@ if TYPE_CHECKING:
 
     from raft_dissect import wire
     from raft_dissect.cluster.replication.decisions import Decisions
-    from raft_dissect.cluster.replication.extents import Extent, Words
+    from raft_dissect.cluster.replication.extents import EntrySignature, Extent
     from raft_dissect.cluster.replication.progress import Progress
     from raft_dissect.cluster.servers.registry import Server
 
 COMPILED = not __file__.endswith(".py")
-_FIRST_ROOM = 64
-_MOST_ROOM = 65536
+_FIRST_CAPACITY = 64
+_MAX_CAPACITY = 65536
 """Maximum number of entries per leader whose send times and sizes are retained. The oldest are overwritten."""
 _MAX_CONFIGURATIONS = 64
-_NOBODY: frozenset[int] = frozenset()
+_NO_VOTERS: frozenset[int] = frozenset()
 
 
 def _column(room: int) -> list[int]:
@@ -50,7 +50,7 @@ class Voters:
             self.last = conf_index
             self.covered = last_index
 
-    def entries(self, index: int, words: Sequence[Words]) -> None:
+    def entries(self, index: int, words: Sequence[EntrySignature]) -> None:
         """Record the entries that follow `index`. They may overwrite a configuration."""
         end = index + len(words)
         while index < self.last <= end and self._known[-1][1] not in (None, words[self.last - index - 1][0]):
@@ -74,11 +74,11 @@ class Voters:
     def at(self, end: int) -> frozenset[int]:
         """Return the voter ids for a leader whose log ends at `end`; empty if they are unknown."""
         if end > self.covered:
-            return _NOBODY
+            return _NO_VOTERS
         for index, _, ids in reversed(self._known):
             if index <= end:
                 return ids
-        return _NOBODY
+        return _NO_VOTERS
 
 
 def _voters(servers: Sequence[wire.ConfigurationServer]) -> frozenset[int]:
@@ -128,10 +128,10 @@ class LeaderLog:
         """Nanoseconds from first sending an entry to the last evidence that it was still uncommitted."""
         self.at_most = Histogram()
         """Nanoseconds from first sending an entry to the first evidence of its commit, possibly the next heartbeat."""
-        self._mask = _FIRST_ROOM - 1
-        self._times = _column(_FIRST_ROOM)
-        self._acknowledged = _column(_FIRST_ROOM)  # when each entry reached a majority; 0 if unknown
-        self._sizes = _column(_FIRST_ROOM)
+        self._mask = _FIRST_CAPACITY - 1
+        self._times = _column(_FIRST_CAPACITY)
+        self._acknowledged = _column(_FIRST_CAPACITY)  # when each entry reached a majority; 0 if unknown
+        self._sizes = _column(_FIRST_CAPACITY)
         self.begin(0)
 
     def begin(self, term: int) -> None:
@@ -154,14 +154,14 @@ class LeaderLog:
         Earlier entries cannot be committed by counting replicas (Raft paper, section 5.4.2).
         """
         self._sum = 0
-        self._ids = _NOBODY
+        self._ids = _NO_VOTERS
         self._follower_count = 0
         self._others = 0
         self._needed = 0
         self._voting: list[Progress] = []
 
     def sent(
-        self, index: int, term: int, commit: int, words: Sequence[Words], time_ns: int, frame: int, file: int
+        self, index: int, term: int, commit: int, words: Sequence[EntrySignature], time_ns: int, frame: int, file: int
     ) -> None:
         """Record an AppendEntries request whose previous log entry has the given `index` and `term`."""
         changed = commit > self.commit_index
@@ -187,11 +187,11 @@ class LeaderLog:
         if changed and self.commit_index >= self.decisions.awaited:
             self.decisions.settle(self, Place(time_ns, frame, file))
 
-    def _extend(self, words: Sequence[Words], time_ns: int) -> None:
+    def _extend(self, words: Sequence[EntrySignature], time_ns: int) -> None:
         index = self.end
         self.holding.put(index, words)
         count = self._count
-        if count + len(words) > self._mask and self._mask < _MOST_ROOM - 1:
+        if count + len(words) > self._mask and self._mask < _MAX_CAPACITY - 1:
             self._grow(count + len(words))
         for word in words:
             count += 1
@@ -206,7 +206,7 @@ class LeaderLog:
 
     def _grow(self, needed: int) -> None:
         room = self._mask + 1
-        while room <= needed and room < _MOST_ROOM:
+        while room <= needed and room < _MAX_CAPACITY:
             room *= 2
         times, sizes, acknowledged = _column(room), _column(room), _column(room)
         for number in range(max(0, self._count - self._mask), self._count + 1):
@@ -230,7 +230,7 @@ class LeaderLog:
 
     def invalidate_voters(self) -> None:
         """Discard the cached list of voting followers, because a server may have been identified."""
-        self._ids = _NOBODY
+        self._ids = _NO_VOTERS
 
     def _prepare(self, ids: frozenset[int]) -> None:
         self._ids = ids

@@ -11,7 +11,7 @@ if TYPE_CHECKING:
 _MAX_RUNS = 256
 """Maximum runs per log. The oldest are dropped."""
 
-Words = tuple[int, int, int]
+EntrySignature = tuple[int, int, int]
 """Term, type and size of an entry."""
 
 
@@ -31,7 +31,7 @@ class Extent:
         self.replaced: tuple[int, int] | None = None
         """The latest overwrite by entries of another term, as (first index, number of entries lost)."""
 
-    def put(self, index: int, words: Sequence[Words]) -> int:
+    def put(self, index: int, words: Sequence[EntrySignature]) -> int:
         """Add the entries after `index`, and return how many were already present.
 
         If this would leave a gap in the range, the older entries are discarded.
@@ -57,7 +57,7 @@ class Extent:
             self._run(index, term)
             self.end = index
 
-    def _put(self, index: int, words: Sequence[Words]) -> int:
+    def _put(self, index: int, words: Sequence[EntrySignature]) -> int:
         known = [self.term_at(at) for at in range(index + 1, index + 1 + len(words))]
         changed = next((n for n, word in enumerate(words) if known[n] is not None and known[n] != word[0]), None)
         if changed is not None:
@@ -79,7 +79,7 @@ class Extent:
             return None
         return self._terms[bisect_right(self._starts, index) - 1]
 
-    def _begin(self, first: int, words: Sequence[Words]) -> None:
+    def _begin(self, first: int, words: Sequence[EntrySignature]) -> None:
         """Replace the range with these entries."""
         self._starts.clear()
         self._terms.clear()
@@ -91,7 +91,7 @@ class Extent:
                 self._run(index, word[0])
         self.end = index
 
-    def _prepend(self, first: int, words: Sequence[Words]) -> None:
+    def _prepend(self, first: int, words: Sequence[EntrySignature]) -> None:
         before = Extent()
         before._begin(first, words)
         skip = int(before.term == self._terms[0])

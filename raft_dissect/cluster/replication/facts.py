@@ -92,8 +92,8 @@ def truncations(progresses: Iterable[Progress], since_ns: int | None = None) -> 
     return tuple(sorted(found, key=lambda truncation: truncation.place))
 
 
-def _time_of(one: CatchUpState | Overwrite) -> int:
-    return one.place.time_ns
+def _time_of(item: CatchUpState | Overwrite) -> int:
+    return item.place.time_ns
 
 
 class _Commits:

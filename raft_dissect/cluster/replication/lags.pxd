@@ -5,7 +5,7 @@ import cython
 from raft_dissect.cluster.replication.commits cimport LeaderLog
 
 
-cdef class _Most:
+cdef class _Peak:
     cdef public cython.py_int entries
     cdef public cython.py_int bytes
     cdef public long long time_ns
@@ -18,13 +18,13 @@ cdef class Lags:
     cdef readonly list _found
     cdef long long _from_ns
     cdef long long _until_ns
-    cdef _Most _most
+    cdef _Peak _peak
 
-    @cython.locals(most=_Most)
+    @cython.locals(peak=_Peak)
     cpdef note(self, LeaderLog log, match, long long time_ns, long long frame, long file)
 
-    @cython.locals(most=_Most)
+    @cython.locals(peak=_Peak)
     cdef _turn(self, long long time_ns)
 
-    @cython.locals(most=_Most, place=Py_ssize_t)
-    cdef _Most _first(self, long long time_ns)
+    @cython.locals(peak=_Peak, place=Py_ssize_t)
+    cdef _Peak _first(self, long long time_ns)

@@ -17,7 +17,7 @@ _FIRST_NS = 1_000_000
 """The initial interval length. It doubles whenever there are too many intervals."""
 
 
-class _Most:
+class _Peak:
     """The maximum lag in one interval, and the packet at which it occurred."""
 
     __slots__ = ("bytes", "entries", "file", "frame", "time_ns")
@@ -30,16 +30,16 @@ class _Most:
 
 
 class Lags:
-    __slots__ = ("_found", "_from_ns", "_most", "_until_ns", "_width_ns")
+    __slots__ = ("_found", "_from_ns", "_peak", "_until_ns", "_width_ns")
 
     def __init__(self) -> None:
         self._width_ns = _FIRST_NS
         """Intervals are aligned to the epoch, so that doubling the length merges them in pairs."""
-        self._found: list[_Most] = []
+        self._found: list[_Peak] = []
         """The maximum of each interval that has messages, in chronological order."""
         self._from_ns = self._until_ns = 0
         """The bounds of the current interval."""
-        self._most: _Most | None = None
+        self._peak: _Peak | None = None
         """The maximum of the current interval so far."""
 
     def begin(self, first_ns: int, now_ns: int) -> None:
@@ -52,16 +52,16 @@ class Lags:
         if time_ns >= self._until_ns or time_ns < self._from_ns:
             self._turn(time_ns)
         entries = log.end - match
-        most = self._most
-        if most is None:
-            most = self._most = self._first(time_ns)
-        elif entries <= most.entries:
+        peak = self._peak
+        if peak is None:
+            peak = self._peak = self._first(time_ns)
+        elif entries <= peak.entries:
             return
-        most.entries = entries
-        most.bytes = log.bytes_after(match)
-        most.time_ns = time_ns
-        most.frame = frame
-        most.file = file
+        peak.entries = entries
+        peak.bytes = log.bytes_after(match)
+        peak.time_ns = time_ns
+        peak.frame = frame
+        peak.file = file
         if len(self._found) > _MAX_INTERVALS:
             self._width_ns *= 2
             self._found = [*_by_interval(self._found, self._width_ns).values()]
@@ -71,31 +71,31 @@ class Lags:
         """Switch to the interval that contains `time_ns`."""
         self._from_ns = time_ns - time_ns % self._width_ns
         self._until_ns = self._from_ns + self._width_ns
-        self._most = None
-        for most in reversed(self._found):
-            if most.time_ns < self._until_ns:
-                if most.time_ns >= self._from_ns:
-                    self._most = most
+        self._peak = None
+        for peak in reversed(self._found):
+            if peak.time_ns < self._until_ns:
+                if peak.time_ns >= self._from_ns:
+                    self._peak = peak
                 return
 
-    def _first(self, time_ns: int) -> _Most:
+    def _first(self, time_ns: int) -> _Peak:
         """Insert a new interval. It is usually the last, but messages may arrive out of order."""
-        found, most = self._found, _Most()
+        found, peak = self._found, _Peak()
         place = len(found)
         while place and found[place - 1].time_ns > time_ns:
             place -= 1
-        found.insert(place, most)
-        return most
+        found.insert(place, peak)
+        return peak
 
 
-def _by_interval(found: Iterable[_Most], width: int) -> dict[int, _Most]:
+def _by_interval(found: Iterable[_Peak], width: int) -> dict[int, _Peak]:
     """Return the maximum lag in each interval of length `width`, by interval number. Ties go to the earliest."""
-    kept: dict[int, _Most] = {}
-    for most in found:
-        number = most.time_ns // width
+    kept: dict[int, _Peak] = {}
+    for peak in found:
+        number = peak.time_ns // width
         known = kept.get(number)
-        if known is None or (-most.entries, most.time_ns, most.frame) < (-known.entries, known.time_ns, known.frame):
-            kept[number] = most
+        if known is None or (-peak.entries, peak.time_ns, peak.frame) < (-known.entries, known.time_ns, known.frame):
+            kept[number] = peak
     return kept
 
 
@@ -110,7 +110,7 @@ def merged(lags: Iterable[Lags], first_ns: int, end_ns: int) -> tuple[Lag, ...]:
     """Combine several lag records of one follower, in intervals that suit the period from `first_ns` to `end_ns`."""
     parts = list(lags)
     width = _width(max((part._width_ns for part in parts), default=_FIRST_NS), first_ns, end_ns)
-    found = _by_interval((most for part in parts for most in part._found), width)
+    found = _by_interval((peak for part in parts for peak in part._found), width)
     return tuple(
-        Lag(Place(most.time_ns, most.frame, most.file), most.entries, most.bytes) for _, most in sorted(found.items())
+        Lag(Place(peak.time_ns, peak.frame, peak.file), peak.entries, peak.bytes) for _, peak in sorted(found.items())
     )

@@ -9,7 +9,7 @@ from raft_dissect.cluster.replication.recent import RecentTerms
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
 
-    from raft_dissect.cluster.replication.extents import Words
+    from raft_dissect.cluster.replication.extents import EntrySignature
     from raft_dissect.cluster.servers.registry import Server
     from raft_dissect.values import Message
 
@@ -67,7 +67,7 @@ class Logs:
         if "prev_log_term" in fields:
             self.extend(self.of(leader), fields["prev_log_index"], fields["prev_log_term"], message.entries)
 
-    def extend(self, log: ServerLog, index: int, term: int, words: Iterable[Words]) -> None:
+    def extend(self, log: ServerLog, index: int, term: int, words: Iterable[EntrySignature]) -> None:
         """Record that a server has the entry with this `index` and `term`, followed by the entries in `words`."""
         known = self._terms
         known.remember(index, term)

@@ -81,5 +81,5 @@ cdef class Progress:
     cdef _answered_early(self, long long time_ns)
     cdef _check_silence(self, place)
     cpdef forget(self)
-    cpdef excuse(self)
+    cpdef waive_responses(self)
     cpdef lost(self)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from collections.abc import Sequence
 
     from raft_dissect.cluster.replication.commits import LeaderLog
-    from raft_dissect.cluster.replication.extents import Words
+    from raft_dissect.cluster.replication.extents import EntrySignature
     from raft_dissect.cluster.replication.requests import Request
     from raft_dissect.cluster.replication.silences import Silences
     from raft_dissect.cluster.servers.registry import Server
@@ -170,7 +170,7 @@ class Progress:
         index: int,
         index_term: int,
         commit: int,
-        words: Sequence[Words],
+        words: Sequence[EntrySignature],
         time_ns: int,
         frame: int,
         file: int,
@@ -212,7 +212,7 @@ class Progress:
         elif self.waiting.number - self._request_number >= _SILENT_REQUESTS:
             self._silences.begin(self, self._requested_ns, place)
 
-    def count(self, words: Sequence[Words], time_ns: int, frame: int, file: int) -> None:
+    def count(self, words: Sequence[EntrySignature], time_ns: int, frame: int, file: int) -> None:
         if not self.requests or time_ns < self.first_ns:
             self.first_ns, self.first_frame, self.first_file = time_ns, frame, file
         if not self.requests or time_ns > self.last_ns or (time_ns == self.last_ns and frame > self.last_frame):
@@ -229,7 +229,7 @@ class Progress:
             else:
                 self.other_types[kind] = self.other_types.get(kind, 0) + 1
 
-    def late(self, term: int, index: int, index_term: int, words: tuple[Words, ...], place: Place) -> None:
+    def late(self, term: int, index: int, index_term: int, words: tuple[EntrySignature, ...], place: Place) -> None:
         """Count a request from an earlier term. It reveals nothing about the leader's log and will be rejected."""
         self.count(words, *place)
         time_ns, frame, file = place
@@ -248,7 +248,7 @@ class Progress:
         self.term = term
         self.match = -1
         self.sent_ns = -1
-        self.excuse()
+        self.waive_responses()
         if self.catch_ups:
             self.catch_ups[-1].over = True
         if self.log.term != term:
@@ -396,7 +396,7 @@ class Progress:
 
     def closed(self) -> None:
         """Record the end of the leader's connection. Its last requests may not have arrived."""
-        self.excuse()
+        self.waive_responses()
         self._is_synced = False
 
     def forget(self) -> None:
@@ -405,9 +405,9 @@ class Progress:
         self._requested_ns = -1
         self._is_synced = False
 
-    def excuse(self) -> None:
+    def waive_responses(self) -> None:
         """Stop requiring responses to the pending requests."""
-        self.waiting.excuse()
+        self.waiting.waive_responses()
         self._requested_ns = -1
 
     def forget_before(self, before_ns: int) -> None:

@@ -32,7 +32,7 @@ cdef class PendingRequests:
     cdef Queue _quick
     cdef Queue _writes
     cdef readonly long long number
-    cdef long long _excused
+    cdef long long _waived
     cdef readonly long long overdue
 
     @cython.locals(request=Request, waiting=Queue)
@@ -40,14 +40,14 @@ cdef class PendingRequests:
         self, term, index, index_term, tuple words, bint writes, bint due, long long time_ns, long long frame, long file
     )
 
-    cpdef excuse(self)
+    cpdef waive_responses(self)
     @cython.locals(quick=Request, write=Request)
     cpdef Request answered(self, term, index)
 
     @cython.locals(request=Request)
     cdef Request _first(self, Queue waiting, term)
 
-    cdef bint _wrote(self, Request write, Request quick, index) except -1
+    cdef bint _answers_write(self, Request write, Request quick, index) except -1
 
     @cython.locals(number=Py_ssize_t, request=Request)
     cdef bint _waits_for(self, index) except -1

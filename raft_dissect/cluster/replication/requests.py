@@ -12,7 +12,7 @@ from typing import TYPE_CHECKING, Any
 if TYPE_CHECKING:
     from collections.abc import Iterator, Sequence
 
-    from raft_dissect.cluster.replication.extents import Words
+    from raft_dissect.cluster.replication.extents import EntrySignature
 
 _MAX_WAITING = 1024
 """Maximum pending requests in each queue. The oldest are dropped."""
@@ -29,7 +29,7 @@ class Request:
     index: int
     """The request's `prev_log_index`."""
     index_term: int
-    words: Sequence[Words]
+    words: Sequence[EntrySignature]
     end: int
     """The index of the request's last entry, or `index` if it has no entries."""
     writes: bool
@@ -83,14 +83,14 @@ class Queue:
 
 
 class PendingRequests:
-    __slots__ = ("_excused", "_quick", "_writes", "number", "overdue")
+    __slots__ = ("_quick", "_waived", "_writes", "number", "overdue")
 
     def __init__(self) -> None:
         self._quick = Queue()
         """Requests that are not known to need a disk write."""
         self._writes = Queue()
         self.number = 0
-        self._excused = 0  # requests up to this number require no response
+        self._waived = 0  # requests up to this number require no response
         self.overdue = 0
         """Number of requests whose required response can no longer arrive."""
 
@@ -102,7 +102,7 @@ class PendingRequests:
         term: int,
         index: int,
         index_term: int,
-        words: Sequence[Words],
+        words: Sequence[EntrySignature],
         writes: bool,
         due: bool,
         time_ns: int,
@@ -143,9 +143,9 @@ class PendingRequests:
             None,
         )
 
-    def excuse(self) -> None:
+    def waive_responses(self) -> None:
         """Stop requiring responses to the pending requests."""
-        self._excused = self.number
+        self._waived = self.number
 
     def clear(self) -> None:
         """Drop all pending requests, because their results may never be captured."""
@@ -156,7 +156,7 @@ class PendingRequests:
         """Remove and return the request that a successful result answers; None if there is none."""
         quick = self._first(self._quick, term)
         write = self._first(self._writes, term)
-        if write is not None and write.end <= index and (quick is None or self._wrote(write, quick, index)):
+        if write is not None and write.end <= index and (quick is None or self._answers_write(write, quick, index)):
             return self._written(index)
         if quick is not None:
             self._quick.pop()
@@ -170,7 +170,7 @@ class PendingRequests:
             request = waiting.at(0)
         return None if request is None or request.term != term else request
 
-    def _wrote(self, write: Request, quick: Request, index: int) -> bool:
+    def _answers_write(self, write: Request, quick: Request, index: int) -> bool:
         """Whether a successful result with this index answers `write` rather than `quick`."""
         if write.end == index or quick.end == index:
             return write.end == index and (quick.end != index or write.number < quick.number)
@@ -218,13 +218,13 @@ class PendingRequests:
         """Drop the oldest request of a queue as unanswered."""
         request = waiting.at(0)
         waiting.pop()
-        if request is not None and request.due and request.number > self._excused:
+        if request is not None and request.due and request.number > self._waived:
             self.overdue += 1
 
     def due_before(self, time_ns: int) -> int:
         """Count the requests sent before `time_ns` that still await a required response."""
         return sum(
-            request.due and request.number > self._excused and request.time_ns < time_ns
+            request.due and request.number > self._waived and request.time_ns < time_ns
             for waiting in (self._quick, self._writes)
             for request in waiting
         )

@@ -19,7 +19,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.cluster.replication.steady_streams import Appends, Results, SteadyStream, StreamStart, take_rows
 from raft_dissect.cluster.servers.registry import shape_of
-from raft_dissect.values.steady import GOING_ON, template
+from raft_dissect.values.steady import STEADY_FIELDS, template
 from raft_dissect.wire.table import APPEND_ENTRIES, APPEND_ENTRIES_RESULT
 
 if TYPE_CHECKING:
@@ -85,7 +85,7 @@ class SteadyState:
             return None
         if term != terms.current(sender) or not terms.reached(receiver, term):
             return None
-        same = template(message, GOING_ON)
+        same = template(message, STEADY_FIELDS)
         if same is None:
             return None
         flow = trackers.flows.of(message, sender, receiver)

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.analysis import Analysis
     from raft_dissect.cluster.leadership.leader_term import LeaderTerm
     from raft_dissect.cluster.network.traffic import Flow
-    from raft_dissect.cluster.replication.extents import Words
+    from raft_dissect.cluster.replication.extents import EntrySignature
     from raft_dissect.cluster.replication.logs import Logs
     from raft_dissect.cluster.replication.tracker import Exchange
     from raft_dissect.cluster.servers.registry import Server
@@ -160,7 +160,7 @@ class Appends(SteadyStream):
         self.leader_term.record_message(time_ns, frame, file)
         index = batch.word1[row]
         entries = batch.word4[row]
-        words: Sequence[Words] = ()
+        words: Sequence[EntrySignature] = ()
         if entries == 1:
             words = (_unpack_entry(data, at + _APPEND_LENGTH),)
         elif entries:

@@ -83,7 +83,7 @@ class Replication:
         self._of_follower: dict[Server, list[Progress]] = {}
         self._first_ns = 0
         """When the first request was sent."""
-        self._holdings: dict[Server, Extent] = {}
+        self._stored_extents: dict[Server, Extent] = {}
         self._leader_logs: dict[Server, LeaderLog] = {}
         self._voters = Voters()
         self.decisions = Decisions()
@@ -110,7 +110,7 @@ class Replication:
         return log
 
     def _holding(self, server: Server) -> Extent:
-        return self._holdings.setdefault(server, Extent())
+        return self._stored_extents.setdefault(server, Extent())
 
     def hooks(self, type_: int) -> Iterator[Hook]:
         yield self.silences.on_message
@@ -128,7 +128,7 @@ class Replication:
 
     def _votes(self, _message: Message, sender: Server, _receiver: Server) -> None:
         for progress in self._of_follower.get(sender, ()):
-            progress.excuse()
+            progress.waive_responses()
 
     def unfinished(self, message: Message, sender: Server, receiver: Server) -> None:
         if message.type == table.INSTALL_SNAPSHOT:
@@ -277,7 +277,7 @@ class Replication:
         else:
             self._opened.add((sender, receiver))
         if answered := self._pairs.get((receiver, sender)):
-            answered.progress.excuse()
+            answered.progress.waive_responses()
 
     def closed(self, sender: Server, receiver: Server) -> None:
         self._opened -= {(sender, receiver), (receiver, sender)}
@@ -296,7 +296,7 @@ class Replication:
 
     def dropped(self) -> None:
         for progress in self.progresses():
-            progress.excuse()
+            progress.waive_responses()
 
     def sees_responses(self, leader: Server, follower: Server) -> bool:
         """Whether a follower's responses to a leader are being captured."""

@@ -81,11 +81,11 @@ class AddressHistory:
         """
         server = self.on(host) if port is None else self.listener(Endpoint(host, port))
         if server is None and port is not None and any(address.endswith(f":{port}") for address in self._listeners):
-            tenant = self.on(host)  # a server that has only sent has no known address yet
-            is_placed = tenant is None or any(
-                split(address)[0] != address and is_place(address) for address in tenant.addresses
+            occupant = self.on(host)  # a server that has only sent has no known address yet
+            is_placed = occupant is None or any(
+                split(address)[0] != address and is_place(address) for address in occupant.addresses
             )
-            return host if tenant is None or is_placed else tenant.name
+            return host if occupant is None or is_placed else occupant.name
         return None if server is None else server.name
 
     def gone_from(self, host: str, port: int | None) -> Server | None:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from raft_dissect.wire import ConfigurationServer
 
 
-def own_alone(servers: Sequence[ConfigurationServer]) -> list[ConfigurationServer]:
+def with_unroutable_address(servers: Sequence[ConfigurationServer]) -> list[ConfigurationServer]:
     """Return the servers in a configuration whose address is a loopback or wildcard address.
 
     Other hosts cannot reach such an address. The result is empty if all servers have such addresses, because the

@@ -48,9 +48,9 @@ class DuplicateDetector:
 
     def closed(self, stream: Stream, last: Place) -> None:
         """Record the end of a stream; `last` is its last packet."""
-        for double in self._found:
-            if double.old is stream and last.time_ns > double.place.time_ns + _IN_FLIGHT_NS:
-                double.is_proven = True
+        for duplicate in self._found:
+            if duplicate.old is stream and last.time_ns > duplicate.place.time_ns + _IN_FLIGHT_NS:
+                duplicate.is_proven = True
 
     def facts(self) -> tuple[TwoHosts, ...]:
         """Return one fact for each duplicated server and pair of hosts."""

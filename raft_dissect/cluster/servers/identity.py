@@ -25,7 +25,7 @@ class Identity(NamedTuple):
 
 
 _UNKNOWN = Identity()
-_ANYBODY = ("127.0.0.1", "::1")
+_SHARED_LOOPBACK = ("127.0.0.1", "::1")
 """The default source address of all loopback connections. Proxies use it too, so it does not identify a server."""
 
 
@@ -111,7 +111,7 @@ class Identities:
         candidate = self._candidates.get(stream.number)
         if candidate is not None:
             return Identity(candidate, self._addresses.get(candidate), "inferred")
-        if stream.source.host in _ANYBODY:
+        if stream.source.host in _SHARED_LOOPBACK:
             return _UNKNOWN
         return self._at_host(stream.source, stream.destination)
 

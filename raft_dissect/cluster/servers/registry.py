@@ -49,7 +49,7 @@ class Server:
         "last_seen",
         "merged",
         "roles",
-        "speaks_from",
+        "sending_host",
     )
 
     def __init__(self, host: str) -> None:
@@ -62,7 +62,7 @@ class Server:
         self.addresses: list[str] = []
         self.roles: list[str | int] = []
         self.handshake: str | None = None
-        self.speaks_from: str | None = None
+        self.sending_host: str | None = None
         self.known_by: KnownBy | None = None
         self.first_seen: Place | None = None
         self.last_seen: Place | None = None
@@ -94,7 +94,7 @@ class Server:
     def absorb(self, other: Server) -> None:
         other.merged = self
         self.known(other.known_by)
-        self.speaks_from = self.speaks_from or other.speaks_from
+        self.sending_host = self.sending_host or other.sending_host
         for place in (other.first_seen, other.last_seen):
             if place is not None:
                 self._seen_at(place)
@@ -146,7 +146,7 @@ class Server:
             self.last_seen,
             None if self.id is None else self.known_by,
             restarts,
-            self.speaks_from,
+            self.sending_host,
         )
 
     def _family(self) -> Literal["canonical", "cowsql", "dqlite", "unknown"]:
@@ -224,7 +224,7 @@ class Servers:
         server = self._server(
             self.identities.sender(stream), _name_of(stream.source, stream.destination, ephemeral=True)
         )
-        server.speaks_from = stream.source.host
+        server.sending_host = stream.source.host
         if stream.handshake is not None:
             server.handshake = stream.handshake.kind
         return self._remember(stream, True, server)

@@ -67,7 +67,7 @@ def absences(facts: ClusterFacts, outages: Sequence[Outage], evidence: Evidence,
 
 def _suspects(facts: ClusterFacts, evidence: Evidence) -> list[ServerName]:
     names = [server.name for server in facts.servers]
-    names += [sign.receiver for sign in facts.unreached]
+    names += [failure.receiver for failure in facts.unreached]
     if evidence.sees_hellos:
         names += [listener for _, listener, route in evidence.contacts if route.timelines("stalled")]
     old_addresses = old_names(facts)
@@ -94,7 +94,7 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     """Yield an absence if the receiver's host sent no packet while the attempts to reach it failed."""
     name, first = outage.receiver, outage.first
     if not evidence.sees_tcp:
-        if name != evidence.vantage and (sum(sign.times for sign in outage.signs) > 1 or evidence.links(name)):
+        if name != evidence.vantage and (sum(failure.times for failure in outage.failures) > 1 or evidence.links(name)):
             yield Absence(name, "unresponsive", first, first, outage.ended)
         return
     gap = evidence.packets(name).gap_at(first.time_ns + thresholds.IN_FLIGHT_NS)
@@ -104,11 +104,11 @@ def _gone(outage: Outage, evidence: Evidence) -> Iterator[Absence]:
     is_pause = gap.until is not None and gap.until.time_ns - first.time_ns < thresholds.CAMPAIGN_NS
     if is_pause and (gap.since is None or outage.ended is None):
         return
-    is_stranger = gap.since is None and not evidence.links(name) and not evidence.is_listed(name)
-    if is_stranger and all(sign.times == 1 and sign.kind == "unanswered" for sign in outage.signs):
+    is_unknown_host = gap.since is None and not evidence.links(name) and not evidence.is_listed(name)
+    if is_unknown_host and all(failure.times == 1 and failure.kind == "unanswered" for failure in outage.failures):
         return
     just_before = gap.since is not None and first.time_ns - gap.since.time_ns <= thresholds.CAMPAIGN_NS
-    replaced = next((sign.back for sign in outage.signs if sign.back and not sign.ended), None)
+    replaced = next((failure.back for failure in outage.failures if failure.back and not failure.ended), None)
     begun = gap.since if gap.since is not None and just_before else first
     yield Absence(name, "gone", first, begun, gap.until or replaced, outage.ended, "unacknowledged")
 
@@ -148,9 +148,11 @@ def _cut_off(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
 def _fails_to_send(name: ServerName, concurrent: Sequence[LinkFault], facts: ClusterFacts) -> bool:
     """Whether a server's outgoing packets are lost too, including losses too recent to count as a link fault."""
     lost = (
-        sign for sign in facts.unreached if sign.sender == name and sign.kind == "unacknowledged" and not sign.ended
+        failure
+        for failure in facts.unreached
+        if failure.sender == name and failure.kind == "unacknowledged" and not failure.ended
     )
-    peers = {sign.receiver for sign in lost if any(sign.last >= fault.place for fault in concurrent)}
+    peers = {failure.receiver for failure in lost if any(failure.last >= fault.place for fault in concurrent)}
     return any(fault.sender == name for fault in concurrent) or peers >= _peers(name, concurrent)
 
 
@@ -203,7 +205,7 @@ def _kept_its_quorum(leader: Leadership, fault: LinkFault, evidence: Evidence) -
     others = {link.sender for link in evidence.links(leader.leader)} - {fault.sender, fault.receiver}
     since_ns = fault.place.time_ns + thresholds.TOGETHER_NS
     responses = (evidence.raft_from(other, leader.leader) for other in others)
-    starts = filter(None, (signs.sustained_from(since_ns, thresholds.TOGETHER_NS) for signs in responses))
+    starts = filter(None, (activity.sustained_from(since_ns, thresholds.TOGETHER_NS) for activity in responses))
     return any(start.time_ns + thresholds.TOGETHER_NS <= leader.last.time_ns for start in starts)
 
 
@@ -247,8 +249,8 @@ def _outside(absence: Absence, others: Iterable[Absence]) -> Iterator[Absence]:
         if other.begun.time_ns - begun.time_ns >= thresholds.CAMPAIGN_NS and absence.kind != "unresponsive":
             yield absence._replace(begun=begun, ended=other.begun)
         # After its return a server is silent until TCP retransmits, which is part of the same outage.
-        goes_on = absence.kind == "cut_off" and absence.evidence != "campaign"
-        begun = other.ended if goes_on or absence.place.time_ns > _until_ns(other) else None
+        is_ongoing = absence.kind == "cut_off" and absence.evidence != "campaign"
+        begun = other.ended if is_ongoing or absence.place.time_ns > _until_ns(other) else None
     if begun is not None and begun.time_ns < _until_ns(absence):
         yield absence if begun == absence.begun else absence._replace(begun=Place(begun.time_ns + 1, *begun[1:]))
 

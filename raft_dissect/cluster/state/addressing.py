@@ -66,10 +66,12 @@ def conflicts(facts: ClusterFacts, evidence: Evidence) -> Iterator[Conflict]:
         for host in evidence.hosts(name):
             claims = evidence.claims(host)
             changes = _changes(claims)
-            failures = [sign for sign in facts.unreached if changes and name in (sign.sender, sign.receiver)]
+            failures = [
+                failure for failure in facts.unreached if changes and name in (failure.sender, failure.receiver)
+            ]
             flapping = _changes([claim for claim in claims if claim.is_unsolicited])
-            if len(flapping) >= _MIN_CHANGES and any(sign.last >= claims[0].place for sign in failures):
-                begun: Place | None = min(changes[0].place, *(sign.place for sign in failures))
+            if len(flapping) >= _MIN_CHANGES and any(failure.last >= claims[0].place for failure in failures):
+                begun: Place | None = min(changes[0].place, *(failure.place for failure in failures))
             else:
                 begun = next((c.place for c in changes if _broke_connections(name, c.place, failures, evidence)), None)
             if begun is not None:
@@ -88,7 +90,7 @@ def _changes(claims: Sequence[Claim]) -> list[Claim]:
 def _broke_connections(name: ServerName, change: Place, failures: Sequence[Unreached], evidence: Evidence) -> bool:
     """Whether a server worked until a MAC address change, and its connections failed right afterwards."""
     time_ns = change.time_ns
-    is_sudden = any(0 <= sign.place.time_ns - time_ns <= thresholds.CAMPAIGN_NS for sign in failures)
+    is_sudden = any(0 <= failure.place.time_ns - time_ns <= thresholds.CAMPAIGN_NS for failure in failures)
     closed = (end for link in evidence.links(name) for end in link.connections.ended(time_ns))
     has_exited = any(0 <= time_ns - end.place.time_ns <= thresholds.FOLLOWING_NS for end in closed)
     was_working = evidence.raft_from(name).within(time_ns - thresholds.TOGETHER_NS, time_ns) is not None
@@ -102,7 +104,7 @@ def _recovery(name: ServerName, last_change: Place, evidence: Evidence) -> Place
 
 def address_changes(facts: ClusterFacts, evidence: Evidence) -> Iterator[AddressChange]:
     """Yield the IP address changes that are evident from MAC addresses but not yet from Raft traffic."""
-    unresolved = {sign.receiver: sign for sign in facts.unreached if sign.kind == "unresolved"}
+    unresolved = {failure.receiver: failure for failure in facts.unreached if failure.kind == "unresolved"}
     for name in [name for name in unresolved if all(name != lost.receiver for _, lost in moves(facts))]:
         lost = unresolved[name]
         is_current = evidence.end.time_ns - lost.last.time_ns <= thresholds.RECENT_NS
@@ -120,10 +122,10 @@ def address_changes(facts: ClusterFacts, evidence: Evidence) -> Iterator[Address
 def closed_ports(facts: ClusterFacts, evidence: Evidence) -> Iterator[ClosedPort]:
     """Yield the servers that refuse connections at the end of the capture, and have not exited."""
     end_ns = evidence.end.time_ns
-    for name in dict.fromkeys(sign.receiver for sign in facts.unreached if sign.kind == "refused"):
+    for name in dict.fromkeys(failure.receiver for failure in facts.unreached if failure.kind == "refused"):
         refused, sending = evidence.at_port(name, "refused"), evidence.raft_from(name)
-        last, spoke = refused.last_until(end_ns), sending.last_until(end_ns)
-        if last is None or spoke is None or end_ns - spoke.time_ns > thresholds.FOLLOWING_NS:
+        last, last_sent = refused.last_until(end_ns), sending.last_until(end_ns)
+        if last is None or last_sent is None or end_ns - last_sent.time_ns > thresholds.FOLLOWING_NS:
             continue
         accepted = evidence.at_port(name, "accepted").last_until(end_ns)
         first = refused.first_from(evidence.since_ns if accepted is None else accepted.time_ns)
@@ -138,7 +140,9 @@ def closed_ports(facts: ClusterFacts, evidence: Evidence) -> Iterator[ClosedPort
 def corrected(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts without the absences and link faults that a wrong address or a closed port explains."""
     followed = {name for name, _ in evidence.lifecycle}  # a traced process is one server, whatever its addresses
-    facts = facts._replace(two_hosts=tuple(double for double in facts.two_hosts if double.server not in followed))
+    facts = facts._replace(
+        two_hosts=tuple(duplicate for duplicate in facts.two_hosts if duplicate.server not in followed)
+    )
     if not facts.unreached:
         return facts
     for closed in closed_ports(facts, evidence):
@@ -183,5 +187,5 @@ def _misaddressed(
 
 
 def _witnesses(name: ServerName, facts: ClusterFacts, evidence: Evidence) -> set[ServerName]:
-    senders = {sign.sender for sign in facts.unreached if sign.receiver == name}
+    senders = {failure.sender for failure in facts.unreached if failure.receiver == name}
     return senders | {link.sender for link in evidence.links(name) if link.receiver == name}

@@ -37,8 +37,8 @@ def concluded(
     if evidence.has_drops:
         facts = drops.without_dropped_responses(facts, evidence)
     # Failed attempts at a server's former address do not show that it is missing.
-    signs = (sign for sign in facts.unreached if not sign.elsewhere and not _is_congestion(sign, facts))
-    current = facts._replace(unreached=tuple(signs))
+    failures = (failure for failure in facts.unreached if not failure.elsewhere and not _is_congestion(failure, facts))
+    current = facts._replace(unreached=tuple(failures))
     losses = [loss for loss in lossy_links(evidence) if not _is_overflow(loss, facts)]
     failed = outages(current.unreached, evidence)
     silences = tuple(silence for silence in facts.silences if not _responses_are_stuck(silence, failed))
@@ -64,16 +64,18 @@ def _vantage_is_flooded(facts: ClusterFacts, evidence: Evidence) -> bool:
     A capture taken at the leader would show messages to several followers, and the leader's host would not be silent.
     """
     name = evidence.vantage
-    signs = [sign for sign in facts.unreached if sign.receiver == name]
-    if name is None or not signs or evidence.lifecycle or all(led.leader != name for led in facts.leaders):
+    failures = [failure for failure in facts.unreached if failure.receiver == name]
+    if name is None or not failures or evidence.lifecycle or all(led.leader != name for led in facts.leaders):
         return False
     followers = {link.receiver for link in evidence.links(name) if link.sender == name}
-    is_silent = evidence.packets(name).first_from(signs[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
-    return is_silent and len(followers) == 1 and any(sign.sender not in followers for sign in signs)
+    is_silent = evidence.packets(name).first_from(failures[0].place.time_ns + thresholds.IN_FLIGHT_NS) is None
+    return is_silent and len(followers) == 1 and any(failure.sender not in followers for failure in failures)
 
 
-def _is_congestion(sign: Unreached, facts: ClusterFacts) -> bool:
-    return sign.kind in ("unanswered", "unacknowledged") and is_congested(facts, sign.sender, sign.receiver, sign.place)
+def _is_congestion(failure: Unreached, facts: ClusterFacts) -> bool:
+    return failure.kind in ("unanswered", "unacknowledged") and is_congested(
+        facts, failure.sender, failure.receiver, failure.place
+    )
 
 
 def _is_overflow(loss: LinkFault, facts: ClusterFacts) -> bool:

@@ -14,7 +14,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator, Sequence
 
     from raft_dissect.cluster.facts import ClusterFacts, ServerName, Unreached
-    from raft_dissect.cluster.network.evidence import Evidence, Gap, Signs
+    from raft_dissect.cluster.network.evidence import Evidence, Gap, LifeSigns
     from raft_dissect.values import Place
 
 _SAME_MOMENT_NS = 10_000_000
@@ -29,8 +29,8 @@ def down(facts: ClusterFacts, name: ServerName, evidence: Evidence, since_ns: in
         return []  # a traced process is running until its exit is recorded
     server = _Server(facts, name, evidence, since_ns)
     # Several kinds of evidence may show one outage. Later ones in this tuple are stronger, and take precedence.
-    signs = (*server.disconnected(), *server.refusing_others(), *server.refusing())
-    found = {absence.begun: absence for absence in {absence.ended: absence for absence in signs}.values()}
+    absences = (*server.disconnected(), *server.refusing_others(), *server.refusing())
+    found = {absence.begun: absence for absence in {absence.ended: absence for absence in absences}.values()}
     inferred = [
         absence
         for absence in found.values()
@@ -80,31 +80,35 @@ class _Server:
         """For each Raft connection that ended: the packet, the peer, and whether this server closed it."""
 
     @cached_property
-    def _process(self) -> Signs:
+    def _process(self) -> LifeSigns:
         return self._evidence.process(self._name)
 
     @property
-    def _refused(self) -> Signs:
+    def _refused(self) -> LifeSigns:
         return self._evidence.at_port(self._name, "refused")
 
     @property
-    def _raft(self) -> Signs:
+    def _raft(self) -> LifeSigns:
         return self._evidence.raft_from(self._name)
 
     def refusing(self) -> Iterator[Absence]:
         """Yield the outages in which the server's host refused connections from other servers."""
-        signs = [sign for sign in self._facts.unreached if sign.receiver == self._name and sign.kind == "refused"]
-        for gap, inside in _by_gap(signs, self._gaps_of).items():
+        failures = [
+            failure for failure in self._facts.unreached if failure.receiver == self._name and failure.kind == "refused"
+        ]
+        for gap, inside in _by_gap(failures, self._gaps_of).items():
             first = max(inside[0].place, gap.since or inside[0].place)
             until = gap.until or self._evidence.end
             refusal = first if first == inside[0].place else self._refused.within(first.time_ns, until.time_ns)
             if refusal is None:
                 continue
             begun = self._last_disconnection(gap, refusal) or self._exits.get(gap)
-            if begun is not None or sum(sign.times for sign in inside) >= thresholds.MIN_REFUSALS - (not gap.until):
+            if begun is not None or sum(failure.times for failure in inside) >= thresholds.MIN_REFUSALS - (
+                not gap.until
+            ):
                 ended = self._back(gap, inside)
                 absence = Absence(self._name, "down", begun or refusal, begun or refusal, ended, evidence="refused")
-                yield absence._replace(unwatched=self._unwatched(max(sign.last for sign in inside), ended))
+                yield absence._replace(unwatched=self._unwatched(max(failure.last for failure in inside), ended))
 
     @cached_property
     def _exits(self) -> dict[Gap, Place]:
@@ -152,12 +156,12 @@ class _Server:
                 until_ns = (gap.until or self._evidence.end).time_ns
         return found
 
-    def _gaps_of(self, sign: Unreached) -> Iterable[Gap]:
-        return self._process.gaps(sign.place.time_ns, sign.last.time_ns)
+    def _gaps_of(self, failure: Unreached) -> Iterable[Gap]:
+        return self._process.gaps(failure.place.time_ns, failure.last.time_ns)
 
-    def _back(self, gap: Gap, signs: Sequence[Unreached]) -> Place | None:
+    def _back(self, gap: Gap, failures: Sequence[Unreached]) -> Place | None:
         """Return the packet at which the server was listening again, or at which a new member took over its address."""
-        last = max(signs, key=lambda sign: sign.last)
+        last = max(failures, key=lambda failure: failure.last)
         accepted = self._evidence.at_port(self._name, "accepted").first_from(last.last.time_ns)
         return last.back or min(filter(None, (gap.until, accepted)), default=None)
 
@@ -196,8 +200,8 @@ class _Server:
                 continue
             if self._was_restarted(gap) or self._exited(gap, ends):
                 # A connection that a peer closed while the server was still sending does not mark the exit.
-                spoke = self._raft.last_until(ends[-1][0].time_ns) or ends[0][0]
-                yield gap, next((end for end, _, _ in ends if end >= spoke), ends[0][0])
+                last_sent = self._raft.last_until(ends[-1][0].time_ns) or ends[0][0]
+                yield gap, next((end for end, _, _ in ends if end >= last_sent), ends[0][0])
 
     def _was_restarted(self, gap: Gap) -> bool:
         server = self._facts.server(self._name)
@@ -210,12 +214,12 @@ class _Server:
     def _exited(self, gap: Gap, ends: Sequence[tuple[Place, str, bool]]) -> bool:
         """Whether this server's exit closed the connections, rather than a peer's exit or a timeout."""
         first = ends[0][0]
-        spoke = self._raft.last_until(first.time_ns)
-        if spoke is None or first.time_ns - spoke.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
+        last_sent = self._raft.last_until(first.time_ns)
+        if last_sent is None or first.time_ns - last_sent.time_ns > thresholds.FOLLOWING_NS or len(ends) < 2:
             return False
-        lost = (sign for sign in self._facts.unreached if sign.kind == "unacknowledged" and not sign.ended)
-        timed_out = (sign for sign in lost if self._name in (sign.sender, sign.receiver))
-        if any(sign.place < first for sign in timed_out) or self._has_open_connection(ends[-1][0], gap):
+        lost = (failure for failure in self._facts.unreached if failure.kind == "unacknowledged" and not failure.ended)
+        timed_out = (failure for failure in lost if self._name in (failure.sender, failure.receiver))
+        if any(failure.place < first for failure in timed_out) or self._has_open_connection(ends[-1][0], gap):
             return False
         peers = {peer for _, peer, _ in ends}
         own = [is_own for _, _, is_own in ends]
@@ -279,9 +283,9 @@ class _Server:
         )
 
 
-def _by_gap(signs: Iterable[Unreached], gaps_of: Callable[[Unreached], Iterable[Gap]]) -> dict[Gap, list[Unreached]]:
+def _by_gap(failures: Iterable[Unreached], gaps_of: Callable[[Unreached], Iterable[Gap]]) -> dict[Gap, list[Unreached]]:
     found: dict[Gap, list[Unreached]] = {}
-    for sign in signs:
-        for gap in gaps_of(sign):
-            found.setdefault(gap, []).append(sign)
+    for failure in failures:
+        for gap in gaps_of(failure):
+            found.setdefault(gap, []).append(failure)
     return found

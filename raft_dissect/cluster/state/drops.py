@@ -26,9 +26,9 @@ _FROM_SILENCE = ("unanswered", "unacknowledged", "untaken", "unresolved")
 def without_dropped_responses(facts: ClusterFacts, evidence: Evidence) -> ClusterFacts:
     """Return the facts without the unanswered requests whose responses may have been dropped."""
     unreached = (
-        sign
-        for sign in facts.unreached
-        if sign.kind not in _FROM_SILENCE or _observed(sign.place, sign.ended or sign.last, evidence)
+        failure
+        for failure in facts.unreached
+        if failure.kind not in _FROM_SILENCE or _observed(failure.place, failure.ended or failure.last, evidence)
     )
     silences = []
     for silence in facts.silences:

@@ -26,7 +26,7 @@ _PROBE_NS = 35_000_000_000
 """The members of a working cluster connect to each other this often: go-dqlite adjusts roles every 30 s."""
 
 
-class Aborted(NamedTuple):
+class AbortedHandshake(NamedTuple):
     """One aborted handshake."""
 
     abort: Abort
@@ -44,11 +44,11 @@ class Aborted(NamedTuple):
         return self.server if self.abort.by_client else self.client
 
 
-class Mistrust(NamedTuple):
+class HandshakeFailure(NamedTuple):
     """A period in which no TLS handshake between two servers succeeded."""
 
     ends: tuple[ServerName, ServerName]
-    handshakes: Sequence[Aborted]
+    handshakes: Sequence[AbortedHandshake]
     """The aborted handshakes, in chronological order."""
     ended: Place | None
     """The first successful handshake after the aborted ones."""
@@ -56,23 +56,25 @@ class Mistrust(NamedTuple):
     """Whether the handshakes evidently come from the servers, and not from another program on their hosts."""
 
 
-def mistrusts(facts: ClusterFacts, evidence: Evidence) -> list[Mistrust]:
+def handshake_failures(facts: ClusterFacts, evidence: Evidence) -> list[HandshakeFailure]:
     """Return the latest period of aborted handshakes for each pair of hosts that includes a known server."""
-    pairs: dict[frozenset[ServerName], list[Aborted]] = {}
+    pairs: dict[frozenset[ServerName], list[AbortedHandshake]] = {}
     for client, server, route in evidence.visits if evidence.sees_aborts else ():
         aborts = (abort for abort in route.aborts if evidence.since_ns <= abort.place.time_ns <= evidence.end.time_ns)
         if client != server and route.aborts:
-            pairs.setdefault(frozenset((client, server)), []).extend(Aborted(abort, client, server) for abort in aborts)
+            pairs.setdefault(frozenset((client, server)), []).extend(
+                AbortedHandshake(abort, client, server) for abort in aborts
+            )
     found = (
         _latest(sorted(aborted, key=lambda handshake: handshake.abort.place), evidence)
         for aborted in pairs.values()
         if aborted
     )
-    known = [mistrust for mistrust in found if mistrust is not None and any(map(facts.server, mistrust.ends))]
-    return [mistrust._replace(of_members=_is_of_members(mistrust, facts, evidence)) for mistrust in known]
+    known = [failure for failure in found if failure is not None and any(map(facts.server, failure.ends))]
+    return [failure._replace(of_members=_is_of_members(failure, facts, evidence)) for failure in known]
 
 
-def _latest(aborted: Sequence[Aborted], evidence: Evidence) -> Mistrust | None:
+def _latest(aborted: Sequence[AbortedHandshake], evidence: Evidence) -> HandshakeFailure | None:
     last = aborted[-1]
     ends = last.client, last.server
     secured = evidence.at_port(last.server, "secured", last.client) | evidence.at_port(
@@ -84,21 +86,21 @@ def _latest(aborted: Sequence[Aborted], evidence: Evidence) -> Mistrust | None:
     is_interleaved = before and earlier and before.time_ns - earlier[-1].abort.place.time_ns < _PROBE_NS
     if len(streak) < thresholds.MIN_REFUSALS or is_interleaved:
         return None
-    return Mistrust(ends, streak, secured.first_from(last.abort.place.time_ns + 1))
+    return HandshakeFailure(ends, streak, secured.first_from(last.abort.place.time_ns + 1))
 
 
-def _is_of_members(mistrust: Mistrust, facts: ClusterFacts, evidence: Evidence) -> bool:
-    clients = {handshake.client for handshake in mistrust.handshakes}
+def _is_of_members(failure: HandshakeFailure, facts: ClusterFacts, evidence: Evidence) -> bool:
+    clients = {handshake.client for handshake in failure.handshakes}
     if len(clients) > 1:
         return True
-    client, server = mistrust.ends
-    if mistrust.ended is not None or _exchange_raft(client, server, evidence):
+    client, server = failure.ends
+    if failure.ended is not None or _exchange_raft(client, server, evidence):
         return False
     leader = _leader(facts, evidence)
     if leader is None and not facts.confirmed:
         return facts.server(client) is not None
     # A follower sees no other follower, but only members present a client certificate to it.
-    is_presented = all(not found.abort.by_client and found.abort.has_certificate for found in mistrust.handshakes)
+    is_presented = all(not found.abort.by_client and found.abort.has_certificate for found in failure.handshakes)
     if is_presented and len(facts.servers) < FEW:
         return True
     voters = facts.rosters[-1].voters if facts.rosters else ()
@@ -116,9 +118,9 @@ def _leader(facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     return None if leadership is None else leadership.leader
 
 
-def outsider(found: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
+def outsider(found: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: Evidence) -> ServerName | None:
     """Return the server that is part of every failing pair, if the other servers evidently trust each other."""
-    counts = Counter(name for mistrust in found for name in mistrust.ends)
+    counts = Counter(name for failure in found for name in failure.ends)
     common = [name for name, count in counts.items() if count == len(found)]
     trusted = [name for name in common if _is_trusted(name, found, facts, evidence)]
     suspects = [name for name in common if name not in trusted]
@@ -127,19 +129,19 @@ def outsider(found: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence)
     return suspects[0] if len(suspects) == 1 and is_witnessed else None
 
 
-def _is_trusted(name: ServerName, found: Sequence[Mistrust], facts: ClusterFacts, evidence: Evidence) -> bool:
+def _is_trusted(name: ServerName, found: Sequence[HandshakeFailure], facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether a server exchanges traffic with another member without any failed handshake."""
-    mistrusting = {end for mistrust in found if name in mistrust.ends for end in mistrust.ends}
-    others = (server.name for server in facts.servers if server.name not in mistrusting)
+    failing_peers = {end for failure in found if name in failure.ends for end in failure.ends}
+    others = (server.name for server in facts.servers if server.name not in failing_peers)
     return any(_exchange_raft(name, other, evidence) for other in others)
 
 
 def locked_out(facts: ClusterFacts, evidence: Evidence) -> Iterator[Absence]:
     """Yield the servers that cannot follow the leader, because their handshakes with the leader are aborted."""
     leader = _leader(facts, evidence)
-    for mistrust in mistrusts(facts, evidence) if leader is not None else ():
-        is_lasting = mistrust.of_members and mistrust.ended is None
-        if is_lasting and leader in mistrust.ends and not _exchange_raft(*mistrust.ends, evidence):
-            first = mistrust.handshakes[0].abort.place
-            name = next(end for end in mistrust.ends if end != leader)
+    for failure in handshake_failures(facts, evidence) if leader is not None else ():
+        is_lasting = failure.of_members and failure.ended is None
+        if is_lasting and leader in failure.ends and not _exchange_raft(*failure.ends, evidence):
+            first = failure.handshakes[0].abort.place
+            name = next(end for end in failure.ends if end != leader)
             yield Absence(name, "unresponsive", first, first, None, evidence="handshake")

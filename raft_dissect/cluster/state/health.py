@@ -37,7 +37,7 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
     """
     end = facts.end or Place(0, 0)
     members = quorum(facts, Place(end.time_ns + 1, 0))
-    members = members._replace(said_to_be_all=len(members.voters) >= least)
+    members = members._replace(declared_complete=len(members.voters) >= least)
     missing = {absence.server for absence in members.missing if absence.kind != "cut_off"}
     leading = (found for found in facts.leaders if _leads(found, end) and found.leader not in missing)
     leader = max(leading, key=lambda found: (found.term, found.first), default=None)
@@ -46,7 +46,7 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
         return _led(facts, leader, members, least)
     nobody = any(gap.ended_by == "capture_end" for gap in facts.leaderless)
     # If the user states that there are no other servers, that overrides the limits of the capture.
-    is_complete = facts.confirmed and not members.is_known and members.said_to_be_all and len(members.voters) < FEW
+    is_complete = facts.confirmed and not members.is_known and members.declared_complete and len(members.voters) < FEW
     nobody = nobody or bool(facts.leader_unknown and is_complete and members.lacking)
     absent = {absence.server for absence in members.missing}
     recently = Place(end.time_ns - CAMPAIGN_NS, 0)
@@ -58,8 +58,8 @@ def health(facts: ClusterFacts, least: int = FEW) -> Health:
 def _is_active(facts: ClusterFacts, name: ServerName, since: Place) -> bool:
     """Whether a server sent a message since `since`, or tried to connect without being cut off itself."""
     kinds = ("refused", "unanswered") if name == facts.vantage else ("refused",)
-    attempts = (sign for sign in facts.unreached if sign.sender == name and sign.kind in kinds)
-    return (facts.last_seen(name) or Place(0, 0)) >= since or any(sign.last >= since for sign in attempts)
+    attempts = (failure for failure in facts.unreached if failure.sender == name and failure.kind in kinds)
+    return (facts.last_seen(name) or Place(0, 0)) >= since or any(failure.last >= since for failure in attempts)
 
 
 def _leads(leadership: Leadership, end: Place) -> bool:

@@ -145,7 +145,10 @@ def _is_witnessed(facts: ClusterFacts, gap: Leaderless) -> bool:
 
 def _was_captured_at(name: ServerName, facts: ClusterFacts) -> bool:
     """Whether a server refused connections from several hosts, which is visible only on its own interface."""
-    return len({sign.sender for sign in facts.unreached if sign.receiver == name and sign.kind == "refused"}) > 1
+    return (
+        len({failure.sender for failure in facts.unreached if failure.receiver == name and failure.kind == "refused"})
+        > 1
+    )
 
 
 def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
@@ -161,7 +164,7 @@ def _verdict(facts: ClusterFacts, gap: Leaderless) -> bool | None:
     if not members.all_vote and not _is_witnessed(facts, gap):
         return False
     kinds = {absence.kind for absence in members.missing}
-    if members.spare >= 0:
+    if members.surplus_voters >= 0:
         # dqlite has three voters by default, so two missing servers explain a long wait where the roles are unknown.
         is_long = gap.last.time_ns - gap.first.time_ns >= thresholds.ELECTION_NS
         if not members.all_vote and len(members.missing) > 1 and is_long and facts.leaders:

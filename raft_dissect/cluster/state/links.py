@@ -30,7 +30,7 @@ class Outage(NamedTuple):
 
     sender: ServerName
     receiver: ServerName
-    signs: tuple[Unreached, ...]
+    failures: tuple[Unreached, ...]
     ended: Place | None
     is_up: bool = False
     """Whether the receiver's host sent packets while attempts kept failing."""
@@ -38,12 +38,12 @@ class Outage(NamedTuple):
     @property
     def first(self) -> Place:
         """The first failed attempt."""
-        return self.signs[0].place
+        return self.failures[0].place
 
     @property
     def last(self) -> Place:
         """The last attempt."""
-        return max(sign.last for sign in self.signs)
+        return max(failure.last for failure in self.failures)
 
     def overlaps(self, first_ns: int, last_ns: int) -> bool:
         """Whether the outage overlaps the interval from `first_ns` to `last_ns`."""
@@ -89,28 +89,28 @@ def is_lossy(losses: Iterable[LinkFault], names: set[ServerName], first: Place, 
     )
 
 
-def outages(signs: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
-    """Group failed attempts by link and time; `signs` must be in chronological order."""
+def outages(failures: Iterable[Unreached], evidence: Evidence) -> list[Outage]:
+    """Group failed attempts by link and time; `failures` must be in chronological order."""
     by_link: dict[tuple[ServerName, ServerName], list[Outage]] = {}
-    for sign in signs:
-        if sign.kind not in _FAILURES:
+    for failure in failures:
+        if failure.kind not in _FAILURES:
             continue
-        found = by_link.setdefault((sign.sender, sign.receiver), [])
+        found = by_link.setdefault((failure.sender, failure.receiver), [])
         # A sender that gives up a connection soon tries to open another.
-        since_ns = sign.place.time_ns - thresholds.BLOCKED_NS * (sign.kind == "unanswered")
-        earlier = found.pop().signs if found and found[-1].overlaps(since_ns, sign.place.time_ns) else ()
-        together = (*earlier, sign)
-        found.append(Outage(sign.sender, sign.receiver, together, _recovery(together, evidence)))
+        since_ns = failure.place.time_ns - thresholds.BLOCKED_NS * (failure.kind == "unanswered")
+        earlier = found.pop().failures if found and found[-1].overlaps(since_ns, failure.place.time_ns) else ()
+        together = (*earlier, failure)
+        found.append(Outage(failure.sender, failure.receiver, together, _recovery(together, evidence)))
     return [outage._replace(is_up=_is_up(outage, evidence)) for found in by_link.values() for outage in found]
 
 
-def _recovery(signs: Sequence[Unreached], evidence: Evidence) -> Place | None:
+def _recovery(failures: Sequence[Unreached], evidence: Evidence) -> Place | None:
     """Return the first packet after the last failed attempt that proves that the link works again."""
-    last = max(signs, key=lambda sign: sign.last)
+    last = max(failures, key=lambda failure: failure.last)
     sender, receiver, after_ns = last.sender, last.receiver, last.last.time_ns + 1
-    proofs = [sign.ended or sign.back for sign in signs if sign.last == last.last]
-    proofs += [sign.ended for sign in signs if sign.ended is not None and sign.ended.time_ns >= after_ns]
-    if not _are_large(signs):
+    proofs = [failure.ended or failure.back for failure in failures if failure.last == last.last]
+    proofs += [failure.ended for failure in failures if failure.ended is not None and failure.ended.time_ns >= after_ns]
+    if not _are_large(failures):
         answered = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "refused", sender)
         proofs.append(answered.first_from(after_ns))
     sending = evidence.raft_from(sender, receiver) if evidence.sees_tcp else evidence.raft_from(receiver, sender)
@@ -118,8 +118,10 @@ def _recovery(signs: Sequence[Unreached], evidence: Evidence) -> Place | None:
     return min(filter(None, proofs), default=None)
 
 
-def _are_large(signs: Iterable[Unreached]) -> bool:
-    return all(sign.kind == "unacknowledged" and (sign.size or 0) >= thresholds.LARGE_SEGMENT for sign in signs)
+def _are_large(failures: Iterable[Unreached]) -> bool:
+    return all(
+        failure.kind == "unacknowledged" and (failure.size or 0) >= thresholds.LARGE_SEGMENT for failure in failures
+    )
 
 
 def _is_up(outage: Outage, evidence: Evidence) -> bool:
@@ -127,16 +129,18 @@ def _is_up(outage: Outage, evidence: Evidence) -> bool:
 
     A packet after the last failure proves nothing: the host may have recovered while TCP waits to retransmit.
     """
-    if any(sign.kind == "rejected" or (sign.kind == "unresolved" and sign.alive) for sign in outage.signs):
+    if any(
+        failure.kind == "rejected" or (failure.kind == "unresolved" and failure.alive) for failure in outage.failures
+    ):
         return True
     if outage.receiver == evidence.vantage and outage.last > outage.first:
         return True  # the capture runs on its host
     packets = evidence.packets(outage.receiver)
-    failed_ns = max(_last_failure_ns(sign, evidence.end) for sign in outage.signs)
+    failed_ns = max(_last_failure_ns(failure, evidence.end) for failure in outage.failures)
     if seen := packets.within(outage.first.time_ns + thresholds.IN_FLIGHT_NS, failed_ns):
         return not _is_recovery(seen, outage)
     # A single retransmission belongs to an outage that began before the capture.
-    first = outage.signs[0]
+    first = outage.failures[0]
     is_older = first.kind == "unacknowledged" and first.times == 1
     return is_older and packets.last_until(first.place.time_ns) is not None
 
@@ -150,14 +154,14 @@ def _is_recovery(seen: Place, outage: Outage) -> bool:
     return was_silent and outage.ended is not None and outage.ended.time_ns - seen.time_ns <= thresholds.HANDSHAKE_NS
 
 
-def _last_failure_ns(sign: Unreached, end: Place) -> int:
+def _last_failure_ns(failure: Unreached, end: Place) -> int:
     """Return the time of the last attempt known to have failed. TCP doubles its timeout after each retransmission."""
-    verdict = sign.ended or end
-    if sign.kind != "unresolved" and verdict.time_ns - sign.last.time_ns >= thresholds.IN_FLIGHT_NS:
-        return sign.last.time_ns
-    pauses = min(sign.times, _MAX_DOUBLINGS) - 1
-    share = (2 ** (pauses - 1) - 1) / (2**pauses - 1) if sign.kind == "unacknowledged" and pauses > 0 else 0.5
-    return sign.place.time_ns + round(share * (sign.last.time_ns - sign.place.time_ns))
+    verdict = failure.ended or end
+    if failure.kind != "unresolved" and verdict.time_ns - failure.last.time_ns >= thresholds.IN_FLIGHT_NS:
+        return failure.last.time_ns
+    pauses = min(failure.times, _MAX_DOUBLINGS) - 1
+    share = (2 ** (pauses - 1) - 1) / (2**pauses - 1) if failure.kind == "unacknowledged" and pauses > 0 else 0.5
+    return failure.place.time_ns + round(share * (failure.last.time_ns - failure.place.time_ns))
 
 
 def blocked_links(
@@ -165,19 +169,21 @@ def blocked_links(
 ) -> Iterator[LinkFault]:
     """Yield a fault for each outage towards a host that was up."""
     # A process that has stopped reading has stopped accepting too, and the kernel drops SYNs once its backlog is full.
-    stuck = {sign.receiver for sign in facts.unreached if sign.kind == "untaken"}
+    stuck = {failure.receiver for failure in facts.unreached if failure.kind == "untaken"}
     for outage in found:
         until = outage.ended or evidence.end
-        rejected = next((sign for sign in outage.signs if sign.kind == "rejected"), None)
+        rejected = next((failure for failure in outage.failures if failure.kind == "rejected"), None)
         is_brief = until.time_ns - outage.first.time_ns < _least_ns(outage, found)
         # One late retransmission that is then acknowledged may have waited for the receiver's window.
-        is_brief |= outage.ended is not None and sum(sign.times for sign in outage.signs) < thresholds.MIN_REFUSALS
+        is_brief |= (
+            outage.ended is not None and sum(failure.times for failure in outage.failures) < thresholds.MIN_REFUSALS
+        )
         if not outage.is_up or not evidence.sees_tcp or (rejected is None and outage.receiver in stuck):
             continue
         if rejected is None and (is_brief or is_lossy(losses, {outage.sender, outage.receiver}, outage.first, until)):
             continue
         raft_flows = _raft_flows(outage, evidence)
-        attempts = sum(sign.times for sign in outage.signs if sign.kind == "unanswered")
+        attempts = sum(failure.times for failure in outage.failures if failure.kind == "unanswered")
         if rejected is None and raft_flows and attempts < thresholds.MIN_REFUSALS:
             continue
         yield LinkFault(
@@ -187,8 +193,8 @@ def blocked_links(
             outage.first,
             outage.last,
             outage.ended,
-            sum(sign.times for sign in outage.signs if rejected is None or sign.kind == "rejected"),
-            size=min(sign.size or 0 for sign in outage.signs) or None,
+            sum(failure.times for failure in outage.failures if rejected is None or failure.kind == "rejected"),
+            size=min(failure.size or 0 for failure in outage.failures) or None,
             by=rejected.by if rejected else None,
             raft_flows=raft_flows,
         )
@@ -209,9 +215,9 @@ def _raft_flows(outage: Outage, evidence: Evidence) -> bool:
 
 
 def _kind(outage: Outage, evidence: Evidence) -> LinkFaultKind:
-    if any(sign.kind == "unanswered" for sign in outage.signs):
+    if any(failure.kind == "unanswered" for failure in outage.failures):
         return "filtered"
-    if not _are_large(outage.signs):
+    if not _are_large(outage.failures):
         return "blocked"
     receiver, sender = outage.receiver, outage.sender
     small = evidence.at_port(receiver, "accepted", sender) | evidence.at_port(receiver, "selective", sender)
@@ -236,7 +242,7 @@ def silent_links(facts: ClusterFacts, evidence: Evidence) -> Iterator[LinkFault]
         peers = {link.receiver for link in evidence.links(name) if link.sender == name}
         serves = evidence.at_port(name, "served").within(*inside)
         is_addressed = any(evidence.at_port(name, "sent", peer).within(*inside) for peer in peers)
-        is_tried = any(sign.receiver == name and sign.last > interval.first for sign in facts.unreached)
+        is_tried = any(failure.receiver == name and failure.last > interval.first for failure in facts.unreached)
         if serves and len(peers) > 1 and not is_addressed and not is_tried and interval.seconds >= 1:
             for peer in sorted(peers, key=str):
                 for ends in ((name, peer), (peer, name)):

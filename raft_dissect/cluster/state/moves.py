@@ -20,7 +20,7 @@ def moves(facts: ClusterFacts) -> Iterator[tuple[ServerFact, Unreached]]:
     """Yield each server that has moved, with the latest failed attempts at its old address."""
     found: dict[ServerName, tuple[ServerFact, Unreached]] = {}
     for lost in _sought(facts):
-        server = next((server for server in facts.servers if _is_it(facts, server, lost)), None)
+        server = next((server for server in facts.servers if _is_the_moved_server(facts, server, lost)), None)
         if server is not None:
             found[server.name] = server, lost
             yield server, lost
@@ -45,11 +45,11 @@ def _sought(facts: ClusterFacts) -> Iterator[Unreached]:
     """Return the latest failure for each address that a leader cannot reach, or that a server is known to have left."""
     leaders = {leadership.leader for leadership in facts.leaders}
     there = ("rejected", "untaken")  # the server has not moved: it is behind a firewall, or hung
-    seen = {sign.address for sign in facts.unreached if sign.kind in there}
-    for sign in reversed(facts.unreached):
-        if (sign.elsewhere or sign.sender in leaders) and sign.address not in seen and sign.times > 1:
-            seen.add(sign.address)
-            yield sign
+    seen = {failure.address for failure in facts.unreached if failure.kind in there}
+    for failure in reversed(facts.unreached):
+        if (failure.elsewhere or failure.sender in leaders) and failure.address not in seen and failure.times > 1:
+            seen.add(failure.address)
+            yield failure
 
 
 def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
@@ -70,16 +70,16 @@ def _campaigns_elsewhere(facts: ClusterFacts, server: ServerFact, lost: Unreache
     return server.addresses[-1:] == (lost.address,) and any(time_ns in during for time_ns in asks)
 
 
-def _is_it(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
+def _is_the_moved_server(facts: ClusterFacts, server: ServerFact, lost: Unreached) -> bool:
     """Whether a sender is the unreachable server, given that it campaigns and no leader replicates to it."""
     addresses = reachable_addresses(server)
     if server.first_seen is None or server.first_seen > lost.last or addresses in ([], [lost.address]):
         return False
     if server.name == lost.receiver:
-        is_double = any(double.server == server.name for double in facts.two_hosts)
-        return lost.elsewhere and addresses[-1] != lost.address and not is_double
+        is_duplicate = any(duplicate.server == server.name for duplicate in facts.two_hosts)
+        return lost.elsewhere and addresses[-1] != lost.address and not is_duplicate
     is_served = any(pair.follower == server.name for pair in facts.replication)
-    is_tried = any(sign.receiver == server.name for sign in facts.unreached)
+    is_tried = any(failure.receiver == server.name for failure in facts.unreached)
     asks = any(election.candidate == server.name for election in facts.elections)
     is_leader = any(leadership.leader == server.name for leadership in facts.leaders)
     return facts.last_seen(lost.receiver) is None and asks and not (is_served or is_tried or is_leader)

@@ -31,7 +31,7 @@ class Quorum(NamedTuple):
     """Standbys and spares, which have no vote."""
     unseen: tuple[ServerName, ...] = ()
     """Voters whose state the capture does not show."""
-    said_to_be_all: bool = False
+    declared_complete: bool = False
     """Whether the user stated that the cluster has no other servers."""
     behind: tuple[ServerName, ...] = ()
     """Running voters whose log lags behind the leader's."""
@@ -49,7 +49,7 @@ class Quorum(NamedTuple):
         return len(self.voters) - len(self.missing) - len(self.unseen)
 
     @property
-    def spare(self) -> int:
+    def surplus_voters(self) -> int:
         """The number of running voters beyond the quorum size; negative if the quorum is lost."""
         return self.up - self.needed
 
@@ -61,7 +61,7 @@ class Quorum(NamedTuple):
     @property
     def shows_all(self) -> bool:
         """Whether all voters are known. A capture at a follower shows only two servers, whatever the cluster's size."""
-        return self.is_known or self.said_to_be_all or len(self.voters) > _PAIR
+        return self.is_known or self.declared_complete or len(self.voters) > _PAIR
 
     @property
     def may_fail(self) -> int | None:
@@ -69,8 +69,10 @@ class Quorum(NamedTuple):
 
         0 if the quorum is lost; None if the voters or their states are unknown.
         """
-        is_known = self.all_vote and self.shows_all and not self.unseen and (self.sees_leader or self.spare <= 0)
-        return max(self.spare - len(self.behind), 0) if is_known else None
+        is_known = (
+            self.all_vote and self.shows_all and not self.unseen and (self.sees_leader or self.surplus_voters <= 0)
+        )
+        return max(self.surplus_voters - len(self.behind), 0) if is_known else None
 
 
 def quorum(facts: ClusterFacts, first: Place, last: Place | None = None) -> Quorum:
@@ -103,7 +105,7 @@ def _participants(facts: ClusterFacts) -> tuple[ServerName, ...]:
     sending = {server.name for server in facts.servers if server.first_seen is not None}
     addressed = {name for election in facts.elections for name in election.requests}
     addressed |= {absence.server for absence in facts.absences}
-    tried = {sign.receiver for sign in facts.unreached}  # missing, or else the old address of a server that moved
+    tried = {failure.receiver for failure in facts.unreached}  # missing, or else the old address of a server that moved
     addressed |= {pair.follower for pair in facts.replication} - tried
     addressed |= {name for fault in facts.link_faults for name in (fault.sender, fault.receiver)}
     addressed |= {server.name for server in facts.servers if facts.estimated}

@@ -35,7 +35,7 @@ class ServerState(NamedTuple):
     """The commit index that the server has learned from its leader."""
     behind: int | None
     """The number of entries by which the server trails the leader's log; None for the leader, or if unknown."""
-    heard_ns: int | None
+    last_message_ns: int | None
     """The time of the leader's last message to this server; for the leader, of its last message to any follower."""
     seen_ns: int | None
     """The time at which the server last sent a message or tried to connect to another server."""
@@ -70,7 +70,7 @@ _CAMPAIGN_NS = 10_000_000_000
 """The equivalent of `SILENT_NS` for a candidate, which retries after its election timeout (at most 6 s in dqlite)."""
 
 
-class Present:
+class StateReader:
     def __init__(self, trackers: Analysis) -> None:
         self._trackers = trackers
 
@@ -111,13 +111,13 @@ class Present:
 
     def _leader(self, server: Server, leader_term: LeaderTerm, log: LeaderLog | None) -> ServerState:
         commit_index = None if log is None or log.commit_index < 0 else log.commit_index
-        return self._server(server)._replace(state="leader", commit=commit_index, heard_ns=leader_term.last_ns)
+        return self._server(server)._replace(state="leader", commit=commit_index, last_message_ns=leader_term.last_ns)
 
     def _other(self, server: Server, end: int, progress: Progress | None) -> ServerState:
         """Return the state of a non-leader; `end` is the last log index of the most recent leader, or -1."""
         state = self._server(server)
         if progress is not None and progress.sent_ns >= 0:
-            state = state._replace(heard_ns=progress.sent_ns)
+            state = state._replace(last_message_ns=progress.sent_ns)
         if progress is not None and progress.match >= 0:
             commit_index, match = progress.log.commit_index, progress.match
             state = state._replace(last_index=match, commit=min(commit_index, match) if commit_index >= 0 else None)
@@ -129,8 +129,8 @@ class Present:
         """Return the Raft state of a non-leader. An active server that is not a candidate counts as a follower."""
         if self._asks(server, 0 if leader_term is None else leader_term.term) and now_ns - seen_ns <= _CAMPAIGN_NS:
             return "candidate"
-        speaks = server.last_seen is not None and now_ns - server.last_seen.time_ns <= SILENT_NS
-        return "follower" if speaks and self._trackers.leaders.current(server) is None else "unknown"
+        is_sending = server.last_seen is not None and now_ns - server.last_seen.time_ns <= SILENT_NS
+        return "follower" if is_sending and self._trackers.leaders.current(server) is None else "unknown"
 
     def _asks(self, server: Server, term: int) -> bool:
         """Whether a server is campaigning for a term after `term`, and has neither won nor moved on to a later term."""
@@ -144,7 +144,7 @@ class Present:
         return ServerState(
             server.name,
             next(
-                filter(is_place, server.addresses), server.host if is_place(server.host) else server.speaks_from or ""
+                filter(is_place, server.addresses), server.host if is_place(server.host) else server.sending_host or ""
             ),
             "unknown",
             None,

@@ -13,7 +13,7 @@ if TYPE_CHECKING:
     from collections.abc import Iterator
 
     from raft_dissect.cluster.facts import AbsenceKind, ClusterFacts, ServerFact, ServerName
-    from raft_dissect.cluster.network.evidence import Evidence, Gap, Signs
+    from raft_dissect.cluster.network.evidence import Evidence, Gap, LifeSigns
 
 
 def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Absence]:
@@ -26,7 +26,7 @@ def silent(facts: ClusterFacts, name: ServerName, evidence: Evidence) -> list[Ab
 def is_ignored(name: ServerName, leader: ServerName, asked: Place, facts: ClusterFacts, evidence: Evidence) -> bool:
     """Whether a leader responded to this server's vote request, but has since sent heartbeats only to other servers."""
     sent, asked_ns = evidence.raft_from(leader, name), asked.time_ns
-    has_failed = any(sign.receiver == name and sign.last >= asked for sign in facts.unreached)
+    has_failed = any(failure.receiver == name and failure.last >= asked for failure in facts.unreached)
     # A server in a restart loop asks for votes at each start, and is gone again before it gets many heartbeats.
     has_failed |= any(end.place > asked for link in evidence.links(name) for end in link.connections.ended(asked_ns))
     is_answered = sent.within(asked_ns, asked_ns + thresholds.TOGETHER_NS) is not None
@@ -42,7 +42,7 @@ class _Server:
         self._raft = evidence.raft_from(name)
 
     @cached_property
-    def _working(self) -> Signs:
+    def _working(self) -> LifeSigns:
         """The times at which the server sent Raft traffic or served a client.
 
         This is slow to compute with many clients, so check `_raft` first.
@@ -57,10 +57,10 @@ class _Server:
         first_ns, last_ns = begun.time_ns + thresholds.TOGETHER_NS // 2, (ended or self._end).time_ns
         # Much later packets show only that the server recovered, whether from a pause or from a network fault.
         soon_ns = (asked or shown).time_ns + thresholds.CAMPAIGN_NS
-        spoke = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
+        last_sent = self._raft.within(first_ns, min(last_ns - thresholds.TOGETHER_NS, soon_ns))
         last_ns = min(last_ns - thresholds.TOGETHER_NS * (ended is not None), soon_ns)
         kind: AbsenceKind = "unresponsive"
-        if self._evidence.sees_tcp and spoke:
+        if self._evidence.sees_tcp and last_sent:
             kind = "cut_off"
         elif self._evidence.packets(self._name).within(first_ns, max(first_ns + thresholds.TOGETHER_NS, last_ns)):
             kind = "hung" if self._receives(begun, ended) else kind
@@ -172,7 +172,7 @@ class _Server:
             else (idle.until)
         )
 
-    def _unanswered(self, requests: Signs, gap: Gap) -> Place | None:
+    def _unanswered(self, requests: LifeSigns, gap: Gap) -> Place | None:
         """Return the first request in a gap, if the server left it unanswered for too long."""
         since_ns = self._evidence.since_ns if gap.since is None else gap.since.time_ns + thresholds.NEW_REQUEST_NS
         wait_ns = thresholds.UNANSWERED_NS if gap.until is None else thresholds.UNANSWERED_NS // 2
@@ -180,25 +180,25 @@ class _Server:
 
     def at_the_end(self) -> Iterator[Absence]:
         """Yield an absence if the server is silent at the end of the capture, possibly since before its start."""
-        spoke = self._raft.last_until(self._end.time_ns)
-        if spoke is None or self._end.time_ns - spoke.time_ns >= thresholds.UNANSWERED_NS:
-            yield from self._without_raft(spoke)
+        last_sent = self._raft.last_until(self._end.time_ns)
+        if last_sent is None or self._end.time_ns - last_sent.time_ns >= thresholds.UNANSWERED_NS:
+            yield from self._without_raft(last_sent)
         yield from self._full_window()
 
-    def _without_raft(self, spoke: Place | None) -> Iterator[Absence]:
-        """Yield an absence for a server without recent Raft traffic; `spoke` is its last message."""
+    def _without_raft(self, last_sent: Place | None) -> Iterator[Absence]:
+        """Yield an absence for a server without recent Raft traffic; `last_sent` is its last message."""
         gap = self._working.gap_at(self._end.time_ns)
         assert gap is not None
         is_idle = gap.since is None or self._end.time_ns - gap.since.time_ns >= thresholds.UNANSWERED_NS
         asked, stalled = (self._unanswered_raft(gap), self._unanswered_handshake(gap)) if is_idle else (None, None)
         if asked is not None or stalled is not None:
             shown = min(filter(None, (asked, stalled)))
-            was_following = spoke == gap.since and spoke is not None and self._was_addressed_around(spoke)
-            absence = self._absence(shown, spoke if spoke is not None and was_following else shown, None)
+            was_following = last_sent == gap.since and last_sent is not None and self._was_addressed_around(last_sent)
+            absence = self._absence(shown, last_sent if last_sent is not None and was_following else shown, None)
             # The response to a vote request may be stuck in TCP's backoff, behind a firewall at the candidate.
             is_certain = stalled is not None or self._is_led(shown) or self._has_idle_connection()
             yield absence if is_certain else absence._replace(kind="unresponsive")
-        elif spoke is not None and (vanished := self._vanished(spoke)):
+        elif last_sent is not None and (vanished := self._vanished(last_sent)):
             yield vanished
 
     def _has_idle_connection(self) -> bool:
@@ -221,7 +221,7 @@ class _Server:
         evidence, name = self._evidence, self._name
         senders = {link.sender for link in evidence.links(name) if link.receiver == name}
         # A response needs a connection of its own, which a firewall at the sender blocks.
-        lasting = (sign for sign in self._facts.unreached if not sign.ended)
+        lasting = (failure for failure in self._facts.unreached if not failure.ended)
         unreachable = {s.receiver for s in lasting if s.kind != "refused" or s.last >= (gap.since or s.last)}
         asked = [
             self._repeated(evidence.raft_from(sender, name), gap)
@@ -239,7 +239,7 @@ class _Server:
         )
         return None if is_doubtful else first
 
-    def _repeated(self, requests: Signs, gap: Gap) -> Place | None:
+    def _repeated(self, requests: LifeSigns, gap: Gap) -> Place | None:
         """Return the first unanswered request if another followed. A lone request may have been ignored as stale."""
         first = self._unanswered(requests, gap)
         return first if first is not None and requests.first_from(first.time_ns + thresholds.NEW_REQUEST_NS) else None
@@ -249,14 +249,14 @@ class _Server:
         evidence, end_ns = self._evidence, self._end.time_ns
         if self._facts.one_way or any(map(self._shares_host, self._facts.servers)):
             return False
-        was_heard = evidence.raft_from(self._name, sender).last_until(end_ns) is not None
-        if not was_heard and any(link.sender != self._name for link in evidence.unattributed(sender)):
+        was_sending = evidence.raft_from(self._name, sender).last_until(end_ns) is not None
+        if not was_sending and any(link.sender != self._name for link in evidence.unattributed(sender)):
             return False
         acknowledges = evidence.packets(self._name).last_until(end_ns) is not None
         others_respond = evidence.raft_to(sender).last_until(end_ns) is not None
         is_candidate = not any(leader.leader == sender for leader in self._facts.leaders)
         if evidence.sees_tcp:
-            return was_heard or (acknowledges and (others_respond or is_candidate))
+            return was_sending or (acknowledges and (others_respond or is_candidate))
         return True
 
     def _shares_host(self, other: ServerFact) -> bool:
@@ -270,10 +270,10 @@ class _Server:
         stalled = self._evidence.at_port(self._name, "stalled")
         return stalled.within(since_ns, self._end.time_ns - thresholds.HANDSHAKE_NS)
 
-    def _vanished(self, spoke: Place) -> Absence | None:
+    def _vanished(self, last_sent: Place) -> Absence | None:
         """Return an absence if the server's Raft traffic stopped, and then its host's TCP keep-alives stopped too."""
         evidence, name = self._evidence, self._name
-        if self._end.time_ns - spoke.time_ns < thresholds.VANISHED_NS:
+        if self._end.time_ns - last_sent.time_ns < thresholds.VANISHED_NS:
             return None
         has_keep_alive = self._facts.estimated or evidence.at_port(name, "served").last_until(self._end.time_ns)
         is_followed = any(server == name for server, _ in evidence.lifecycle)
@@ -283,26 +283,26 @@ class _Server:
             or (name == self._facts.vantage and not is_followed)
         ):
             return None
-        for gap in evidence.packets(name).gaps(spoke.time_ns, spoke.time_ns + thresholds.HUNG_NS):
+        for gap in evidence.packets(name).gaps(last_sent.time_ns, last_sent.time_ns + thresholds.HUNG_NS):
             until_ns = (gap.until or self._end).time_ns
             if gap.since is None or until_ns - gap.since.time_ns < thresholds.VANISHED_NS:
                 continue
-            ends = (end for link in evidence.links(name) for end in link.connections.ended(spoke.time_ns))
-            after_ns = (end.place.time_ns - spoke.time_ns for end in ends)
+            ends = (end for link in evidence.links(name) for end in link.connections.ended(last_sent.time_ns))
+            after_ns = (end.place.time_ns - last_sent.time_ns for end in ends)
             was_closed = any(-thresholds.RECONNECT_NS <= time_ns <= thresholds.HUNG_NS for time_ns in after_ns)
             others = evidence.packets_of_others([name]).within(
                 gap.since.time_ns + thresholds.HUNG_NS, until_ns - thresholds.TOGETHER_NS
             )
             if (others is not None or is_followed) and not was_closed:
-                return Absence(name, "unresponsive", spoke, spoke, gap.until)
+                return Absence(name, "unresponsive", last_sent, last_sent, gap.until)
         return None
 
     def _full_window(self) -> Iterator[Absence]:
         """Yield an absence if the server's TCP window is zero because it stopped reading before the capture began."""
-        for sign in self._facts.unreached:
-            gap = self._working.gap_at(sign.place.time_ns) if sign.kind == "untaken" else None
-            if sign.receiver == self._name and gap is not None and (gap.until is None or gap.until > sign.last):
-                yield Absence(self._name, "hung", sign.place, sign.place, gap.until)
+        for failure in self._facts.unreached:
+            gap = self._working.gap_at(failure.place.time_ns) if failure.kind == "untaken" else None
+            if failure.receiver == self._name and gap is not None and (gap.until is None or gap.until > failure.last):
+                yield Absence(self._name, "hung", failure.place, failure.place, gap.until)
 
     def campaigning(self) -> Iterator[Absence]:
         """Yield an absence if the server keeps requesting votes because the leader's heartbeats do not reach it."""

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 _FEW = 2
 """In a cluster of up to this many servers, a capture at any server contains all traffic."""
 
-_BELIEVED_NS = 6_000_000_000
+_LEADER_TRUSTED_NS = 6_000_000_000
 """How long a voter may still report a leader after its last heartbeat: dqlite's longest election timeout."""
 
 
@@ -62,11 +62,11 @@ class Visibility:
             return "unreadable"
         if self._unseen.touch(gap.first.time_ns + 1, gap.last.time_ns - 1):
             return "unseen_leader"
-        believed_ns = gap.first.time_ns + _BELIEVED_NS
-        if gap.last.time_ns <= believed_ns and not gap.begins and not self._places:
+        trusted_until_ns = gap.first.time_ns + _LEADER_TRUSTED_NS
+        if gap.last.time_ns <= trusted_until_ns and not gap.begins and not self._places:
             return None
         inside = between(self._elections, gap.first, gap.last)
-        if any(election.place.time_ns > believed_ns and _has_leader(election) for election in inside):
+        if any(election.place.time_ns > trusted_until_ns and _has_leader(election) for election in inside):
             return "voter_has_leader"
         if gap.begins and gap.cause != "start" and not inside:
             return "begun_midway"

@@ -22,12 +22,12 @@ if TYPE_CHECKING:
 
     from prometheus_client.core import Metric as Family
 
-    from raft_dissect.live.metrics.known import Known
+    from raft_dissect.live.metrics.known import ScrapeState
     from raft_dissect.live.metrics.table import Metric
 
 _SLOW_SECONDS = 5
 """The timeout for a client's requests and reads."""
-_MOST_CONNECTIONS = 32
+_MAX_CONNECTIONS = 32
 """The maximum number of open connections; further ones are closed at once."""
 _POLL_SECONDS = 0.1
 """How often the server checks whether it must stop."""
@@ -36,7 +36,7 @@ _POLL_SECONDS = 0.1
 class _Snapshots(Collector):
     """Evaluates the table of metrics at each scrape."""
 
-    def __init__(self, known: Callable[[], Known]) -> None:
+    def __init__(self, known: Callable[[], ScrapeState]) -> None:
         self._known = known
         self.error: Exception | None = None
 
@@ -60,7 +60,7 @@ def _family(metric: Metric | HistogramMetric) -> Family:
     return kind(metric.name, metric.help, labels=metric.labels)
 
 
-def _filled(metric: Metric | HistogramMetric, known: Known) -> Family:
+def _filled(metric: Metric | HistogramMetric, known: ScrapeState) -> Family:
     family: Any = _family(metric)
     if isinstance(metric, HistogramMetric):
         for labels, waited in metric.read(known):
@@ -86,7 +86,7 @@ class _Server(ThreadingHTTPServer):
     """Serves each connection in its own thread, and joins all threads when the server is closed."""
 
     daemon_threads = False  # so that closing waits for them
-    request_queue_size = _MOST_CONNECTIONS
+    request_queue_size = _MAX_CONNECTIONS
     allow_reuse_port = False  # otherwise two runs could share a port, and split the scrapes between them
 
     def __init__(self, family: int, address: Any, handler: Any) -> None:
@@ -101,7 +101,7 @@ class _Server(ThreadingHTTPServer):
 
     def verify_request(self, *_: Any) -> bool:
         """Whether there is room for one more connection."""
-        return len(self._connections) < _MOST_CONNECTIONS
+        return len(self._connections) < _MAX_CONNECTIONS
 
     def process_request(self, request: Any, client_address: Any) -> None:
         self._connections.add(request)
@@ -124,7 +124,7 @@ class _Server(ThreadingHTTPServer):
 class MetricsEndpoint:
     """Serves HTTP requests in background threads until it is closed. Raises OSError if it cannot bind the address."""
 
-    def __init__(self, address: Address, known: Callable[[], Known]) -> None:
+    def __init__(self, address: Address, known: Callable[[], ScrapeState]) -> None:
         registry = CollectorRegistry()
         self._snapshots = _Snapshots(known)
         registry.register(self._snapshots)

@@ -19,9 +19,9 @@ if TYPE_CHECKING:
 
 GONE_NS = 600_000_000_000
 """The series of a server that is not in the current configuration are removed after this long without traffic."""
-MOST_SERVERS = 100
+MAX_SERVERS = 100
 """The maximum number of servers per cluster for which series are exported."""
-MOST_CLUSTERS = 32
+MAX_CLUSTERS = 32
 
 K = TypeVar("K", bound="Hashable")
 
@@ -38,7 +38,7 @@ class RecorderState(NamedTuple):
     is_writing: bool
 
 
-class Beat(NamedTuple):
+class TickState(NamedTuple):
     """An immutable copy of the state at a tick."""
 
     snapshot: LiveState | None
@@ -55,22 +55,22 @@ class Beat(NamedTuple):
     recorder: RecorderState | None = None
 
 
-class Known:
-    """The state for one scrape: a `Beat`, limited to the clusters and servers for which series are exported."""
+class ScrapeState:
+    """The state for one scrape: a `TickState`, limited to the clusters and servers for which series are exported."""
 
-    def __init__(self, beat: Beat, now_ns: int | None, rules_off: Collection[str]) -> None:
+    def __init__(self, tick: TickState, now_ns: int | None, rules_off: Collection[str]) -> None:
         """`now_ns` is the current time in nanoseconds since the epoch; None uses the capture time."""
-        self.snapshot, self.counts, self.acknowledged, self.committed, self.is_over, self.clients, self.recorder = beat
+        self.snapshot, self.counts, self.acknowledged, self.committed, self.is_over, self.clients, self.recorder = tick
         self.rules_off = rules_off
-        clusters = () if beat.snapshot is None else beat.snapshot.clusters[:MOST_CLUSTERS]
-        beat_ns, begun_ns = (0, 0) if beat.snapshot is None else (beat.snapshot.now_ns, beat.snapshot.begun_ns)
-        self.now_ns = beat_ns if now_ns is None else now_ns
-        self.conditions = {} if beat.snapshot is None else beat.snapshot.conditions
+        clusters = () if tick.snapshot is None else tick.snapshot.clusters[:MAX_CLUSTERS]
+        tick_ns, begun_ns = (0, 0) if tick.snapshot is None else (tick.snapshot.now_ns, tick.snapshot.begun_ns)
+        self.now_ns = tick_ns if now_ns is None else now_ns
+        self.conditions = {} if tick.snapshot is None else tick.snapshot.conditions
         """By cluster number."""
-        self.estimated = beat.snapshot is not None and beat.snapshot.estimated
+        self.estimated = tick.snapshot is not None and tick.snapshot.estimated
         self.servers = {cluster.number: len(cluster.servers) for cluster in clusters}
         """The total number of servers, by cluster number."""
-        self.clusters = tuple(_shown(cluster, beat_ns, begun_ns) for cluster in clusters)
+        self.clusters = tuple(_shown(cluster, tick_ns, begun_ns) for cluster in clusters)
         """The clusters, limited to the servers for which series are exported."""
 
 
@@ -78,13 +78,13 @@ def _shown(cluster: ClusterState, now_ns: int, begun_ns: int) -> ClusterState:
     """Return a cluster without its departed servers. If too many remain, omit the least important ones."""
 
     def alive_ns(server: ServerState) -> int:
-        return max(server.seen_ns or 0, server.heard_ns or 0, begun_ns)
+        return max(server.seen_ns or 0, server.last_message_ns or 0, begun_ns)
 
     def weight(server: ServerState) -> tuple[bool, bool, int]:
         return server.role is not None, isinstance(server.name, int), alive_ns(server)
 
     here = [server for server in cluster.servers if server.role is not None or now_ns - alive_ns(server) < GONE_NS]
-    most = set(sorted(here, key=weight, reverse=True)[:MOST_SERVERS])
+    most = set(sorted(here, key=weight, reverse=True)[:MAX_SERVERS])
     names = {server.name for server in most}
     return cluster._replace(
         servers=tuple(server for server in here if server in most),

@@ -21,7 +21,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.state.quorum import Quorum
     from raft_dissect.cluster.state.server_states import ClusterState, ServerState
     from raft_dissect.live.metrics.clients import ClientsKnown
-    from raft_dissect.live.metrics.known import Known, RecorderState
+    from raft_dissect.live.metrics.known import RecorderState, ScrapeState
     from raft_dissect.results.condition import Condition
     from raft_dissect.util.percentiles import Cumulated
 
@@ -46,7 +46,7 @@ class Metric(NamedTuple):
     type: Literal["gauge", "counter"]
     help: str
     labels: Labels
-    read: Callable[[Known], Iterable[Sample]]
+    read: Callable[[ScrapeState], Iterable[Sample]]
     """Returns the label values and the value of each series."""
 
 
@@ -56,15 +56,15 @@ class HistogramMetric(NamedTuple):
     name: str
     help: str
     labels: Labels
-    read: Callable[[Known], Iterable[Series]]
+    read: Callable[[ScrapeState], Iterable[Series]]
     """Returns the label values of each series and its histogram of durations in nanoseconds."""
     type: Literal["histogram"] = "histogram"
 
 
-def _single(value: Callable[[Known], float | None]) -> Callable[[Known], Iterator[Sample]]:
+def _single(value: Callable[[ScrapeState], float | None]) -> Callable[[ScrapeState], Iterator[Sample]]:
     """Return a reader for a metric without labels, which has no series while its value is None."""
 
-    def read(known: Known) -> Iterator[Sample]:
+    def read(known: ScrapeState) -> Iterator[Sample]:
         found = value(known)
         if found is not None:
             yield (), found
@@ -72,7 +72,7 @@ def _single(value: Callable[[Known], float | None]) -> Callable[[Known], Iterato
     return read
 
 
-def _of_recorder(samples: Callable[[RecorderState], Iterable[Sample]]) -> Callable[[Known], Iterable[Sample]]:
+def _of_recorder(samples: Callable[[RecorderState], Iterable[Sample]]) -> Callable[[ScrapeState], Iterable[Sample]]:
     """A metric that is exported only by the `record` command."""
     return lambda known: () if known.recorder is None else samples(known.recorder)
 
@@ -82,8 +82,8 @@ def _by_finding(counts: Mapping[str, int]) -> Iterator[Sample]:
     return (((name,), counts.get(name, 0)) for name, kind in FINDING_KINDS.items() if not kind.of_capture)
 
 
-def _of_clusters(value: Callable[[ClusterState], float | None]) -> Callable[[Known], Iterator[Sample]]:
-    def read(known: Known) -> Iterator[Sample]:
+def _of_clusters(value: Callable[[ClusterState], float | None]) -> Callable[[ScrapeState], Iterator[Sample]]:
+    def read(known: ScrapeState) -> Iterator[Sample]:
         for cluster in known.clusters:
             found = value(cluster)
             if found is not None:
@@ -92,16 +92,16 @@ def _of_clusters(value: Callable[[ClusterState], float | None]) -> Callable[[Kno
     return read
 
 
-def _conditions(known: Known) -> Iterator[tuple[ClusterState, Condition]]:
+def _conditions(known: ScrapeState) -> Iterator[tuple[ClusterState, Condition]]:
     for cluster in known.clusters:
         if cluster.number in known.conditions:
             yield cluster, known.conditions[cluster.number]
 
 
-def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[Known], Iterator[Sample]]:
+def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[ScrapeState], Iterator[Sample]]:
     """Return a reader that yields a series for each cluster whose state is known."""
 
-    def read(known: Known) -> Iterator[Sample]:
+    def read(known: ScrapeState) -> Iterator[Sample]:
         for cluster, condition in _conditions(known):
             found = None if condition.members is None or condition.state == "unknown" else value(condition.members)
             if found is not None:
@@ -110,29 +110,29 @@ def _of_voters(value: Callable[[Quorum], float | None]) -> Callable[[Known], Ite
     return read
 
 
-def _has_leader(known: Known) -> Iterator[Sample]:
+def _has_leader(known: ScrapeState) -> Iterator[Sample]:
     """Yield whether each cluster has a leader. Omit the series if that is unknown, because 0 would signal an outage."""
     for cluster, condition in _conditions(known):
         if condition.leader is not None or condition.state == "no_leader":
             yield (label_of(cluster),), condition.leader is not None
 
 
-def _health(known: Known) -> Iterator[Sample]:
+def _health(known: ScrapeState) -> Iterator[Sample]:
     for (cluster, condition), state in product(_conditions(known), get_args(HealthState)):
         yield (label_of(cluster), state), condition.state == state
 
 
-def _writes_succeed(known: Known) -> Iterator[Sample]:
+def _writes_succeed(known: ScrapeState) -> Iterator[Sample]:
     for cluster, condition in _conditions(known):
         if condition.writes_succeed is not None:
             yield (label_of(cluster),), condition.writes_succeed
 
 
-def _estimated(known: Known) -> Iterator[Sample]:
+def _estimated(known: ScrapeState) -> Iterator[Sample]:
     return (((label_of(cluster),), known.estimated) for cluster in known.clusters)
 
 
-def _lasting(known: Known) -> Iterator[Sample]:
+def _lasting(known: ScrapeState) -> Iterator[Sample]:
     for cluster, condition in _conditions(known):
         found = Counter({name: 0 for name, kind in FINDING_KINDS.items() if kind.tracks_end})
         found.update(finding.kind for finding in condition.findings)
@@ -140,21 +140,21 @@ def _lasting(known: Known) -> Iterator[Sample]:
             yield (label_of(cluster), kind), count
 
 
-def _missing(known: Known) -> Iterator[Sample]:
+def _missing(known: ScrapeState) -> Iterator[Sample]:
     for cluster, condition in _conditions(known):
         absent = {(absence.server, absence.kind) for absence in condition.absences}
         for server, kind in product(cluster.servers, get_args(AbsenceKind)):
             yield (label_of(cluster), str(server.name), kind), (server.name, kind) in absent
 
 
-def _leaderships(known: Known) -> Iterator[Sample]:
+def _leaderships(known: ScrapeState) -> Iterator[Sample]:
     for cluster in known.clusters:
         counts = (known.counts.get((kind, cluster.number, ()), 0) for kind in ("leader", "leader_estimated"))
         yield (label_of(cluster),), sum(counts)
 
 
-def _of_servers(value: Callable[[ServerState, Known], float | None]) -> Callable[[Known], Iterator[Sample]]:
-    def read(known: Known) -> Iterator[Sample]:
+def _of_servers(value: Callable[[ServerState, ScrapeState], float | None]) -> Callable[[ScrapeState], Iterator[Sample]]:
+    def read(known: ScrapeState) -> Iterator[Sample]:
         for cluster in known.clusters:
             for server in cluster.servers:
                 found = value(server, known)
@@ -164,14 +164,14 @@ def _of_servers(value: Callable[[ServerState, Known], float | None]) -> Callable
     return read
 
 
-def _counted(kind: str, *begin: Labels) -> Callable[[Known], Iterator[Sample]]:
+def _counted(kind: str, *begin: Labels) -> Callable[[ScrapeState], Iterator[Sample]]:
     """Return a reader that counts events.
 
     The series whose labels are in `begin` start at 0, so that `increase()` detects the first event. An estimated
     cluster has no series, because these events are not visible in encrypted traffic.
     """
 
-    def read(known: Known) -> Iterator[Sample]:
+    def read(known: ScrapeState) -> Iterator[Sample]:
         for cluster in () if known.estimated else known.clusters:
             found = dict.fromkeys(begin, 0)
             found |= {key[2]: times for key, times in known.counts.items() if key[:2] == (kind, cluster.number)}
@@ -181,61 +181,61 @@ def _counted(kind: str, *begin: Labels) -> Callable[[Known], Iterator[Sample]]:
     return read
 
 
-def _statements(known: Known) -> Iterator[Sample]:
+def _statements(known: ScrapeState) -> Iterator[Sample]:
     if known.clients is not None:
         for outcome in OUTCOMES:
             yield (outcome,), known.clients.outcomes.get(outcome, 0)
 
 
-def _spread(part: Callable[[ClientsKnown], Mapping[str, Cumulated]]) -> Callable[[Known], Iterator[Series]]:
-    def read(known: Known) -> Iterator[Series]:
+def _spread(part: Callable[[ClientsKnown], Mapping[str, Cumulated]]) -> Callable[[ScrapeState], Iterator[Series]]:
+    def read(known: ScrapeState) -> Iterator[Series]:
         for name, found in part(known.clients).items() if known.clients is not None else ():
             yield (name,), found
 
     return read
 
 
-def _age(at_ns: int | None, known: Known) -> float | None:
+def _age(at_ns: int | None, known: ScrapeState) -> float | None:
     return None if at_ns is None else max(known.now_ns - at_ns, 0) / 1e9
 
 
-def _infos(known: Known) -> Iterator[Sample]:
+def _infos(known: ScrapeState) -> Iterator[Sample]:
     for cluster in known.clusters:
         for server in cluster.servers:
             role = "unknown" if server.role is None else str(server.role)
             yield (label_of(cluster), str(server.name), server.address, role), 1
 
 
-def _states(known: Known) -> Iterator[Sample]:
+def _states(known: ScrapeState) -> Iterator[Sample]:
     for cluster in known.clusters:
         for server, state in product(cluster.servers, STATES):
             yield (label_of(cluster), str(server.name), state), server.state == state
 
 
-def _servers(known: Known) -> Iterator[Sample]:
+def _servers(known: ScrapeState) -> Iterator[Sample]:
     for cluster in known.clusters:
         yield (label_of(cluster),), known.servers[cluster.number]
 
 
-def _messages(known: Known) -> Iterator[Sample]:
+def _messages(known: ScrapeState) -> Iterator[Sample]:
     for cluster in known.clusters:
         for traffic in cluster.traffic:
             for name, times in traffic.messages.items():
                 yield (label_of(cluster), str(traffic.sender), str(traffic.receiver), name), times
 
 
-def _message_bytes(known: Known) -> Iterator[Sample]:
+def _message_bytes(known: ScrapeState) -> Iterator[Sample]:
     for cluster in known.clusters:
         for traffic in cluster.traffic:
             yield (label_of(cluster), str(traffic.sender), str(traffic.receiver)), traffic.bytes
 
 
-def _events(known: Known) -> Iterator[Sample]:
+def _events(known: ScrapeState) -> Iterator[Sample]:
     happened = known.snapshot.happened if known.snapshot is not None else {}
     return (((kind,), happened.get(kind, 0)) for kind in KINDS)
 
 
-def _findings(known: Known) -> Iterator[Sample]:
+def _findings(known: ScrapeState) -> Iterator[Sample]:
     """Count the audit findings. Disabled rules have no series, because 0 would imply that they were checked."""
     found: dict[Labels, int] = {}
     for rule in RULES:
@@ -248,10 +248,10 @@ def _findings(known: Known) -> Iterator[Sample]:
     return iter(found.items())
 
 
-def _of_sources(value: Callable[[SourceStatistics], int]) -> Callable[[Known], Iterable[Sample]]:
+def _of_sources(value: Callable[[SourceStatistics], int]) -> Callable[[ScrapeState], Iterable[Sample]]:
     """Return a reader that yields a series for each source. Sources with the same name are summed."""
 
-    def read(known: Known) -> Iterable[Sample]:
+    def read(known: ScrapeState) -> Iterable[Sample]:
         found: Counter[Labels] = Counter()
         for source in known.snapshot.sources if known.snapshot is not None else ():
             found[(source.name,)] += value(source)
@@ -260,7 +260,7 @@ def _of_sources(value: Callable[[SourceStatistics], int]) -> Callable[[Known], I
     return read
 
 
-def _acknowledged(known: Known) -> Iterator[Series]:
+def _acknowledged(known: ScrapeState) -> Iterator[Series]:
     for cluster in known.clusters:
         for leader, follower in sorted(_shown_pairs(cluster)):
             waited = known.acknowledged.get((cluster.number, leader, follower))
@@ -268,7 +268,7 @@ def _acknowledged(known: Known) -> Iterator[Series]:
                 yield (label_of(cluster), leader, follower), waited
 
 
-def _committed(known: Known) -> Iterator[Series]:
+def _committed(known: ScrapeState) -> Iterator[Series]:
     for cluster in known.clusters:
         for server in cluster.servers:
             waited = known.committed.get((cluster.number, str(server.name)))
@@ -344,7 +344,7 @@ METRICS: tuple[Metric | HistogramMetric, ...] = (
         "gauge",
         "Time since the last heartbeat to the follower, or from the leader.",
         _SERVER,
-        _of_servers(lambda server, known: _age(server.heard_ns, known)),
+        _of_servers(lambda server, known: _age(server.last_message_ns, known)),
     ),
     Metric(
         "raft_dissect_server_seen_age_seconds",

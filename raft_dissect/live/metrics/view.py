@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.live.metrics.clients import ClientCounts
 from raft_dissect.live.metrics.counts import EventCounts
-from raft_dissect.live.metrics.known import Beat, Known, Waits
+from raft_dissect.live.metrics.known import ScrapeState, TickState, Waits
 from raft_dissect.live.metrics.table import BUCKETS
 from raft_dissect.live.view import View
 from raft_dissect.util.installation import install_command
@@ -60,7 +60,7 @@ class MetricsView(View):
         self._counts = EventCounts()
         self._acknowledged, self._committed = Waits(BUCKETS), Waits(BUCKETS)
         self._clients = ClientCounts(BUCKETS)
-        self._beat = Beat(None, {}, {}, {}, is_over=False)
+        self._tick = TickState(None, {}, {}, {}, is_over=False)
         try:
             self._endpoint = MetricsEndpoint(address, self._known)
         except OSError as error:
@@ -86,7 +86,7 @@ class MetricsView(View):
     def executed(self, statements: Sequence[Statement]) -> None:
         self._clients.note(statements)
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         self._take(snapshot, is_over=False)
 
     def finish(self, snapshot: LiveState) -> None:
@@ -114,8 +114,8 @@ class MetricsView(View):
             ((cluster.number, str(leader)), times) for cluster in clusters for leader, times in cluster.commits
         )
         counts, clients = self._counts.present(clusters), self._clients.present()
-        self._beat = Beat(snapshot, counts, acknowledged, committed, is_over, clients, self.recorder())
+        self._tick = TickState(snapshot, counts, acknowledged, committed, is_over, clients, self.recorder())
 
-    def _known(self) -> Known:
+    def _known(self) -> ScrapeState:
         """Return the state for a scrape. This runs in the server's threads."""
-        return Known(self._beat, None if self._clock is None else self._clock(), self._rules_off)
+        return ScrapeState(self._tick, None if self._clock is None else self._clock(), self._rules_off)

@@ -246,7 +246,7 @@ class ScreenApp(App[None]):
 
     def _show_ladder(self, cluster: ClusterPicture | None) -> None:
         picture, width = self._drawn, self.size.width
-        rungs = selected(picture, cluster, self._filter, self._steady)
+        ladder_rows = selected(picture, cluster, self._filter, self._steady)
         ladder = LadderLines(cluster, width)
         detail = "all" if self._steady else "without heartbeats"
         sampled, messages = picture.sampled
@@ -255,10 +255,10 @@ class ScreenApp(App[None]):
         head = [self._heading("messages", detail), Text(ladder.head(), style="dim")]
 
         def make(position: int) -> Text:
-            rung = rungs[position]
-            return ladder.line(rung, picture.ends.get(rung.sample.stream), self._view.clock)
+            ladder_row = ladder_rows[position]
+            return ladder.line(ladder_row, picture.ends.get(ladder_row.sample.stream), self._view.clock)
 
-        self.query_one("#ladder", List).fill(head, [rung.sample.serial for rung in rungs], make)
+        self.query_one("#ladder", List).fill(head, [ladder_row.sample.serial for ladder_row in ladder_rows], make)
 
     def _heading(self, name: str, detail: str) -> Text:
         """Return the title line of a list; `>` marks the list that has the focus."""

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 
 from raft_dissect.clients.groups import Groups
 from raft_dissect.live.screen.picture import ClientsPicture
-from raft_dissect.util.bounded import kept, put
+from raft_dissect.util.bounded import get_or_create, put
 
 if TYPE_CHECKING:
     from collections.abc import Mapping, Sequence
@@ -60,7 +60,9 @@ class ClientHistory:
 
     def note(self, statements: Sequence[Statement]) -> None:
         for statement in statements:
-            kept(self._servers, statement.stream.destination, lambda: Groups(_MAX_ITEMS), _MAX_SERVERS).add(statement)
+            get_or_create(self._servers, statement.stream.destination, lambda: Groups(_MAX_ITEMS), _MAX_SERVERS).add(
+                statement
+            )
 
     def missed(self, gaps: Sequence[ClientGap]) -> None:
         for gap in gaps:

@@ -12,7 +12,7 @@ from textual.screen import Screen
 from raft_dissect.live.screen.lines import cluster_label
 from raft_dissect.live.screen.panels import Panel
 from raft_dissect.live.screen.picture import ClientsPicture
-from raft_dissect.report.clients.text import group_table, in_all, text_of, where_time_went
+from raft_dissect.report.clients.text import group_table, in_all, text_of, time_breakdown
 from raft_dissect.report.text.terminal import Style, cut, table, wrapped
 from raft_dissect.util.units import counted, duration
 
@@ -115,7 +115,7 @@ def client_lines(
     if not clients.statements:
         yield from (*notes, *map(Text, wrapped(of + (f"No statements{since}" if since else _NOTHING), width, "", "")))
         return
-    reasons = where_time_went(clients.changes, clients.waits, clients.lock_wait_seconds)
+    reasons = time_breakdown(clients.changes, clients.waits, clients.lock_wait_seconds)
     notes += [Text(line) for reason in reasons for line in wrapped(reason, width, "")]
     locks = list(_locks(clients.conflicts, now_ns, clock, width, None if height is None else _LOCKS))
     yield _heading(f"{of}{in_all(clients.statements, clients.seconds, clients.failures)}{since}", width)

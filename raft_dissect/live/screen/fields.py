@@ -42,18 +42,18 @@ def fields(sample: SampledMessage) -> list[FieldLine]:
     try:
         form = wire.form_of(preamble.type, preamble.version, sample.header, preamble.header_length, sample.layout)
     except wire.MalformedError as error:
-        return [*lines, _remark(str(error))]
+        return [*lines, _note(str(error))]
     if form is None:
-        return [*lines, _remark(f"the layout of {sample.name} is unknown")]
+        return [*lines, _note(f"the layout of {sample.name} is unknown")]
     lines += _header(form, sample)
     if len(sample.header) < preamble.header_length:
-        lines.append(_remark(f"only {len(sample.header):,} of {preamble.header_length:,} header bytes are available"))
+        lines.append(_note(f"only {len(sample.header):,} of {preamble.header_length:,} header bytes are available"))
     if sample.payload_length:
         at = table.PREAMBLE_LENGTH + preamble.header_length
         lines.append(FieldLine(at, sample.payload_length, "payload", f"{sample.payload_length:,} bytes", ""))
     if sample.missing != 0:
         missing = "bytes" if sample.missing is None else f"{sample.missing:,} bytes"
-        lines.append(_remark(f"{missing} of this message are not in the capture"))
+        lines.append(_note(f"{missing} of this message are not in the capture"))
     return lines
 
 
@@ -100,7 +100,7 @@ def _entries(data: bytes, at: int, count: int) -> Iterator[FieldLine]:
         value = f"term {term}, {kind}, {length:,} bytes"
         yield FieldLine(table.PREAMBLE_LENGTH + at + number * size, size, f"entry {number + 1}", value, "")
     if count > whole:
-        yield _remark(f"and {count - whole:,} more entries")
+        yield _note(f"and {count - whole:,} more entries")
 
 
 def _servers(data: bytes, at: int, size: int) -> Iterator[FieldLine]:
@@ -108,14 +108,14 @@ def _servers(data: bytes, at: int, size: int) -> Iterator[FieldLine]:
         servers: Sequence[wire.ConfigurationServer] = wire.decode_configuration(data)
     except wire.MalformedError as error:
         servers = ()
-        yield _remark(f"configuration: {error}" if len(data) == size else "the configuration is truncated")
+        yield _note(f"configuration: {error}" if len(data) == size else "the configuration is truncated")
     yield FieldLine(table.PREAMBLE_LENGTH + at, size, "configuration", f"{len(servers)} servers", "")
     for server in servers[:_MAX_ITEMS]:
         value = f"{server.id} {visible(server.address)} {server.role_name}"
         yield FieldLine(None, 0, "server", value, "id, address and role")
     if len(servers) > _MAX_ITEMS:
-        yield _remark(f"and {len(servers) - _MAX_ITEMS:,} more servers")
+        yield _note(f"and {len(servers) - _MAX_ITEMS:,} more servers")
 
 
-def _remark(text: str) -> FieldLine:
+def _note(text: str) -> FieldLine:
     return FieldLine(None, 0, "", text, "")

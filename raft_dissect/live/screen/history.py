@@ -129,7 +129,7 @@ class History:
         elif leader is None:  # later evidence decides about the whole gap
             self._leader_spans[-1] = last._replace(is_unknown=is_unknown)
         if row is not None:
-            self._leader_seen_ns = max(row.heard_ns or row.seen_ns or 0, self._leader_spans[-1].begin_ns)
+            self._leader_seen_ns = max(row.last_message_ns or row.seen_ns or 0, self._leader_spans[-1].begin_ns)
 
     def _sample(self, state: ClusterState, now_ns: int) -> None:
         """Update the rates and latencies. This is expensive, so it runs once a second."""

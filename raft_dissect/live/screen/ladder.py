@@ -25,7 +25,7 @@ _TIME = len("HH:MM:SS.mmm ")
 _LEFT = len("+9999 ")
 
 
-class Rung(NamedTuple):
+class LadderRow(NamedTuple):
     sample: SampledMessage
     left_out: int
     """Number of hidden messages between the previous rung and this one."""
@@ -33,9 +33,9 @@ class Rung(NamedTuple):
 
 def selected(
     picture: Picture, cluster: ClusterPicture | None, display_filter: DisplayFilter, steady: bool
-) -> list[Rung]:
+) -> list[LadderRow]:
     """Return a cluster's messages that match the filter, oldest first. `steady` includes idle heartbeats."""
-    found: list[Rung] = []
+    found: list[LadderRow] = []
     last = None
     for sample in () if cluster is None else cluster.samples:
         ends = picture.ends.get(sample.stream)
@@ -45,7 +45,7 @@ def selected(
             sample, name_of(cluster, ends.sender), name_of(cluster, ends.receiver)
         ):
             continue
-        found.append(Rung(sample, 0 if last is None else sample.serial - last - 1))
+        found.append(LadderRow(sample, 0 if last is None else sample.serial - last - 1))
         last = sample.serial
     return found
 
@@ -72,9 +72,9 @@ class LadderLines:
         middle = self._drawing.head() if self._drawing else "from > to".ljust(self._room)
         return cut(f"{'time':{_TIME}}{'skip':>{_LEFT - 1}} {middle} message", self._width)
 
-    def line(self, rung: Rung, ends: Ends | None, clock: Clock) -> Text:
-        sample = rung.sample
-        left = f"+{min(rung.left_out, 9999)}" if rung.left_out else ""
+    def line(self, ladder_row: LadderRow, ends: Ends | None, clock: Clock) -> Text:
+        sample = ladder_row.sample
+        left = f"+{min(ladder_row.left_out, 9999)}" if ladder_row.left_out else ""
         start = f"{clock.time(sample.place.time_ns, 3):{_TIME}}{left:>{_LEFT - 1}} {self._who(ends)} "
         label = cut(f"{sample.name} {sample.details}".rstrip(), max(self._width - len(start), 0))
         text = Text(start)

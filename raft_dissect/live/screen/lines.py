@@ -112,7 +112,7 @@ def _members(cluster: ClusterPicture) -> Iterator[str]:
         return
     members = condition.members
     yield f"  {members.up} of {counted(len(members.voters), 'voter' if members.is_known else 'server')} up"
-    if members.may_fail is not None and members.spare < 0:
+    if members.may_fail is not None and members.surplus_voters < 0:
         yield ", quorum lost"
     elif members.may_fail is not None and condition.leader is not None:
         yield f", fault tolerance {members.may_fail}"
@@ -151,7 +151,7 @@ def tls_hint(picture: Picture, width: int) -> list[Text]:
 
 def servers(cluster: ClusterPicture, now_ns: int, width: int, limit: int) -> list[Text]:
     """Return the server table, with at most `limit` rows."""
-    shown = sorted(cluster.servers, key=lambda row: row.heard_ns is None)
+    shown = sorted(cluster.servers, key=lambda row: row.last_message_ns is None)
     first, *lines = _estimated_table(shown, now_ns, width) if cluster.estimated else _table(shown, now_ns, width)
     text = [Text(first[1:], style="dim")]
     for row, line in zip(shown, lines, strict=True):
@@ -183,7 +183,7 @@ def _state(row: ServerRow) -> str:
 
 
 def _last_seen(row: ServerRow, now_ns: int) -> str:
-    return ("?" if row.heard_ns is None else age((now_ns - row.heard_ns) / 1e9)).rjust(7)
+    return ("?" if row.last_message_ns is None else age((now_ns - row.last_message_ns) / 1e9)).rjust(7)
 
 
 def _row(row: ServerRow, now_ns: int, is_configured: bool, wide: bool) -> list[str]:
@@ -218,8 +218,8 @@ def unknowns(cluster: ClusterPicture | None) -> str:
     parts = []
     hosts = [row.name for row in cluster.servers if not row.id_known]
     if hosts:
-        whose = "all ids" if len(hosts) == len(cluster.servers) else f"id of {', '.join(hosts)}"
-        parts.append(f"{whose} (no handshake seen)")
+        label_of_ids = "all ids" if len(hosts) == len(cluster.servers) else f"id of {', '.join(hosts)}"
+        parts.append(f"{label_of_ids} (no handshake seen)")
     if all(row.role is None for row in cluster.servers):
         parts.append("roles (no configuration seen)")
     silent = [

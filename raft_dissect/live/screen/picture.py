@@ -33,7 +33,7 @@ class ServerRow(NamedTuple):
     last_index: int | None
     commit: int | None
     behind: int | None
-    heard_ns: int | None
+    last_message_ns: int | None
     """When it last sent a message or tried to connect to a peer; None if it never did."""
     ack_seconds: tuple[float, float] | None
     """The p50 and p99 of its response time to the current leader."""

@@ -16,7 +16,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Message, Stream
     from raft_dissect.values.batches import MessageBatch
 
-PER_BEAT = 40
+PER_TICK = 40
 """Maximum number of messages sampled per tick."""
 _RETAINED = 300
 """Maximum messages retained per cluster. The limit applies separately to idle heartbeats and to other messages."""
@@ -44,11 +44,11 @@ class RecentMessages:
 
 
 class Sampler:
-    """Samples up to `PER_BEAT` messages per tick, and prefers rare message types."""
+    """Samples up to `PER_TICK` messages per tick, and prefers rare message types."""
 
     def __init__(self) -> None:
         self._last_fields: dict[int, tuple[object, ...]] = {}
-        self._left = PER_BEAT
+        self._left = PER_TICK
         self.messages = 0
         self._sampled_total = 0
         self._before = (0, 0)
@@ -69,9 +69,9 @@ class Sampler:
             found.append((message.stream, self._seen(message, first + row)))
         return found
 
-    def beat(self, now_ns: int) -> None:
+    def tick(self, now_ns: int) -> None:
         """Reset the sampling budget at each tick."""
-        self._left = PER_BEAT
+        self._left = PER_TICK
         if now_ns // SECOND_NS != self._second:
             sampled, messages = self._before
             sampled, messages = self._sampled_total - sampled, self.messages - messages

@@ -114,7 +114,7 @@ class ScreenView(View):
     def found(self, finding: AuditFinding) -> None:
         kind = level(finding)
         about = finding.rule.id, finding.cluster
-        if kind not in _LISTED_LEVELS or not self._text.folding.tells("finding", finding.place, *about):
+        if kind not in _LISTED_LEVELS or not self._text.folding.should_show("finding", finding.place, *about):
             return
         message = self._names.shortened(finding.message)
         text = f"{kind.upper()} {finding.rule.id}: {message} (frame {self._frame(finding.place)})"
@@ -146,7 +146,7 @@ class ScreenView(View):
             self._events.pop()
         self._events.append(event)
 
-    def beat(self, snapshot: LiveState) -> None:
+    def tick(self, snapshot: LiveState) -> None:
         self.picture = self._make(snapshot, ended=False)
 
     def finish(self, snapshot: LiveState) -> None:
@@ -154,8 +154,8 @@ class ScreenView(View):
 
     def _make(self, snapshot: LiveState, *, ended: bool) -> Picture:
         now_ns = snapshot.now_ns
-        self._add_events(self._text.folding.pass_to(now_ns, is_over=ended))
-        self._sampler.beat(now_ns)
+        self._add_events(self._text.folding.advance_to(now_ns, is_over=ended))
+        self._sampler.tick(now_ns)
         histories = self._histories.of(snapshot.clusters)
         keys = {state.number: history.key for history, state in zip(histories, snapshot.clusters, strict=True)}
         for number, event in self._new:

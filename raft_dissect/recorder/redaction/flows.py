@@ -42,7 +42,7 @@ class _Cursor:
         self.next = self.next + size & _MASK
         self.seen += size
 
-    def pass_over(self, size: int) -> None:
+    def skip_missing(self, size: int) -> None:
         """Skip bytes that were not captured."""
         self.advance(size)
         if size > self.skip:
@@ -75,7 +75,7 @@ class Flow:
         cursor = self._cursor(sequence, length)
         ahead, kept = cursor.ahead(sequence), b""
         if ahead > 0:
-            cursor.pass_over(ahead)
+            cursor.skip_missing(ahead)
         elif ahead < 0:
             # A retransmission. Its first copy had the headers, so it is not worth the risk of a search.
             kept = self._feed(_Cursor(sequence, None), data[:-ahead], may_search=False)
@@ -85,7 +85,7 @@ class Flow:
         kept += self._feed(cursor, data, may_search=True)
         cursor.advance(len(data))
         if length > len(data):
-            cursor.pass_over(length - len(data))
+            cursor.skip_missing(length - len(data))
         if cursor.is_confirmed and cursor.parser is not openings.opening:
             self._protocol = cursor.parser
         return kept

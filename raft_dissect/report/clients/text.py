@@ -65,8 +65,8 @@ class StatementLines:
         self._width = width
         self._several = several
         self._values = values
-        self._roomy = width is None or width >= _WIDE
-        self._line = _LINE if self._roomy else _NARROW_LINE
+        self._is_wide = width is None or width >= _WIDE
+        self._line = _LINE if self._is_wide else _NARROW_LINE
         self._clients: dict[Stream, str] = {}
         self._database = lru_cache(maxsize=1024)(lambda name: cut(name, _DATABASE))
         self._fitted = lru_cache(maxsize=256)(_fitted_and_cut)  # clients repeat their statements
@@ -79,12 +79,12 @@ class StatementLines:
         seconds, transaction = statement.seconds, statement.transaction
         start = self._line.format(
             self._frame(statement.begun),
-            self._clock.time(statement.begun.time_ns, 6 if self._roomy else 3),
+            self._clock.time(statement.begun.time_ns, 6 if self._is_wide else 3),
             self._client(statement.stream),
             self._database(statement.database or "?"),
             "-" if transaction is None else transaction.number,
             "-" if seconds is None else duration(seconds),
-            _longest_wait(statement) if self._roomy else "",
+            _longest_wait(statement) if self._is_wide else "",
             _result(statement),
         )
         left = None if self._width is None else max(self._width - len(start), 0)
@@ -94,8 +94,8 @@ class StatementLines:
     def gap(self, gap: ClientGap) -> str:
         amount = "" if gap.size is None else f"{gap.size:,} "
         text = f"{amount}bytes missing on {gap.stream.source} > {gap.stream.destination}; statements may be missing"
-        form = _START if self._roomy else _NARROW_START
-        start = form.format(self._frame(gap.place), self._clock.time(gap.place.time_ns, 6 if self._roomy else 3))
+        form = _START if self._is_wide else _NARROW_START
+        start = form.format(self._frame(gap.place), self._clock.time(gap.place.time_ns, 6 if self._is_wide else 3))
         left = None if self._width is None else max(self._width - len(start) - 1, 0)
         return f"{start} {self._style.paint(cut(text, left), 'red')}"
 
@@ -106,7 +106,7 @@ class StatementLines:
         """Return the client's host or name with its port. The result is cached, since each client appears often."""
         client = self._clients.get(stream)
         if client is None:
-            client = shortened(_client(self._names, stream.source), _CLIENT if self._roomy else _NARROW_CLIENT)
+            client = shortened(_client(self._names, stream.source), _CLIENT if self._is_wide else _NARROW_CLIENT)
             self._clients[stream] = client
         return client
 
@@ -211,7 +211,7 @@ def _result(statement: Statement) -> str:
 def waited_for(groups: Groups, names: ServerNames, width: int | None) -> list[str]:
     """Return wrapped text that summarizes client latency, lock conflicts and the longest transaction."""
     sentences = [
-        *where_time_went(groups.writes, groups.waits, groups.lock_wait_seconds),
+        *time_breakdown(groups.writes, groups.waits, groups.lock_wait_seconds),
         *_worst_lock_holder(groups, names),
         *_longest_transaction(groups, names),
     ]
@@ -251,7 +251,7 @@ def _longest_transaction(groups: Groups, names: ServerNames) -> Iterator[str]:
         )
 
 
-def where_time_went(changes: int, waits: Waits, lock_wait_seconds: float) -> Iterator[str]:
+def time_breakdown(changes: int, waits: Waits, lock_wait_seconds: float) -> Iterator[str]:
     """Yield the latency breakdown of the writes, whose number is `changes`.
 
     `lock_wait_seconds` is included in `waits.execution`.
@@ -329,6 +329,6 @@ def group_table(groups: Sequence[Group], limit: int | None, style: Style, width:
 
 def text_of(group: Group) -> str:
     """Return a group's normalized SQL, or a placeholder if it is unknown."""
-    if group.is_rest:
+    if group.is_overflow:
         return "(other statements: fast, or prepared before the capture)"
     return group.sql if group.sql is not None else _UNKNOWN

@@ -58,7 +58,7 @@ class EventText:
 
     def passed(self, now_ns: int, *, is_over: bool = False) -> list[str]:
         """Advance to `now_ns`, and return the lines that become due: repetition counts and postponed events."""
-        return self._all(self.folding.pass_to(now_ns, is_over=is_over))
+        return self._all(self.folding.advance_to(now_ns, is_over=is_over))
 
     def _all(self, found: Iterable[ClusterEvent | Repetitions]) -> list[str]:
         lines = []

@@ -84,7 +84,7 @@ class Context(Writer):
         shown = [part for place in places[:10] for part in (" ", self.frame(place))]
         return element("span", *shown[1:]) if shown else NOTHING
 
-    def spelled_frame(self, place: Place) -> Element:
+    def frame_filter(self, place: Place) -> Element:
         """Return a frame as a complete display filter."""
         before = f"{place.file + 1}: " if self.several else None
         copied = element("code", f"frame.number == {place.frame}", class_="copy")

@@ -22,7 +22,7 @@ if TYPE_CHECKING:
 
     Of = Callable[[Stream], bool]
 
-MOST_MESSAGES = 2000
+MAX_MESSAGES = 2000
 """Maximum number of messages to keep from an interval that the user selected."""
 _BEFORE = 12
 """The number of messages to keep before a trigger, which is a RequestVote, InstallSnapshot or TimeoutNow."""
@@ -69,7 +69,7 @@ class Excerpt(NamedTuple):
     """Whether the user selected this interval."""
 
 
-_Kept = Message | Diagnostic
+_Item = Message | Diagnostic
 
 
 class IntervalCollector:
@@ -78,7 +78,7 @@ class IntervalCollector:
     def __init__(self, begin: Moment | None, end: Moment | None) -> None:
         self._begin = begin
         self._end = end
-        self._kept: list[_Kept] = []
+        self._kept: list[_Item] = []
         self._left_out: Counter[Stream] = Counter()
         self._first_ns = 0
         self._last_ns = 0
@@ -97,7 +97,7 @@ class IntervalCollector:
                 self._kept.append(event)
 
     def _keep(self, batch: MessageBatch, row: int) -> None:
-        if len(self._kept) < MOST_MESSAGES:
+        if len(self._kept) < MAX_MESSAGES:
             self._kept.append(batch.message(row))
         else:
             stream = batch.streams[row]
@@ -115,12 +115,12 @@ class HighlightCollector:
     """Keeps excerpts around the first few triggers, since the most notable trigger is known only at the end."""
 
     def __init__(self) -> None:
-        self._excerpts: list[list[_Kept]] = [[]]
+        self._excerpts: list[list[_Item]] = [[]]
         self._shared: list[int | None] = [None]
         """For each excerpt that directly continues the previous one, the number of messages that they share."""
         self._ended = False
         """Whether an excerpt ended at the current row."""
-        self._current: list[_Kept] | None = self._excerpts[0]
+        self._current: list[_Item] | None = self._excerpts[0]
         self._since_ns = 0
         self._left = _AFTER
         self._recent: deque[Message] = deque(maxlen=_BEFORE)
@@ -207,11 +207,11 @@ def _is_gap(event: Event) -> TypeGuard[Diagnostic]:
     return isinstance(event, Diagnostic) and event.kind == "gap" and event.stream is not None
 
 
-def _sightings(kept: Sequence[_Kept], identities: Identities, of: Of) -> tuple[Sighting, ...]:
+def _sightings(kept: Sequence[_Item], identities: Identities, of: Of) -> tuple[Sighting, ...]:
     return tuple(sorted(_each(kept, identities, of), key=lambda sighting: sighting.place.time_ns))
 
 
-def _each(kept: Sequence[_Kept], identities: Identities, of: Of) -> Iterator[Sighting]:
+def _each(kept: Sequence[_Item], identities: Identities, of: Of) -> Iterator[Sighting]:
     for event in kept:
         stream = event.stream
         assert stream is not None

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Any, Literal, NamedTuple
 
 from raft_dissect.diagnosis.kinds import lasts
 from raft_dissect.events.kinds import Restart
-from raft_dissect.report.html.presence import united
+from raft_dissect.report.html.presence import merge_intervals
 from raft_dissect.report.sections import link_fault
 from raft_dissect.report.words import ABSENCES, ELECTION_CAUSES, REASONS
 from raft_dissect.util.units import NEVER_NS, duration
@@ -122,7 +122,7 @@ def lanes(
     """Return each server's lane. `last_ns` is the end of the capture."""
     made: defaultdict[ServerName, Lane] = defaultdict(lambda: Lane(*([] for _ in Lane._fields)))
     limit = silence_limit(facts)
-    leaderless = united((interval.first.time_ns, interval.last.time_ns) for interval in facts.leaderless)
+    leaderless = merge_intervals((interval.first.time_ns, interval.last.time_ns) for interval in facts.leaderless)
     for server in facts.servers:
         intervals = _seen(server, presence.get(server.name), leaderless, limit, last_ns)
         for absence in facts.absences:
@@ -149,7 +149,7 @@ def _seen(
             return []
         presence = [(server.first_seen.time_ns, max(server.first_seen, server.last_seen).time_ns)]
     result: list[Interval] = []
-    for first, last in united([*presence, (last_ns, last_ns)]):
+    for first, last in merge_intervals([*presence, (last_ns, last_ns)]):
         if result:
             silent_from = result[-1][1]
             silence = first - silent_from

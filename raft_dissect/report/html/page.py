@@ -213,7 +213,7 @@ class _Page:
         yield element("section", element("h2", "Findings"), content, steps, id="findings")
 
     def _finding(self, finding: Finding) -> Element:
-        evidence = [self._context.spelled_frame(place) for place in finding.evidence[:_MAX_EVIDENCE] if place.frame]
+        evidence = [self._context.frame_filter(place) for place in finding.evidence[:_MAX_EVIDENCE] if place.frame]
         more = len(finding.evidence) - _MAX_EVIDENCE
         named = self._context.shortened
         before = self._clusters[finding.cluster].title if self._clusters else ""

@@ -68,7 +68,9 @@ class PresenceCollector:
     def _coarsen(self) -> None:
         while self._count > _MAX_INTERVALS // 2:
             self._bridge *= 2
-            self._closed = {stream: united(intervals, self._bridge) for stream, intervals in self._closed.items()}
+            self._closed = {
+                stream: merge_intervals(intervals, self._bridge) for stream, intervals in self._closed.items()
+            }
             self._count = sum(map(len, self._closed.values()))
 
     def presence(self, identities: Identities, of: Callable[[Stream], bool]) -> dict[ServerName, list[Interval]]:
@@ -80,10 +82,10 @@ class PresenceCollector:
             sender = identities.sender(stream).id
             name: ServerName = stream.source.host if sender is None else sender
             found.setdefault(name, []).extend([*self._closed.get(stream, ()), (first, last)])
-        return {name: united(intervals, self._bridge) for name, intervals in found.items()}
+        return {name: merge_intervals(intervals, self._bridge) for name, intervals in found.items()}
 
 
-def united(intervals: Iterable[Interval], bridge: int = 0) -> list[Interval]:
+def merge_intervals(intervals: Iterable[Interval], bridge: int = 0) -> list[Interval]:
     """Sort intervals, and merge those that are at most `bridge` apart."""
     result: list[Interval] = []
     for first, last in sorted(intervals):

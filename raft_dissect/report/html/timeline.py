@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections import Counter
 from typing import TYPE_CHECKING
 
-from raft_dissect.report.html.crowd import bars, crowds, short_count
 from raft_dissect.report.html.lanes import Mark, Stretch, finding_stretches, lanes, links
 from raft_dissect.report.html.markup import WIDTH, append, element, figure
+from raft_dissect.report.html.overlaps import bars, group_marks, short_count
 from raft_dissect.report.names import addresses_of
 from raft_dissect.util.units import counted, duration, size
 
@@ -19,8 +19,8 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import Leaderless, ServerName
     from raft_dissect.diagnosis import Finding
     from raft_dissect.report.html.context import Context
-    from raft_dissect.report.html.crowd import Bar
     from raft_dissect.report.html.lanes import Lane, Link
+    from raft_dissect.report.html.overlaps import Bar
     from raft_dissect.report.html.presence import Interval
     from raft_dissect.report.html.scale import TimeScale
     from raft_dissect.values import Diagnostic
@@ -41,7 +41,7 @@ _APART = 14
 """Minimum distance between marks, in pixels."""
 _MAX_LINKS = 16
 """If there are more arrows between lanes than this, none is drawn, because they would hide the lanes."""
-_MAX_CROWDS = 26
+_MAX_MARK_GROUPS = 26
 """Maximum number of marks per row. Above this limit, marks are grouped."""
 _MANY = 20
 """This many adjacent rounds from one candidate count as an election storm rather than one election."""
@@ -375,14 +375,16 @@ class Timeline:
 
     def _marks(self, marks: Sequence[Mark], y: float) -> Iterator[Element]:
         apart = _APART
-        while len(found := crowds(marks, self._x, apart)) > _MAX_CROWDS and any(len(c.marks) > 1 for c in found):
+        while len(found := group_marks(marks, self._x, apart)) > _MAX_MARK_GROUPS and any(
+            len(c.marks) > 1 for c in found
+        ):
             apart *= 2
-        for crowd in found:
-            main = [mark for mark in crowd.marks if mark.kind != "pre-vote"] or crowd.marks
-            if (len(main) == 1 and main[0].kind in ("won", "lost")) or len(crowd.marks) == 1:
-                yield self._single(crowd.x, main[0], crowd.marks, y)
+        for mark_group in found:
+            main = [mark for mark in mark_group.marks if mark.kind != "pre-vote"] or mark_group.marks
+            if (len(main) == 1 and main[0].kind in ("won", "lost")) or len(mark_group.marks) == 1:
+                yield self._single(mark_group.x, main[0], mark_group.marks, y)
             else:
-                yield self._crowd(crowd.x, crowd.marks, y)
+                yield self._mark_group(mark_group.x, mark_group.marks, y)
 
     def _single(self, x: float, mark: Mark, marks: Sequence[Mark], y: float) -> Element:
         """Draw a single mark, or an election together with its pre-votes."""
@@ -393,7 +395,7 @@ class Timeline:
         target = element("rect", x=x - 7, y=y - 8, width=14, height=16, class_="target")
         return self._context.link(mark.place, title, target, use)
 
-    def _crowd(self, x: float, marks: Sequence[Mark], y: float) -> Element:
+    def _mark_group(self, x: float, marks: Sequence[Mark], y: float) -> Element:
         self._grouped += len(marks)
         label = short_count(len(marks))
         width = len(label) * _CHARACTER + 8

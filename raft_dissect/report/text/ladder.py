@@ -157,23 +157,23 @@ def ladder_text(
     yield style.paint(cut(head, width), "dim")
     for step in ladder.steps:
         if step.folded:
-            yield style.paint(cut(_beside(drawing.poles(), _heartbeats(step.folded)), width), "dim")
+            yield style.paint(cut(_after_lifelines(drawing.lifelines(), _heartbeats(step.folded)), width), "dim")
         frame = f"{step.place.file + 1}:{step.place.frame}" if several else str(step.place.frame)
         start = f"{frame:>7} {clock.time(step.place.time_ns, 3):<12} "
-        start += drawing.poles() if step.stream is None else drawing.arrow(*columns.ends[step.stream])
+        start += drawing.lifelines() if step.stream is None else drawing.arrow(*columns.ends[step.stream])
         room = None if width is None else max(width - len(start) - 1, 0)
         label = cut(f"{step.name} {step.details}".rstrip(), room)
         name, rest = label[: len(step.name)], label[len(step.name) :]
         yield f"{start} {style.paint(name, step.colour)}{rest}".rstrip()
     if ladder.folded:
-        yield style.paint(cut(_beside(drawing.poles(), _heartbeats(ladder.folded)), width), "dim")
+        yield style.paint(cut(_after_lifelines(drawing.lifelines(), _heartbeats(ladder.folded)), width), "dim")
     if ladder.more:
         more = f"and {counted(ladder.more, 'more message')}: use --from and --to, or raise --limit"
         yield from wrapped(more, width, "")
 
 
-def _beside(poles: str, text: str) -> str:
-    return f"{'':20} {poles} {text}"
+def _after_lifelines(lifelines: str, text: str) -> str:
+    return f"{'':20} {lifelines} {text}"
 
 
 def _heartbeats(count: int) -> str:
@@ -198,13 +198,13 @@ class Drawing:
             line = line.ljust(number * self._step) + name
         return line.ljust(self.size)
 
-    def poles(self) -> str:
+    def lifelines(self) -> str:
         return ("|".ljust(self._step) * len(self._heads)).rstrip()
 
     def arrow(self, sender: int, receiver: int) -> str:
         """Return the lifelines with an arrow between two columns, given by index."""
         begin, end = sender * self._step, receiver * self._step
-        line = list(self.poles())
+        line = list(self.lifelines())
         low, high = min(begin, end), max(begin, end)
         for place in range(low + 1, high):
             line[place] = "-"

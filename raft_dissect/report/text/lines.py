@@ -51,9 +51,9 @@ class MessageLines:
         self._several = several
         self._names = names
         self._server_width = 1
-        roomy = width is None or width >= _WIDE
-        self._gap = "  " if roomy else " "
-        self._digits = 6 if roomy else 3
+        is_wide = width is None or width >= _WIDE
+        self._gap = "  " if is_wide else " "
+        self._digits = 6 if is_wide else 3
 
     def head(self) -> str:
         """Return the header line. Call this once the first message is known, since names determine column widths."""

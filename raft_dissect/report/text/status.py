@@ -55,8 +55,8 @@ def members_up(members: Quorum, *, leads: bool) -> str:
     """Describe how many servers are up. Add the fault tolerance if `leads` is true, or else the quorum size."""
     kind = "voters" if members.is_known else "servers"
     # A server that is cut off may be running, so without a leader "up" would be misleading.
-    is_parted = not leads and any(absence.kind == "cut_off" for absence in members.missing)
-    up = f"{members.up}/{len(members.voters)} {kind} {'reachable' if is_parted else 'up'}"
+    is_partitioned = not leads and any(absence.kind == "cut_off" for absence in members.missing)
+    up = f"{members.up}/{len(members.voters)} {kind} {'reachable' if is_partitioned else 'up'}"
     if members.behind:
         up += f", {len(members.behind)} lagging"
     if not members.shows_all:

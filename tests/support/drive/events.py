@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING
 from raft_dissect.cluster import Analysis, Clusters
 from raft_dissect.dissection import Dissection
 from raft_dissect.events import Watch
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from tests.support.paths import PCAPS
 
 if TYPE_CHECKING:
@@ -23,13 +23,13 @@ def told(source: Source) -> list[tuple[ClusterEvent, int]]:
     dissection, clusters = Dissection(source), Clusters(Analysis)
     watch = Watch(clusters)
     found = []
-    for batch, beat_ns in dissection.beats(BEAT_NS):
+    for batch, tick_ns in dissection.beats(TICK_NS):
         clusters.feed_batch(batch)
         watch.note(batch)
-        if beat_ns is not None:
-            found += [(event, beat_ns) for event in watch.look(beat_ns, dissection.arriving())]
+        if tick_ns is not None:
+            found += [(event, tick_ns) for event in watch.poll(tick_ns, dissection.arriving())]
     end_ns = dissection.statistics.last_ns or 0
-    return found + [(event, end_ns) for event in watch.look(end_ns, is_last=True)]
+    return found + [(event, end_ns) for event in watch.poll(end_ns, is_last=True)]
 
 
 def events(source: Source) -> list[ClusterEvent]:

@@ -57,7 +57,7 @@ def items_of(file: Path) -> Iterator[Packet | ProcessEvent | TimePassed]:
     with open_capture([str(file)]) as capture:
         for item in capture.blocks():
             if isinstance(item, PacketBlock):
-                yield from (ToldPacket(*packet) for packet in item) if item.is_told else item
+                yield from (ToldPacket(*packet) for packet in item) if item.is_from_process else item
             elif isinstance(item, (Packet, ProcessEvent, TimePassed)):
                 yield item
 

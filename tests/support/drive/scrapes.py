@@ -66,12 +66,12 @@ class Scraper(View):
     """Scrapes the metrics at a fixed interval of ticks."""
 
     def __init__(self, metrics: MetricsView, every: int) -> None:
-        self._metrics, self._every, self._beats = metrics, every, 0
+        self._metrics, self._every, self._ticks = metrics, every, 0
         self.scrapes: list[Scrape] = []
 
-    def beat(self, snapshot: LiveState) -> None:
-        self._beats += 1
-        if self._beats % self._every == 0:
+    def tick(self, snapshot: LiveState) -> None:
+        self._ticks += 1
+        if self._ticks % self._every == 0:
             assert snapshot.now_ns
             self.scrapes.append(Scrape(self._metrics))
 

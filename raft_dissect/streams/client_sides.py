@@ -30,7 +30,7 @@ _COST = 512
 """Overhead in bytes charged for each queued message."""
 
 
-class Speaker:
+class ClientSide:
     """Assembles the messages that one side of a connection sends."""
 
     __slots__ = (
@@ -44,20 +44,20 @@ class Speaker:
         "_remaining",
         "_size",
         "connection",
-        "heard",
-        "heard_bytes",
         "oversized",
         "peer",
         "stream",
+        "unpaired",
+        "unpaired_bytes",
     )
 
     def __init__(self, stream: Stream, connection: ClientConnection) -> None:
         self.stream = stream
         self.connection = connection
         self.peer = self
-        self.heard: deque[ClientMessage] = deque()
+        self.unpaired: deque[ClientMessage] = deque()
         """Complete messages that have not been paired yet."""
-        self.heard_bytes = 0
+        self.unpaired_bytes = 0
         self.oversized: ClientMessage | None = None
         """The last message that was truncated at `MAX_BODY`, until it has been reported."""
         self._in_step = False  # whether the next byte is known to start a message
@@ -73,7 +73,7 @@ class Speaker:
     @property
     def held(self) -> int:
         """Number of buffered bytes. A single request that awaits its response is not counted."""
-        return self._size + (self.heard_bytes if len(self.heard) > 1 else 0)
+        return self._size + (self.unpaired_bytes if len(self.unpaired) > 1 else 0)
 
     def data(self, chunk: Chunk) -> None:
         """Process the next bytes."""
@@ -84,7 +84,7 @@ class Speaker:
         """Consume the bytes if they are exactly one message, header or body. Return whether they were consumed."""
         size = len(content)
         message = self._message
-        if len(self.heard) > 1:
+        if len(self.unpaired) > 1:
             return False  # a backlog needs the engine's memory limits
         if message is not None:
             if size != self._remaining or self._size or message.missing:
@@ -122,13 +122,13 @@ class Speaker:
     def give_up(self) -> None:
         """Drop all buffered data."""
         self._lose()
-        self.heard.clear()
-        self.heard_bytes = 0
+        self.unpaired.clear()
+        self.unpaired_bytes = 0
 
-    def take_heard(self) -> ClientMessage:
+    def take_unpaired(self) -> ClientMessage:
         """Remove and return the oldest unpaired message."""
-        message = self.heard.popleft()
-        self.heard_bytes -= len(message.body) + _COST
+        message = self.unpaired.popleft()
+        self.unpaired_bytes -= len(message.body) + _COST
         return message
 
     def _pieces(self, chunk: Chunk) -> None:
@@ -189,8 +189,8 @@ class Speaker:
         if not self._in_step and not message.missing and not (is_request(message) or is_response(message)):
             return
         self._in_step = True
-        self.heard.append(message)
-        self.heard_bytes += len(message.body) + _COST
+        self.unpaired.append(message)
+        self.unpaired_bytes += len(message.body) + _COST
         self.connection.pair(self)
 
     def _drop(self) -> None:

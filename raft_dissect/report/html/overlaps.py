@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from raft_dissect.report.html.lanes import Mark, Stretch
 
 
-class Crowd(NamedTuple):
+class MarkGroup(NamedTuple):
     """A group of marks that would overlap. It often contains only one mark."""
 
     x: float
@@ -40,18 +40,18 @@ def short_count(count: int) -> str:
     return f"{count // 10**power}{unit}"
 
 
-def crowds(marks: Iterable[Mark], x: Callable[[int], float], apart: float) -> list[Crowd]:
+def group_marks(marks: Iterable[Mark], x: Callable[[int], float], apart: float) -> list[MarkGroup]:
     """Group marks that are less than `apart` pixels from a group's first mark.
 
     A group is drawn with its count, so it needs more space than a single mark.
     """
-    found: list[Crowd] = []
+    found: list[MarkGroup] = []
     for mark in sorted(marks, key=lambda mark: mark.place.time_ns):
         at = x(mark.place.time_ns)
         if found and at - found[-1].x < (apart if len(found[-1].marks) == 1 else apart + 12):
             found[-1].marks.append(mark)
         else:
-            found.append(Crowd(at, [mark]))
+            found.append(MarkGroup(at, [mark]))
     return found
 
 

@@ -6,7 +6,7 @@ from bisect import bisect_left
 from typing import TYPE_CHECKING
 
 from raft_dissect.events.pace import PAUSE_NS
-from raft_dissect.events.watch import BEAT_NS
+from raft_dissect.events.watch import TICK_NS
 from raft_dissect.util.units import NEVER_NS
 
 if TYPE_CHECKING:
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     """The time of a poll, and its events."""
 
 
-class Following:
+class WatchDriver:
     """Consumes `Dissection.beats(together=True)`, and emits the same events as polling at every tick would."""
 
     def __init__(
@@ -37,22 +37,22 @@ class Following:
         self._next_ns = 0
         """The time of the next tick; 0 before the first packet."""
 
-    def take(self, batch: MessageBatch, beat_ns: int | None) -> Iterator[Poll]:
+    def take(self, batch: MessageBatch, tick_ns: int | None) -> Iterator[Poll]:
         """Consume a batch, and yield the polls up to its end."""
-        if beat_ns is None:
+        if tick_ns is None:
             yield from self._take_ticks(batch)
             return
         self._clusters.feed_batch(batch)
         self._watch.note(batch)
         arriving = self._dissection.arriving()
-        if arriving or beat_ns >= self._due():
-            yield beat_ns, self._watch.look(beat_ns, arriving)
-        self._next_ns = beat_ns + BEAT_NS
+        if arriving or tick_ns >= self._due():
+            yield tick_ns, self._watch.poll(tick_ns, arriving)
+        self._next_ns = tick_ns + TICK_NS
 
     def _take_ticks(self, batch: MessageBatch) -> Iterator[Poll]:
         """Consume a batch that may span several ticks: tick by tick, or many at once while the traffic is steady."""
         now_ns = self._dissection.statistics.last_ns or 0
-        last_ns = now_ns - now_ns % BEAT_NS
+        last_ns = now_ns - now_ns % TICK_NS
         ordinary = batch.rows if batch.ordinary < 0 else batch.ordinary
         begin = row = 0  # first row of the current tick; first unconsumed row
         skipped = True
@@ -64,13 +64,13 @@ class Following:
             end = bisect_left(batch.times, self._next_ns, row, ordinary)
             if end > begin:
                 self._clusters.feed_rows(batch, row, end)
-                self._watch.heard(batch, begin, end)
+                self._watch.note_messages(batch, begin, end)
                 begin = row = end
-            yield from self._pass_to(min(batch.times[row], last_ns) if row < ordinary else last_ns)
+            yield from self._advance_to(min(batch.times[row], last_ns) if row < ordinary else last_ns)
         self._clusters.feed_batch(batch, row)
         self._watch.note(batch, begin)
         if now_ns:  # a diagnostic can precede the first packet, and ticks must not start in 1970
-            self._next_ns = last_ns + BEAT_NS
+            self._next_ns = last_ns + TICK_NS
 
     def _skip_ticks(self, batch: MessageBatch, row: int, end: int, last_ns: int) -> tuple[int, int]:
         """Consume steady-state messages from `row` on, for as long as no poll is due.
@@ -79,35 +79,35 @@ class Following:
         """
         if row == end:
             return row, row
-        until_ns = min(self._watch.calm_until(batch, row, end), self._due_folded(), last_ns)
-        until_ns -= until_ns % BEAT_NS
+        until_ns = min(self._watch.steady_until(batch, row, end), self._due_folded(), last_ns)
+        until_ns -= until_ns % TICK_NS
         end = bisect_left(batch.times, until_ns, row, end)
         cluster = self._clusters.only(batch, row, end)
         if cluster is None:
             return row, row
-        first, row = row, cluster.go_on(batch, row, end)
+        first, row = row, cluster.consume_steady(batch, row, end)
         if row < end:
-            until_ns = batch.times[row] - batch.times[row] % BEAT_NS
+            until_ns = batch.times[row] - batch.times[row] % TICK_NS
         begin = bisect_left(batch.times, until_ns, first, row)
         first = bisect_left(batch.times, until_ns - PAUSE_NS, first, begin)  # every sender has sent since then
         while first < begin:
-            beat_ns = batch.times[first] - batch.times[first] % BEAT_NS + BEAT_NS
-            second = bisect_left(batch.times, beat_ns, first, begin)
-            self._watch.heard(batch, first, second)
+            tick_ns = batch.times[first] - batch.times[first] % TICK_NS + TICK_NS
+            second = bisect_left(batch.times, tick_ns, first, begin)
+            self._watch.note_messages(batch, first, second)
             first = second
-        self._next_ns = until_ns + BEAT_NS * (row < end)
+        self._next_ns = until_ns + TICK_NS * (row < end)
         return begin, row
 
-    def _pass_to(self, time_ns: int) -> Iterator[Poll]:
+    def _advance_to(self, time_ns: int) -> Iterator[Poll]:
         """Advance to `time_ns`, and poll at the ticks at which a poll is due."""
-        behind_ns = time_ns - time_ns % BEAT_NS + BEAT_NS
+        behind_ns = time_ns - time_ns % TICK_NS + TICK_NS
         while self._next_ns < behind_ns:
             due_ns = self._due()
             if self._next_ns >= due_ns:
-                yield self._next_ns, self._watch.look(self._next_ns)
-                self._next_ns += BEAT_NS
+                yield self._next_ns, self._watch.poll(self._next_ns)
+                self._next_ns += TICK_NS
             else:
-                self._next_ns = min(due_ns + -due_ns % BEAT_NS, behind_ns)
+                self._next_ns = min(due_ns + -due_ns % TICK_NS, behind_ns)
 
     def _due(self) -> int:
         """Return the earliest time at which a poll may find something."""

@@ -1,4 +1,4 @@
-# C types for the compiled build of speakers.py.
+# C types for the compiled build of client_sides.py.
 
 import cython
 
@@ -8,12 +8,12 @@ cdef Py_ssize_t _HEAD, _WORD
 cdef long long _COST
 
 
-cdef class Speaker:
+cdef class ClientSide:
     cdef public object stream
     cdef public object connection
-    cdef public Speaker peer
-    cdef public object heard
-    cdef public long long heard_bytes
+    cdef public ClientSide peer
+    cdef public object unpaired
+    cdef public long long unpaired_bytes
     cdef public ClientMessage oversized
     cdef bint _in_step
     cdef bytes _head
@@ -28,7 +28,7 @@ cdef class Speaker:
     @cython.locals(size=Py_ssize_t, message=ClientMessage, words="long long")
     cpdef bint take(self, long long position, bytes content, long long order, place) except -1
 
-    cpdef ClientMessage take_heard(self)
+    cpdef ClientMessage take_unpaired(self)
 
     cdef _whole(self, ClientMessage message)
 

@@ -12,7 +12,7 @@ if TYPE_CHECKING:
 
 MAX_SOUGHT_HEADER = 4 * 1024 * 1024
 """Maximum header size in bytes accepted during resynchronization. dqlite's main branch rejects longer headers."""
-FIRST_LOOK = 1024
+FIRST_CHECK_BYTES = 1024
 """Bytes of a long header that are checked first."""
 LARGE_PAYLOAD = 1024 * 1024
 """Payload size in bytes above which a corrupt length would swallow much of the stream."""
@@ -56,7 +56,7 @@ def message_starts_at(content: bytearray, start: int) -> bool | None:
     if not wire.is_plausible(preamble.type, preamble.version, preamble.header_length):
         return False
     start += table.PREAMBLE_LENGTH
-    size = min(preamble.header_length, FIRST_LOOK)
+    size = min(preamble.header_length, FIRST_CHECK_BYTES)
     header = bytes(content[start : start + size])
     return None if len(header) < size else wire.is_consistent(preamble, header)
 
@@ -70,13 +70,13 @@ def confirms_handshake(handshake: Handshake, content: bytearray) -> bool | None:
     return bool(colon and port.isdecimal()) or message_starts_at(content, handshake.length)
 
 
-def is_odd(preamble: Preamble, buffer: bytearray) -> bool:
+def is_suspicious(preamble: Preamble, buffer: bytearray) -> bool:
     """Whether the message at the start of `buffer` is suspicious: invalid, or with a very large length."""
     size = preamble.header_length
     if not acceptable(preamble) or size > MAX_SOUGHT_HEADER:
         return True
     begin = table.PREAMBLE_LENGTH
-    if not wire.is_consistent(preamble, bytes(buffer[begin : begin + min(size, FIRST_LOOK)])):
+    if not wire.is_consistent(preamble, bytes(buffer[begin : begin + min(size, FIRST_CHECK_BYTES)])):
         return True
     if len(buffer) < begin + size:
         return False

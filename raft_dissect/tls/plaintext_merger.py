@@ -34,13 +34,13 @@ _SETTLED_NS = HOLD_NS // 2
 """This long after a packet, all of the process's records for it have arrived, and none has been released yet."""
 _MAX_CANDIDATES = 16
 """Maximum number of candidate alignments kept. One is enough if no packet was delayed."""
-_MOST_CONNECTIONS = 4096
+_MAX_CONNECTIONS = 4096
 MAX_QUEUED = 48 << 20
 """Memory limit in bytes for held packets and records. Above it, the oldest are released early."""
 _ITEM_BYTES = 600
 """The memory overhead of a held item in bytes, excluding its data."""
 _MAX_UNPLACED = 32
-_MAX_BROUGHT = 128 << 10
+_MAX_PLAINTEXT = 128 << 10
 """Maximum bytes of plaintext that one packet can complete. This is exceeded only if the capture dropped packets."""
 _BLOCK_PACKETS, _BLOCK_BYTES = 1024, 1 << 20
 _MASK = 0xFFFFFFFF
@@ -213,12 +213,12 @@ class _Direction:
             if not record.is_due(end):
                 break
             size += record.size
-            if record.missing or size > _MAX_BROUGHT or expected not in (None, record.place):
+            if record.missing or size > _MAX_PLAINTEXT or expected not in (None, record.place):
                 count = number
             expected = record.place + record.size
         return self.waiting[:count]
 
-    def bring(self, end: int) -> bytes:
+    def take_plaintext(self, end: int) -> bytes:
         """Consume and return the plaintext carried by a packet that ends at wire offset `end`."""
         self.seen = end
         data = b""
@@ -246,7 +246,7 @@ class _Direction:
         self.next = end
 
 
-class Carrying(Packets):
+class PlaintextMerger(Packets):
     """Merges packets from interfaces with plaintext from processes, and emits packets in time order."""
 
     needs_wire_offsets = True
@@ -362,13 +362,13 @@ class Carrying(Packets):
     def _begin(self, key: bytes, source: Address, destination: Address, interface: int, *, is_new: bool) -> _Direction:
         direction, back = _Direction(source, destination, interface), _Direction(destination, source, interface)
         direction.back, back.back = back, direction
-        for current, its_key in ((direction, key), (back, reverse_key(key))):
-            self._directions[its_key] = current
+        for current, current_key in ((direction, key), (back, reverse_key(key))):
+            self._directions[current_key] = current
             current.is_new = is_new
-            if its_key in self._passed:  # the clear text must not look like a retransmission of that ciphertext
-                current.first = self._passed.pop(its_key) + _FAR_AWAY & _MASK
-            elif is_new and its_key in self._opened:
-                current.open(self._opened[its_key])
+            if current_key in self._passed:  # the clear text must not look like a retransmission of that ciphertext
+                current.first = self._passed.pop(current_key) + _FAR_AWAY & _MASK
+            elif is_new and current_key in self._opened:
+                current.open(self._opened[current_key])
         _bound(self._directions)
         return direction
 
@@ -436,7 +436,7 @@ def _in_clear(direction: _Direction, packet: Packet, segment: Segment) -> Packet
     end = place + segment.length
     begin, data = direction.next or 0, b""
     if end > direction.seen:
-        data = direction.bring(end)
+        data = direction.take_plaintext(end)
         begin = (direction.next or 0) - len(data)
     elif segment.length > 1:  # a retransmission; a single byte would be a keep-alive
         stop = direction.clear(end)
@@ -455,5 +455,5 @@ def _key(source: Address, destination: Address) -> bytes:
 
 
 def _bound(known: dict[bytes, int] | dict[bytes, _Direction]) -> None:
-    while len(known) > 2 * _MOST_CONNECTIONS:
+    while len(known) > 2 * _MAX_CONNECTIONS:
         del known[next(iter(known))]
