@@ -95,9 +95,9 @@ def test_reports_differ_only_in_names(file: Path, anonymized: Callable[[Path], P
     old, new = addresses(file), addresses(out)
     local = {name for name in old & new if name == "127.0.0.1"}
     assert old & new == local
-    for said in (report, lambda one: run("audit", str(one)).out):
+    for output in (report, lambda one: run("audit", str(one)).out):
         before, after = (
-            without(said(one), names - local).replace(str(one), "FILE") for one, names in ((file, old), (out, new))
+            without(output(item), names - local).replace(str(item), "FILE") for item, names in ((file, old), (out, new))
         )
         assert _hosts_hidden(before) == _hosts_hidden(after)
 
@@ -126,11 +126,11 @@ def carried(file: Path) -> Iterator[bytes]:
 
 @pytest.mark.parametrize("file", one_worker([PCAPS / "dq1-dqlite-1.18.6.pcap", WHO_WRITES, *ODD_SCHEMAS]))
 def test_writes_are_reported_under_pseudonymous_table_names(file: Path, anonymized: Callable[[Path], Path]) -> None:
-    before, after = (json.loads(report(one))["clusters"][0].pop("writes") for one in (file, anonymized(file)))
+    before, after = (json.loads(report(path))["clusters"][0].pop("writes") for path in (file, anonymized(file)))
     assert len(before) > 1
     for old, new in zip(before, after, strict=True):
         assert (old.pop("changed_bytes") or 0) == pytest.approx(new.pop("changed_bytes") or 0, rel=0.05)
-        names = [(one.pop("database"), one.pop("table")) for one in (old, new)]
+        names = [(item.pop("database"), item.pop("table")) for item in (old, new)]
         assert (old.pop("index") is None) == (new.pop("index") is None)
         assert old == new
         assert names[0][0] != names[1][0]
@@ -140,7 +140,7 @@ def test_writes_are_reported_under_pseudonymous_table_names(file: Path, anonymiz
 @pytest.mark.parametrize("file", one_worker([CLIENTS]))
 def test_statements_keep_their_structure_and_latency(file: Path, anonymized: Callable[[Path], Path]) -> None:
     files = (file, anonymized(file))
-    before, after = (run("sql", "--top", "--limit", "0", "--values", str(one)).out for one in files)
+    before, after = (run("sql", "--top", "--limit", "0", "--values", str(item)).out for item in files)
     assert "SELECT node_id, role FROM nodes_roles" in before
     assert "nodes" not in after
     assert re.sub("[a-z_]+", "w", _hosts_hidden(before)) == re.sub("[a-z_]+", "w", _hosts_hidden(after))
@@ -175,7 +175,7 @@ def test_encapsulation_that_needs_tshark_is_removed(wrapped: str, tmp_path: Path
     assert run("anonymize", wrapped, out).code == 0
     before, after = (run("messages", "--json", file).records for file in (wrapped, out))
     keys = ("frame", "time", "message", "term")
-    assert [[one[key] for key in keys] for one in before] == [[one[key] for key in keys] for one in after] != []
+    assert [[item[key] for key in keys] for item in before] == [[item[key] for key in keys] for item in after] != []
 
 
 def test_without_tshark_an_unreadable_capture_is_not_written(wrapped: str, tmp_path: Path) -> None:
@@ -188,8 +188,8 @@ def test_without_tshark_an_unreadable_capture_is_not_written(wrapped: str, tmp_p
 @pytest.mark.parametrize("file", one_worker(FILES[:1]))
 def test_packets_keep_their_lengths_and_times(file: Path, anonymized: Callable[[Path], Path]) -> None:
     before, after = packets(file), packets(anonymized(file))
-    assert [(*one[1:4], len(one.data), one.frame) for one in before] == [
-        (*one[1:4], len(one.data), one.frame) for one in after
+    assert [(*item[1:4], len(item.data), item.frame) for item in before] == [
+        (*item[1:4], len(item.data), item.frame) for item in after
     ]
 
 

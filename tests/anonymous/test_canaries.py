@@ -190,7 +190,9 @@ def test_a_bundle_about_clients_has_their_finding_and_no_value(kind: str, tmp_pa
     assert secret.found(stored_bytes(tmp_path / "recorder"), "value") == []
     run("record", "dump", "--dir", str(tmp_path / "recorder"), "--output", str(tmp_path / "dump.pcapng"))
     (tmp_path / "whole.pcap").write_bytes(pcap(*packets))
-    whole, dumped = ([one.text for one in analyze(tmp_path / name).findings] for name in ("whole.pcap", "dump.pcapng"))
+    whole, dumped = (
+        [finding.text for finding in analyze(tmp_path / name).findings] for name in ("whole.pcap", "dump.pcapng")
+    )
     assert dumped == whole
 
 

@@ -15,7 +15,7 @@ from raft_dissect.values.members import MemberList
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request, encode_response
 from tests.support.build.capture_files import block, enhanced, option, pcap, read, section
-from tests.support.build.clients import Talk
+from tests.support.build.clients import Dialogue
 from tests.support.build.packets import (
     ACK,
     CLIENT,
@@ -86,11 +86,11 @@ def test_tls_record_headers_survive_any_segmentation_and_reordering(
 
 @pytest.mark.parametrize("has_request", [True, False])
 def test_member_list_names_the_pseudonym_of_its_responder(has_request: bool, tmp_path: Path) -> None:
-    talk = Talk(opened=has_request)
+    dialogue = Dialogue(opened=has_request)
     if has_request:
-        talk.send(encode_request("CLUSTER", {"format": 1}))
-    talk.answer(encode_response("SERVERS", {"servers": MEMBERS}), size=40)
-    (after,) = events(anonymized(written(talk.frames, tmp_path), tmp_path), MemberList)
+        dialogue.send(encode_request("CLUSTER", {"format": 1}))
+    dialogue.answer(encode_response("SERVERS", {"servers": MEMBERS}), size=40)
+    (after,) = events(anonymized(written(dialogue.frames, tmp_path), tmp_path), MemberList)
     assert [(member.id, member.role) for member in after.members] == [(1, "voter"), (2, "spare")]
     assert after.members[0].address == str(after.responder) != MEMBERS[0]["address"]
 
@@ -98,8 +98,8 @@ def test_member_list_names_the_pseudonym_of_its_responder(has_request: bool, tmp
 def test_member_lists_of_a_real_cluster_survive(tmp_path: Path) -> None:
     file = TEST_DATA / "members/go-dqlite.pcap.xz"
     before, after = (
-        [(found.place, [(member.id, member.role) for member in found.members]) for found in events(one, MemberList)]
-        for one in (file, anonymized(file, tmp_path))
+        [(found.place, [(member.id, member.role) for member in found.members]) for found in events(path, MemberList)]
+        for path in (file, anonymized(file, tmp_path))
     )
     assert before == after != []
 
@@ -147,7 +147,7 @@ def test_process_events_name_the_same_pseudonyms_as_the_packets(tmp_path: Path) 
 def test_process_recording_keeps_its_duration(tmp_path: Path) -> None:
     file = process_file(tmp_path)
     before, after = (
-        json.loads(run("report", "--json", str(one)).out)["capture"] for one in (file, anonymized(file, tmp_path))
+        json.loads(run("report", "--json", str(path)).out)["capture"] for path in (file, anonymized(file, tmp_path))
     )
     assert before | {"files": None} == after | {"files": None}
 
@@ -179,15 +179,15 @@ def test_messages_after_a_malformed_handshake_survive(protocol: int, address: st
 
 
 def test_common_errors_keep_their_fixed_text(tmp_path: Path) -> None:
-    talk = Talk().fail("BEGIN", 5, "database is locked").fail("SELECT 1", 1, 'near "hunter2": syntax error')
-    data = anonymized(written(talk.fail("SELECT 1", 1, "error hunter2").frames, tmp_path), tmp_path).read_bytes()
+    dialogue = Dialogue().fail("BEGIN", 5, "database is locked").fail("SELECT 1", 1, 'near "hunter2": syntax error')
+    data = anonymized(written(dialogue.fail("SELECT 1", 1, "error hunter2").frames, tmp_path), tmp_path).read_bytes()
     for message in (b"database is locked\0", b'near "xxxxxxx": syntax error\0', b"\0xxxxxxxxxxxxx\0"):
         assert message in data
 
 
 def test_truncated_statement_keeps_its_beginning(tmp_path: Path) -> None:
-    talk = Talk().execute("DELETE FROM users WHERE token = 'hunter2hunter2hunter2'")
-    out = anonymized(written(talk.frames, tmp_path, snaplen=112), tmp_path)
+    dialogue = Dialogue().execute("DELETE FROM users WHERE token = 'hunter2hunter2hunter2'")
+    out = anonymized(written(dialogue.frames, tmp_path, snaplen=112), tmp_path)
     assert "DELETE FROM" in run("sql", str(out)).out
     assert b"hunter2" not in out.read_bytes()
 

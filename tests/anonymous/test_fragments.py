@@ -75,11 +75,18 @@ def anonymized(packets: Sequence[Packet]) -> list[Packet]:
     return [item for item in anonymizer.rewritten(packets) if isinstance(item, Packet)]
 
 
-def told(packets: Sequence[Packet]) -> tuple[object, ...]:
+def summary(packets: Sequence[Packet]) -> tuple[object, ...]:
     """The messages and diagnostics of some packets with their places, and the skipped packets."""
     result = captures.run(packets)
-    messages = [(one.name, one.offset, one.place, one.header[:40], one.payload_length) for one in result.messages]
-    return messages, [(one.kind, one.offset, one.size) for one in result.diagnostics], result.statistics.skipped
+    messages = [
+        (message.name, message.offset, message.place, message.header[:40], message.payload_length)
+        for message in result.messages
+    ]
+    return (
+        messages,
+        [(diagnostic.kind, diagnostic.offset, diagnostic.size) for diagnostic in result.diagnostics],
+        result.statistics.skipped,
+    )
 
 
 @pytest.mark.parametrize("frames", CASES.values(), ids=list(CASES))
@@ -87,6 +94,6 @@ def test_messages_in_fragments_survive(frames: list[bytes]) -> None:
     packets = capture(frames)
     out = anonymized(packets)
     assert captures.run(packets).messages
-    assert told(out) == told(packets)
+    assert summary(out) == summary(packets)
     assert [len(packet.data) for packet in out] == [len(packet.data) for packet in packets]
     assert [word for word in (b"test.db", b"abc.example") if any(word in packet.data for packet in out)] == []

@@ -12,7 +12,7 @@ import pytest
 
 from raft_dissect.wire.client_codec import Value, encode_request
 from tests.support.build.capture_files import enhanced, interface, pcap, read, section
-from tests.support.build.clients import Talk
+from tests.support.build.clients import Dialogue
 from tests.support.drive.command import COMMAND, Outcome, environment, one_line, run
 from tests.support.paths import TEST_DATA
 
@@ -74,13 +74,15 @@ def test_non_tunnel_datagram_to_a_tunnel_port_becomes_zeros(tmp_path: Path) -> N
 
 def test_integer_after_a_gap_is_not_kept_as_the_length_of_a_message(tmp_path: Path) -> None:
     pin = struct.pack("<Q", 1234)
-    talk = Talk().execute("BEGIN").send(encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT pin FROM cards"}))
-    talk.answer(bytes(1448) + pin + b"\7" * 12_000)
-    del talk.frames[-10], talk.frames[-5]  # the start of the response, and a later part
+    dialogue = (
+        Dialogue().execute("BEGIN").send(encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT pin FROM cards"}))
+    )
+    dialogue.answer(bytes(1448) + pin + b"\7" * 12_000)
+    del dialogue.frames[-10], dialogue.frames[-5]  # the start of the response, and a later part
     file = tmp_path / "gaps.pcap"
-    file.write_bytes(pcap(*talk.packets()))
+    file.write_bytes(pcap(*dialogue.packets()))
     out = anonymized(file, tmp_path)
-    assert [any(packet.data.startswith(pin, 54) for packet in read(one)) for one in (file, out)] == [True, False]
+    assert [any(packet.data.startswith(pin, 54) for packet in read(path)) for path in (file, out)] == [True, False]
 
 
 def test_literal_of_20_mb_is_anonymized(tmp_path: Path) -> None:
@@ -90,8 +92,10 @@ def test_literal_of_20_mb_is_anonymized(tmp_path: Path) -> None:
 
 def test_large_statement_and_parameter_that_are_decoded_whole_are_anonymized(tmp_path: Path) -> None:
     file = tmp_path / "large.pcap"
-    talk = Talk().execute(f"INSERT INTO t VALUES ('{'secret' * 2_000_000}', ?)", parameters=(Value(3, "secret" * 9),))
-    file.write_bytes(pcap(*talk.packets()))
+    dialogue = Dialogue().execute(
+        f"INSERT INTO t VALUES ('{'secret' * 2_000_000}', ?)", parameters=(Value(3, "secret" * 9),)
+    )
+    file.write_bytes(pcap(*dialogue.packets()))
     assert b"secret" not in anonymized(file, tmp_path).read_bytes()
 
 
@@ -116,8 +120,8 @@ def test_writes_of_a_database_whose_name_is_not_utf8_are_reported(tmp_path: Path
     before, after = (
         [
             (row["entries"], row["bytes"])
-            for row in json.loads(run("report", "--json", str(one)).out)["clusters"][0]["writes"]
+            for row in json.loads(run("report", "--json", str(path)).out)["clusters"][0]["writes"]
         ]
-        for one in (file, anonymized(file, tmp_path))
+        for path in (file, anonymized(file, tmp_path))
     )
     assert before == after != []

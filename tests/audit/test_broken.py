@@ -11,7 +11,7 @@ import pytest
 
 from raft_dissect.api import audit
 from tests.support.captures import BROKEN
-from tests.support.drive.audits import Said, said
+from tests.support.drive.audits import Brief, brief
 
 
 class Fault(NamedTuple):
@@ -43,10 +43,10 @@ FAULTS = (
 
 @pytest.mark.parametrize("fault", FAULTS, ids=[fault.capture for fault in FAULTS])
 def test_a_broken_cluster_is_reported(fault: Fault) -> None:
-    found = [said(finding) for finding in audit(BROKEN / f"{fault.capture}.pcap.xz").findings]
+    found = [brief(finding) for finding in audit(BROKEN / f"{fault.capture}.pcap.xz").findings]
     accusations = [finding for finding in found if finding.verdict != "observation"]
     severity = "error" if fault.verdict != "observation" else "warning"
-    expected = Said(fault.rule, fault.verdict, severity, fault.frame)
+    expected = Brief(fault.rule, fault.verdict, severity, fault.frame)
     if severity == "error":
         assert accusations[0] == expected
     else:

@@ -112,10 +112,10 @@ at 1101ms..4901ms every 100ms  2,3 -> 1  AppendEntriesResult term=1 last=5
 
 def test_without_a_configuration_the_recipients_of_vote_requests_count_as_voters() -> None:
     """Both followers stall for 700 ms while the leader keeps committing; there could be other voters."""
-    talk = transcript("s1-canon-0.18.1.pcap")
-    answer = talk.find("AppendEntriesResult", 30, receiver=3)
-    freeze(talk, answer.time_ns + 1, 700 * MILLISECOND, 3)
-    assert {(accusation.rule, accusation.verdict) for accusation in accused(talk)} == {("CM-02", "suspect")}
+    dialogue = transcript("s1-canon-0.18.1.pcap")
+    answer = dialogue.find("AppendEntriesResult", 30, receiver=3)
+    freeze(dialogue, answer.time_ns + 1, 700 * MILLISECOND, 3)
+    assert {(accusation.rule, accusation.verdict) for accusation in accused(dialogue)} == {("CM-02", "suspect")}
 
 
 def test_one_of_two_followers_is_a_majority_with_the_leader() -> None:

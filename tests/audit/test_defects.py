@@ -93,8 +93,10 @@ def two_votes(layout: str) -> Script:
 
 
 def found(script: Script) -> tuple[Explanation, ...]:
-    (told,) = (told for told in audit(script.packets(), ports=[PORT]).findings if told.rule.id == "EL-02")
-    return told.defects
+    (reported,) = (
+        reported for reported in audit(script.packets(), ports=[PORT]).findings if reported.rule.id == "EL-02"
+    )
+    return reported.defects
 
 
 def test_a_finding_is_explained_by_the_wire_format_of_its_server() -> None:

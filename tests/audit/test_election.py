@@ -11,7 +11,7 @@ from raft_dissect.util import bounded
 from tests.support import captures
 from tests.support.build.growth import storm
 from tests.support.build.scenarios import scenario
-from tests.support.drive.audits import accusations, of_file, of_scenario, said, skipped, times_held
+from tests.support.drive.audits import accusations, brief, of_file, of_scenario, skipped, times_held
 
 if TYPE_CHECKING:
     from raft_dissect.audit import AuditFinding
@@ -309,9 +309,9 @@ def test_pre_vote_responses_are_not_votes() -> None:
 
 
 def test_majority_is_not_checked_if_a_voters_connection_is_missing() -> None:
-    one = scenario(f"cluster 1 2 3 release canonical-0.18.1\ninclude start-of-three\n{MINORITY}")
+    loaded = scenario(f"cluster 1 2 3 release canonical-0.18.1\ninclude start-of-three\n{MINORITY}")
     host = bytes([10, 0, 0, 3])
-    packets = [packet for packet in one.packets if host not in (packet.data[26:30], packet.data[30:34])]
+    packets = [packet for packet in loaded.packets if host not in (packet.data[26:30], packet.data[30:34])]
     assert not [finding for finding in audit(packets).findings if finding.rule.id == "EL-11"]
 
 
@@ -366,7 +366,7 @@ def test_election_rules_are_evaluated_in_real_captures() -> None:
 
 
 def test_pre_votes_in_a_real_transfer_of_an_old_release_are_warnings() -> None:
-    every = [said(f) for f in of_file("s5-canon-0.10.0.pcap").findings]
+    every = [brief(f) for f in of_file("s5-canon-0.10.0.pcap").findings]
     found = [f for f in every if f.rule.startswith("EL")]
     assert {(f.rule, f.verdict, f.severity) for f in found} == {("EL-08", "observation", "warning")}
     assert [f.frame for f in found] == [251, 713, 1171, 1437]

@@ -28,26 +28,26 @@ SNAPSHOT = "s1-hostnames-cowsql-0.22.1.pcap"
 SERVERS = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", 1) for id_ in (1, 2, 3)]
 
 
-def is_no_message(talk: Transcript, nth: int = 5) -> Utterance:
-    return talk.find("AppendEntriesResult", nth).patch(0, b"\xc8")
+def is_no_message(dialogue: Transcript, nth: int = 5) -> Utterance:
+    return dialogue.find("AppendEntriesResult", nth).patch(0, b"\xc8")
 
 
 def test_invalid_bytes_in_a_midway_capture_are_a_suspect_after_consecutive_messages() -> None:
-    talk = transcript(COWSQL, 3)
-    message = is_no_message(talk, 40)
-    begin = talk.frame(talk.find("AppendEntriesResult", 1))
-    (rule, verdict, frame, _), *more = errors(talk.packets()[begin:])
-    assert (rule, verdict, frame, more) == ("ENC-01", "suspect", talk.frame(message), [])
+    dialogue = transcript(COWSQL, 3)
+    message = is_no_message(dialogue, 40)
+    begin = dialogue.frame(dialogue.find("AppendEntriesResult", 1))
+    (rule, verdict, frame, _), *more = errors(dialogue.packets()[begin:])
+    assert (rule, verdict, frame, more) == ("ENC-01", "suspect", dialogue.frame(message), [])
 
 
 def test_message_boundaries_are_not_trusted_after_a_gap() -> None:
-    talk = transcript(COWSQL, 1.5)
-    message = talk.find("AppendEntriesResult", 5)
-    before = talk.all("AppendEntriesResult", sender=message.sender, receiver=message.receiver)
+    dialogue = transcript(COWSQL, 1.5)
+    message = dialogue.find("AppendEntriesResult", 5)
+    before = dialogue.all("AppendEntriesResult", sender=message.sender, receiver=message.receiver)
     lost = before[before.index(message) - 1]
     message.patch(0, b"\xc8")
-    frame = talk.frame(lost)
-    assert errors([packet for packet in talk.packets() if packet.frame != frame]) == []
+    frame = dialogue.frame(lost)
+    assert errors([packet for packet in dialogue.packets() if packet.frame != frame]) == []
 
 
 def test_messages_inside_a_payload_with_a_lost_header_prove_nothing() -> None:
@@ -70,41 +70,41 @@ def test_messages_inside_a_payload_with_a_lost_header_prove_nothing() -> None:
 
 @pytest.mark.parametrize("more", [8, -8])
 def test_a_wrong_payload_length_is_reported_at_the_next_boundary(more: int) -> None:
-    talk = transcript("s2-cowsql-0.22.1.pcap", 0.5)
-    message = talk.find(entries=1, where=lambda each: len(each.payload) == 64)
-    following = talk.find(sender=message.sender, receiver=message.receiver, after=message)
-    for utterance in talk.all(entries=1, where=lambda other: other.entries[0] == message.entries[0]):
+    dialogue = transcript("s2-cowsql-0.22.1.pcap", 0.5)
+    message = dialogue.find(entries=1, where=lambda each: len(each.payload) == 64)
+    following = dialogue.find(sender=message.sender, receiver=message.receiver, after=message)
+    for utterance in dialogue.all(entries=1, where=lambda other: other.entries[0] == message.entries[0]):
         if utterance.fields["prev_log_index"] == message.fields["prev_log_index"]:
             utterance.patch(16 + 40 + 12, (64 + more).to_bytes(4, "little"))
-    at = talk.frame(following if more > 0 else message)
-    accused = errors(talk.packets())
+    at = dialogue.frame(following if more > 0 else message)
+    accused = errors(dialogue.packets())
     assert ("ENC-05", "violation", at, message.sender) in accused
     assert {error[0] for error in accused} == {"ENC-05"}
-    for finding in found(talk.packets(), "ENC-05"):
+    for finding in found(dialogue.packets(), "ENC-05"):
         assert f"AppendEntries with a payload of {64 + more} bytes" in finding.message
 
 
 def test_possible_extensions_of_newer_releases_are_a_note() -> None:
-    talk = transcript(COWSQL, 1.5)
-    reserved = talk.find("AppendEntriesResult", 5).patch(0, b"\x09")
-    version = talk.find("RequestVoteResult").patch(2, b"\x03")
-    assert errors(talk.packets()) == []
+    dialogue = transcript(COWSQL, 1.5)
+    reserved = dialogue.find("AppendEntriesResult", 5).patch(0, b"\x09")
+    version = dialogue.find("RequestVoteResult").patch(2, b"\x03")
+    assert errors(dialogue.packets()) == []
     for rule, message in (("ENC-01", reserved), ("ENC-08", version)):
-        (finding,) = found(talk.packets(), rule)
-        assert (finding.severity, finding.place.frame) == ("note", talk.frame(message))
+        (finding,) = found(dialogue.packets(), rule)
+        assert (finding.severity, finding.place.frame) == ("note", dialogue.frame(message))
 
 
-def a_heartbeat_without_its_end(talk: Transcript) -> Utterance:
-    message = talk.find("AppendEntries", 5, n_entries=0)
+def a_heartbeat_without_its_end(dialogue: Transcript) -> Utterance:
+    message = dialogue.find("AppendEntries", 5, n_entries=0)
     return resized(message, message.header[:-8])
 
 
-def an_entry_of_no_size(talk: Transcript) -> Utterance:
-    return rewritten(talk, data=b"")
+def an_entry_of_no_size(dialogue: Transcript) -> Utterance:
+    return rewritten(dialogue, data=b"")
 
 
-def one_entry_of_an_odd_size(talk: Transcript) -> Utterance:
-    return rewritten(talk, data=bytes(13))
+def one_entry_of_an_odd_size(dialogue: Transcript) -> Utterance:
+    return rewritten(dialogue, data=bytes(13))
 
 
 @pytest.mark.parametrize(
@@ -116,12 +116,12 @@ def one_entry_of_an_odd_size(talk: Transcript) -> Utterance:
     ],
 )
 def test_unusual_but_readable_messages_are_a_warning(rule: str, mutate: Callable[[Transcript], Utterance]) -> None:
-    talk = transcript(COWSQL, 1.5)
-    assert found(talk.packets(), rule) == []
-    message = mutate(talk)
-    assert errors(talk.packets()) == []
-    warned = {(finding.severity, finding.place.frame, finding.server) for finding in found(talk.packets(), rule)}
-    assert ("warning", talk.frame(message), message.sender) in warned
+    dialogue = transcript(COWSQL, 1.5)
+    assert found(dialogue.packets(), rule) == []
+    message = mutate(dialogue)
+    assert errors(dialogue.packets()) == []
+    warned = {(finding.severity, finding.place.frame, finding.server) for finding in found(dialogue.packets(), rule)}
+    assert ("warning", dialogue.frame(message), message.sender) in warned
 
 
 def test_oversized_headers_and_payloads_are_warnings_even_if_unfinished() -> None:
@@ -157,13 +157,13 @@ CONFIGURATIONS = {
 @pytest.mark.parametrize("what", CONFIGURATIONS)
 @pytest.mark.parametrize("where", ["snapshot", "entry"])
 def test_an_invalid_configuration_is_a_violation(what: str, where: str) -> None:
-    talk = transcript(SNAPSHOT, 3.5)
+    dialogue = transcript(SNAPSHOT, 3.5)
     if where == "snapshot":
-        message = talk.find("InstallSnapshot").set_configuration(CONFIGURATIONS[what])
+        message = dialogue.find("InstallSnapshot").set_configuration(CONFIGURATIONS[what])
     else:
-        message = talk.find(entries=1).set_entry(0, type=table.CHANGE, data=CONFIGURATIONS[what])
-    verdicts = [error for error in errors(talk.packets()) if error[0].startswith("ENC")]
-    assert verdicts == [("ENC-10", "violation", talk.frame(message), message.sender)]
+        message = dialogue.find(entries=1).set_entry(0, type=table.CHANGE, data=CONFIGURATIONS[what])
+    verdicts = [error for error in errors(dialogue.packets()) if error[0].startswith("ENC")]
+    assert verdicts == [("ENC-10", "violation", dialogue.frame(message), message.sender)]
 
 
 @pytest.mark.parametrize(
@@ -175,10 +175,10 @@ def test_an_invalid_configuration_is_a_violation(what: str, where: str) -> None:
     ],
 )
 def test_an_undecodable_snapshot_configuration_is_a_violation(data: bytes) -> None:
-    talk = transcript(SNAPSHOT, 3.5)
-    message = talk.find("InstallSnapshot").set_configuration(data)
-    verdicts = [error for error in errors(talk.packets()) if error[0].startswith("ENC")]
-    assert verdicts == [("ENC-10", "violation", talk.frame(message), message.sender)]
+    dialogue = transcript(SNAPSHOT, 3.5)
+    message = dialogue.find("InstallSnapshot").set_configuration(data)
+    verdicts = [error for error in errors(dialogue.packets()) if error[0].startswith("ENC")]
+    assert verdicts == [("ENC-10", "violation", dialogue.frame(message), message.sender)]
 
 
 @pytest.mark.parametrize(
@@ -189,19 +189,19 @@ def test_an_undecodable_snapshot_configuration_is_a_violation(data: bytes) -> No
     ],
 )
 def test_legal_but_useless_configurations_are_warnings(data: bytes) -> None:
-    talk = transcript(SNAPSHOT, 3.5)
-    message = talk.find("InstallSnapshot").set_configuration(data)
-    (finding,) = found(talk.packets(), "ENC-10")
-    assert (finding.severity, finding.place.frame) == ("warning", talk.frame(message))
+    dialogue = transcript(SNAPSHOT, 3.5)
+    message = dialogue.find("InstallSnapshot").set_configuration(data)
+    (finding,) = found(dialogue.packets(), "ENC-10")
+    assert (finding.severity, finding.place.frame) == ("warning", dialogue.frame(message))
 
 
 def test_a_configuration_that_is_longer_than_its_header() -> None:
-    talk = transcript(SNAPSHOT, 3.5)
-    message = talk.find("InstallSnapshot").set(conf_length=1 << 63)
-    (error, *others) = errors(talk.packets())
+    dialogue = transcript(SNAPSHOT, 3.5)
+    message = dialogue.find("InstallSnapshot").set(conf_length=1 << 63)
+    (error, *others) = errors(dialogue.packets())
     assert error[:2] == ("ENC-12", "violation")
     assert not others
-    assert error[2] <= talk.frame(message)
+    assert error[2] <= dialogue.frame(message)
 
 
 def test_every_sender_of_a_wrong_header_length_is_reported() -> None:
@@ -225,13 +225,13 @@ def test_every_sender_of_a_wrong_header_length_is_reported() -> None:
     ],
 )
 def test_leaked_memory_is_one_finding_per_server(stale: bytes, severity: str) -> None:
-    talk = transcript(COWSQL, 1.5)
-    assert found(talk.packets(), "ENC-07") == []
-    first, second = (talk.find("AppendEntries", nth, n_entries=0).patch(-8, stale) for nth in (3, 4))
-    entry = talk.find(entries=1, sender=first.sender, after=second)
+    dialogue = transcript(COWSQL, 1.5)
+    assert found(dialogue.packets(), "ENC-07") == []
+    first, second = (dialogue.find("AppendEntries", nth, n_entries=0).patch(-8, stale) for nth in (3, 4))
+    entry = dialogue.find(entries=1, sender=first.sender, after=second)
     entry.patch(16 + 40 + 9, b"\1\2\3")
-    (finding,) = found(talk.packets(), "ENC-07")
-    assert (finding.severity, finding.place.frame, finding.server) == (severity, talk.frame(first), first.sender)
+    (finding,) = found(dialogue.packets(), "ENC-07")
+    assert (finding.severity, finding.place.frame, finding.server) == (severity, dialogue.frame(first), first.sender)
     size = 2 * len(stale.replace(b"\0", b""))
     assert f"{size} at the end of headers (2 times), 3 in entry headers (once)" in finding.message or (
         f"3 in entry headers (once), {size} at the end of headers (2 times)" in finding.message

@@ -47,12 +47,12 @@ def elections(terms: range, last: str = "5/1", candidate: int = 2, voter: int = 
     )
 
 
-def talk(text: str) -> Transcript:
+def dialogue(text: str) -> Transcript:
     return scenario(THREE + text).transcript
 
 
 def packets(text: str) -> list[Packet]:
-    return talk(text).packets()
+    return dialogue(text).packets()
 
 
 FIVE = """cluster 1 2 3 4 5 release canonical-0.18.1
@@ -146,7 +146,7 @@ at 8101ms..17001ms every 100ms  1,2 -> 3  AppendEntriesResult term=7 last=5
 at 12000ms  1,3 -> 2  AppendEntriesResult term=7 last=5
 """
     )
-    lost = talk(text)
+    lost = dialogue(text)
     for request in lost.all("RequestVote", sender=3):
         request.captured = False
     assert not findings(lost.packets(), "EL-11")
@@ -207,7 +207,7 @@ at {at + 5}ms  close {sender} -> {receiver}
 
 
 def test_a_snapshot_response_was_lost_on_an_evicted_connection() -> None:
-    lost = talk(
+    lost = dialogue(
         f"""
 at 1000ms  1 -> 3  {SNAPSHOT}
 at 1010ms  3 -> 1  AppendEntriesResult term=1 last=5
@@ -285,7 +285,7 @@ def test_unidentified_connections_that_never_close_are_evicted_too(monkeypatch: 
         finish(self, end_ns)
 
     monkeypatch.setattr(ClusterAudit, "finish", finishing)
-    endless = talk(many(1, 2, 1000) + many(1, 2, 3000) + many(1, 2, 5000))
+    endless = dialogue(many(1, 2, 1000) + many(1, 2, 3000) + many(1, 2, 5000))
     for channel in endless.channels:
         channel.ending = None
     audit(endless.packets())

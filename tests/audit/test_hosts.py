@@ -17,23 +17,23 @@ CAPTURE = "s1-canon-0.18.1.pcap"
 """Server 3, at 10.77.77.3, leads term 2 to the end."""
 
 
-def midway(talk: Transcript) -> Verdicts:
+def midway(dialogue: Transcript) -> Verdicts:
     """Audit a capture that starts after the handshakes and votes."""
-    for message in (*talk.all("RequestVote"), *talk.all("RequestVoteResult")):
-        talk.drop(message)
-    return audit(begun_midway(talk.packets()))
+    for message in (*dialogue.all("RequestVote"), *dialogue.all("RequestVoteResult")):
+        dialogue.drop(message)
+    return audit(begun_midway(dialogue.packets()))
 
 
-def takes_back(talk: Transcript) -> Utterance:
+def takes_back(dialogue: Transcript) -> Utterance:
     """Make the leader's commit index decrease once."""
-    beat = talk.find("AppendEntries", 60, receiver=2, n_entries=0)
+    beat = dialogue.find("AppendEntries", 60, receiver=2, n_entries=0)
     return beat.set(leader_commit=beat.fields["leader_commit"] - 5)
 
 
 def test_messages_are_checked_by_host() -> None:
-    talk = transcript(CAPTURE)
-    takes_back(talk)
-    found = midway(talk)
+    dialogue = transcript(CAPTURE)
+    takes_back(dialogue)
+    found = midway(dialogue)
     assert [(accusation.rule, accusation.verdict) for accusation in accusations(found)] == [("MON-02", "suspect")]
     (finding,) = [finding for finding in found.findings if finding.rule.id == "MON-02"]
     assert (finding.server, finding.peer) == (None, None)
@@ -49,20 +49,20 @@ def test_rules_on_logs_commits_and_acknowledgements_are_evaluated() -> None:
 
 def test_identified_servers_are_checked_although_others_are_not() -> None:
     """Of five servers, only 1 and 2 request votes. Server 2's acknowledged index decreases."""
-    talk = transcript("s1-5n-cowsql-0.22.1.pcap")
-    answer = talk.find("AppendEntriesResult", 30, sender=2, receiver=1)
+    dialogue = transcript("s1-5n-cowsql-0.22.1.pcap")
+    answer = dialogue.find("AppendEntriesResult", 30, sender=2, receiver=1)
     answer.set(last_log_index=answer.fields["last_log_index"] - 5)
-    found = audit(begun_midway(talk.packets()))
+    found = audit(begun_midway(dialogue.packets()))
     assert [(accusation.rule, accusation.verdict) for accusation in accusations(found)] == [("MON-05", "suspect")]
 
 
 def test_servers_that_share_a_host_are_not_checked_by_host() -> None:
     """Followers 1 and 2 run on one host, on different ports."""
-    talk = transcript(CAPTURE)
-    for channel in talk.channels:
+    dialogue = transcript(CAPTURE)
+    for channel in dialogue.channels:
         if channel.sender == 2:
             channel.client = channel.client._replace(host="10.77.77.1", port=channel.client.port + 7)
         if channel.receiver == 2:
             channel.server = channel.server._replace(host="10.77.77.1", port=channel.server.port + 1)
-    takes_back(talk)
-    assert accusations(midway(talk)) == []
+    takes_back(dialogue)
+    assert accusations(midway(dialogue)) == []

@@ -21,12 +21,12 @@ from tests.support.build.packets import START
 @pytest.mark.parametrize("seed", range(20))
 def test_last_committed_entry_before_each_term(seed: int) -> None:
     chance, last = Random(seed), LastCommitted()
-    said = [(chance.randrange(1, 9), chance.randrange(1, 30)) for _ in range(12)]
-    for term, index in said:
+    sent = [(chance.randrange(1, 9), chance.randrange(1, 30)) for _ in range(12)]
+    for term, index in sent:
         last.put(CommittedEntry(index, 1, 1, term, Place(START, 1)))
     for term in range(10):
         found = last.before(term)
-        known = max((index for before, index in said if before < term), default=None)
+        known = max((index for before, index in sent if before < term), default=None)
         assert (None if found is None else found.log_index) == known
 
 

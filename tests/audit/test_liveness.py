@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 RULES = tuple(f"LIVE-{number:02}" for number in range(1, 15))
-TOLD = ("LIVE-06", "LIVE-13")
+MEASUREMENTS = ("LIVE-06", "LIVE-13")
 """The rules that only measure."""
 
 
@@ -35,18 +35,18 @@ def beats(begin: int, end: int, *followers: int, leader: int = 1, term: int = 1,
 
 def test_a_healthy_cluster_has_only_measurements() -> None:
     found = audited(THREE + beats(1006, 2006, 2, 3))
-    assert {finding.rule.id for finding in found.verdicts.findings} <= set(TOLD)
+    assert {finding.rule.id for finding in found.verdicts.findings} <= set(MEASUREMENTS)
     for rule in ("LIVE-01", "LIVE-02", "LIVE-07", "LIVE-08", "LIVE-10", "LIVE-12", "LIVE-14"):
         assert found.tally(rule).held, rule
 
 
-@pytest.mark.parametrize(("pause", "told"), [(250, False), (290, False), (420, True)])
-def test_a_pause_of_more_than_three_intervals_is_reported(pause: int, told: bool) -> None:
+@pytest.mark.parametrize(("pause", "is_reported"), [(250, False), (290, False), (420, True)])
+def test_a_pause_of_more_than_three_intervals_is_reported(pause: int, is_reported: bool) -> None:
     """The interval is 100 ms, estimated within 2 %. Server 3 is sent nothing for `pause` ms after 906 ms."""
     late = 906 + pause
     text = beats(1006, 3006, 2) + beats(late, 3006, 3)
     found = audited(THREE + text).of("LIVE-01")
-    assert [(finding.server, finding.peer) for finding in found] == [(1, 3)] * told
+    assert [(finding.server, finding.peer) for finding in found] == [(1, 3)] * is_reported
     assert all(f" for {pause} ms" in finding.message for finding in found)
 
 
@@ -262,7 +262,7 @@ def test_an_even_number_of_voters_is_reported() -> None:
 
 @pytest.mark.parametrize("file", ["s1-canon-0.18.1.pcap", "s1-5n-cowsql-0.22.1.pcap", "dq1-dqlite-1.18.6.pcap"])
 def test_real_healthy_clusters_have_only_measurements(file: str) -> None:
-    assert {finding.rule.id for finding in of_file(file).findings if finding.rule.id in RULES} <= set(TOLD)
+    assert {finding.rule.id for finding in of_file(file).findings if finding.rule.id in RULES} <= set(MEASUREMENTS)
 
 
 def test_a_busy_leader_must_not_starve_one_follower() -> None:

@@ -48,30 +48,30 @@ def test_identical_entries_are_not_reported() -> None:
     assert tally(packets, "LM-01").held
 
 
-def the_biggest(talk: Transcript) -> tuple[Utterance, int]:
+def the_biggest(dialogue: Transcript) -> tuple[Utterance, int]:
     """Return the last AppendEntries with the largest entry that was already sent elsewhere, and its position."""
-    last = max(talk.all("AppendEntries"), key=lambda each: max((len(e.data) for e in each.entries), default=0))
+    last = max(dialogue.all("AppendEntries"), key=lambda each: max((len(e.data) for e in each.entries), default=0))
     size = max(len(entry.data) for entry in last.entries)
-    found = talk.all("AppendEntries", where=lambda each: any(len(entry.data) == size for entry in each.entries))
+    found = dialogue.all("AppendEntries", where=lambda each: any(len(entry.data) == size for entry in each.entries))
     assert len({finding.receiver for finding in found}) > 1
     return found[-1], next(n for n, entry in enumerate(found[-1].entries) if len(entry.data) == size)
 
 
 def test_different_data_in_a_multi_segment_entry() -> None:
-    talk = transcript("dq1-dqlite-1.18.6.pcap")
-    target, number = the_biggest(talk)
+    dialogue = transcript("dq1-dqlite-1.18.6.pcap")
+    target, number = the_biggest(dialogue)
     data = target.entries[number].data
     assert len(data) > 100_000
     target.set_entry(number, data=data[:-1] + bytes([data[-1] ^ 1]))
-    assert only(talk, target, "LM-01").log_index == target.fields["prev_log_index"] + 1 + number
+    assert only(dialogue, target, "LM-01").log_index == target.fields["prev_log_index"] + 1 + number
 
 
 def test_data_with_a_hole_is_not_compared() -> None:
     """A packet is missing from the modified payload."""
-    talk = transcript("dq1-dqlite-1.18.6.pcap")
-    target, number = the_biggest(talk)
+    dialogue = transcript("dq1-dqlite-1.18.6.pcap")
+    target, number = the_biggest(dialogue)
     target.set_entry(number, data=bytes(len(target.entries[number].data)))
-    written = talk.written()
+    written = dialogue.written()
     frame = written.frames[target]
     hole = max(p.frame for p in written.packets if p.frame < frame and len(p.data) > 1400)
     assert not findings([packet for packet in written.packets if packet.frame != hole], "LM-01")

@@ -36,11 +36,11 @@ def test_one_rule_finds_the_fault(file: str, mutant: Mutant, tmp_path: Path) -> 
     known = {finding.message for finding in before.findings if finding.rule.id == mutant.rule}
     assert chat or not known
 
-    talk = transcript(file)
-    utterance = mutant.mutate(talk)
+    dialogue = transcript(file)
+    utterance = mutant.mutate(dialogue)
     if not EVERY and not chat:
-        talk.keep(*mutant.around(utterance))
-    packets, frames = talk.written()
+        dialogue.keep(*mutant.around(utterance))
+    packets, frames = dialogue.written()
     path = tmp_path / "mutant.pcap"
     path.write_bytes(pcap(*packets))
     verdicts = audit(str(path))

@@ -72,11 +72,11 @@ at 4303ms..9003ms every 100ms 3 -> 2    AppendEntriesResult term=3 last=7
 
 
 def test_requests_that_are_not_in_the_capture_prove_nothing() -> None:
-    talk = transcript(S1)
-    target = talk.find("AppendEntriesResult", 20, sender=2)
+    dialogue = transcript(S1)
+    target = dialogue.find("AppendEntriesResult", 20, sender=2)
     target.set(rejected=7777, last_log_index=7776)
-    written = talk.written()
-    gone = written.frames[talk.find("AppendEntries", 10, receiver=2)]
+    written = dialogue.written()
+    gone = written.frames[dialogue.find("AppendEntries", 10, receiver=2)]
     packets = [packet for packet in written.packets if packet.frame != gone]
     assert not findings(packets, "REPL-01")
     assert skipped(packets, "REPL-01")
@@ -103,10 +103,10 @@ at 7201ms..12001ms every 100ms  3 -> 2  AppendEntriesResult term=7 last=5
 at 4000ms  2 -> 3  AppendEntries term=3 prev=15/3 commit=5
 at 4001ms  2 -> 3  AppendEntries term=3 prev=5/1 commit=5
 """
-    talk = scenario(THREE + NEW_LEADER + asked + later + late).transcript
-    talk.find("AppendEntries", prev_log_index=15).captured = False
-    assert not findings(talk.packets(), "REPL-01")
-    assert skipped(talk.packets(), "REPL-01") == {"forgotten"}
+    dialogue = scenario(THREE + NEW_LEADER + asked + later + late).transcript
+    dialogue.find("AppendEntries", prev_log_index=15).captured = False
+    assert not findings(dialogue.packets(), "REPL-01")
+    assert skipped(dialogue.packets(), "REPL-01") == {"forgotten"}
 
 
 # REPL-03, REPL-04
@@ -237,10 +237,10 @@ at {at + 3}ms  close 2 -> 3
 at 6000ms..9000ms every 100ms  2 -> 3  AppendEntries term=3 prev=5/1 commit=5
 at 6001ms..9001ms every 100ms  3 -> 2  AppendEntriesResult term=3 last=15
 """
-    talk = scenario(THREE + NEW_LEADER + LOST + many + late).transcript
-    talk.find("AppendEntries", entries=10).captured = False
-    assert not findings(talk.packets(), "REPL-05")
-    assert skipped(talk.packets(), "REPL-05") == {"forgotten"}
+    dialogue = scenario(THREE + NEW_LEADER + LOST + many + late).transcript
+    dialogue.find("AppendEntries", entries=10).captured = False
+    assert not findings(dialogue.packets(), "REPL-05")
+    assert skipped(dialogue.packets(), "REPL-05") == {"forgotten"}
 
 
 # REPL-06, REPL-07

@@ -26,9 +26,9 @@ def _meets(finding: AuditFinding, expected: Expectation) -> bool:
 
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_scenarios_have_their_expected_findings(name: str) -> None:
-    one = load(name)
-    findings = audit(one.packets).findings
-    expectations = [expected for expected in one.expectations if expected.kind != "none"]
+    loaded = load(name)
+    findings = audit(loaded.packets).findings
+    expectations = [expected for expected in loaded.expectations if expected.kind != "none"]
     for expected in expectations:
         assert [finding for finding in findings if _meets(finding, expected)], expected
     accused = {(f.rule.id, f.server, f.term) for f in findings if f.verdict != "observation"}

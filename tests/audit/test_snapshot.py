@@ -46,11 +46,11 @@ def test_a_snapshot_that_contradicts_the_log_is_a_violation(content: str, words:
 
 def test_a_later_message_can_contradict_a_snapshot() -> None:
     """The entries up to 1000 are not captured, and the leader's commit index follows the snapshot."""
-    talk = transcript("s4-64k-canon-0.18.1.pcap")
-    snapshot = talk.find("InstallSnapshot").set(last_index=1000)
-    found = of_packets(talk.packets())
+    dialogue = transcript("s4-64k-canon-0.18.1.pcap")
+    snapshot = dialogue.find("InstallSnapshot").set(last_index=1000)
+    found = of_packets(dialogue.packets())
     finding = found.one("SN-01")
-    assert finding.place.frame == talk.frame(snapshot)
+    assert finding.place.frame == dialogue.frame(snapshot)
     assert finding.evidence[-1].frame > finding.place.frame
 
 

@@ -26,49 +26,49 @@ FOLLOWER, LEADER = 1, 3
 """Server ids in the CANONICAL capture."""
 
 
-def with_protocol_2(talk: Transcript) -> Utterance:
-    return talk.opening(FOLLOWER, LEADER).patch(0, b"\x02")
+def with_protocol_2(dialogue: Transcript) -> Utterance:
+    return dialogue.opening(FOLLOWER, LEADER).patch(0, b"\x02")
 
 
 def test_messages_after_an_invalid_handshake_are_still_decoded() -> None:
-    talk = transcript(CANONICAL)
-    whole = [event for event in Dissection(talk.packets()) if isinstance(event, Message)]
-    with_protocol_2(talk)
-    events = list(Dissection(talk.packets()))
+    dialogue = transcript(CANONICAL)
+    whole = [event for event in Dissection(dialogue.packets()) if isinstance(event, Message)]
+    with_protocol_2(dialogue)
+    events = list(Dissection(dialogue.packets()))
     assert len([event for event in events if isinstance(event, Message)]) == len(whole)
 
 
 def test_no_server_has_the_id_0() -> None:
-    talk = transcript(CANONICAL)
-    opening = talk.opening(FOLLOWER, LEADER).set_handshake(id=0)
-    refused = [error for error in errors(talk.packets()) if error[0].startswith("HS")]
-    assert refused == [("HS-02", "violation", talk.frame(opening), 0)]
+    dialogue = transcript(CANONICAL)
+    opening = dialogue.opening(FOLLOWER, LEADER).set_handshake(id=0)
+    refused = [error for error in errors(dialogue.packets()) if error[0].startswith("HS")]
+    assert refused == [("HS-02", "violation", dialogue.frame(opening), 0)]
 
 
 def test_a_server_moves_without_a_membership_change() -> None:
-    talk = transcript(COWSQL)
-    assert found(talk.packets(), "HS-03") == []
-    second = talk.opening(1, 2, 1).set_handshake(address="10.77.77.9:9001")
-    findings = found(talk.packets(), "HS-03")
-    assert talk.frame(second) in {finding.place.frame for finding in findings}
+    dialogue = transcript(COWSQL)
+    assert found(dialogue.packets(), "HS-03") == []
+    second = dialogue.opening(1, 2, 1).set_handshake(address="10.77.77.9:9001")
+    findings = found(dialogue.packets(), "HS-03")
+    assert dialogue.frame(second) in {finding.place.frame for finding in findings}
     assert any("Server 1 advertised 10.77.77.9:9001" in finding.message for finding in findings)
     assert {finding.severity for finding in findings} == {"warning"}
 
 
 def test_a_server_may_move_right_after_it_has_connected() -> None:
     """Entry 131 lists server 5 at the address in its handshake. Entry 172 later gives it another port."""
-    talk = transcript(MEMBERS)
-    for message in changes(talk, 172):
+    dialogue = transcript(MEMBERS)
+    for message in changes(dialogue, 172):
         servers = wire.decode_configuration(message.entries[0].data)
         put(message, [member._replace(address=member.address.replace("77.5:9001", "77.5:9002")) for member in servers])
-    assert found(talk.packets(), "HS-03") == []
+    assert found(dialogue.packets(), "HS-03") == []
 
 
 def test_two_servers_advertise_one_address() -> None:
-    talk = transcript(CANONICAL)
-    opening = talk.opening(2, LEADER).set_handshake(id=7)
+    dialogue = transcript(CANONICAL)
+    opening = dialogue.opening(2, LEADER).set_handshake(id=7)
     opening.data = opening.data.replace(b"10.77.77.2", b"10.77.77.1")
-    (finding,) = found(talk.packets(), "HS-03")
+    (finding,) = found(dialogue.packets(), "HS-03")
     assert "Server 7 advertised 10.77.77.1:9001, which server 1 advertised earlier" in finding.message or (
         "Server 1 advertised 10.77.77.1:9001, which server 7 advertised earlier" in finding.message
     )
@@ -76,10 +76,10 @@ def test_two_servers_advertise_one_address() -> None:
 
 def test_a_candidate_uses_another_servers_id() -> None:
     """Figure 2 of the Raft paper: candidateId is the candidate requesting the vote."""
-    talk = transcript(CANONICAL)
-    message = talk.find("RequestVote").set(candidate_id=7)
-    mine = [error for error in errors(talk.packets()) if error[0].startswith("HS")]
-    assert mine == [("HS-06", "violation", talk.frame(message), message.sender)]
+    dialogue = transcript(CANONICAL)
+    message = dialogue.find("RequestVote").set(candidate_id=7)
+    mine = [error for error in errors(dialogue.packets()) if error[0].startswith("HS")]
+    assert mine == [("HS-06", "violation", dialogue.frame(message), message.sender)]
 
 
 def test_a_server_that_was_removed_connects_to_others() -> None:
@@ -168,9 +168,9 @@ def test_a_release_that_cannot_read_the_messages_is_named_as_the_cause() -> None
 
 
 def test_missing_bytes_are_reported_with_their_frames() -> None:
-    talk = transcript(CANONICAL)
-    lost = talk.frame(talk.find("AppendEntries", 30, sender=LEADER))
-    packets = [packet for packet in talk.packets() if packet.frame != lost]
+    dialogue = transcript(CANONICAL)
+    lost = dialogue.frame(dialogue.find("AppendEntries", 30, sender=LEADER))
+    packets = [packet for packet in dialogue.packets() if packet.frame != lost]
     (finding,) = found(packets, "TCP-01")
     before, after = sorted(place.frame for place in finding.evidence)
     assert before < lost < after

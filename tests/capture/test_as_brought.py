@@ -36,7 +36,7 @@ SOME = captures.packets(FILE)[:60]
 IN_THEM = 12
 """The number of messages in these packets, according to tshark."""
 CAPTURE = pcap(*SOME)
-IN_PCAPNG = section() + interface() + b"".join(enhanced(one.data, one.time_ns // 1000) for one in SOME)
+IN_PCAPNG = section() + interface() + b"".join(enhanced(item.data, item.time_ns // 1000) for item in SOME)
 BEFORE = b"""\
 dropped privs to tcpdump
 tcpdump: listening on eth0, link-type EN10MB (Ethernet), snapshot length 262144 bytes
@@ -114,7 +114,7 @@ def test_packets_through_a_terminal_are_not_delayed() -> None:
 def test_a_capture_with_lines_of_text_in_it_is_not_changed(tmp_path: Path) -> None:
     """Every line feed in it follows a carriage return, as in HTTP."""
     texts = [packet(number)._replace(data=b"GET /" + b"\r\n" * 8, original_length=21) for number in range(1, 9)]
-    texts = [one._replace(time_ns=1_000_000_000_000) for one in texts]
+    texts = [text._replace(time_ns=1_000_000_000_000) for text in texts]
     assert pcap(*texts).count(b"\n") == pcap(*texts).count(b"\r\n") == 64
     path = tmp_path / "http.pcap"
     path.write_bytes(pcap(*texts))
@@ -152,7 +152,7 @@ def test_the_suggested_command_produces_a_capture(make: str, tmp_path: Path) -> 
     command = re.split(r": (?=\w+ )", str(caught.value))[-1]
     subprocess.run(command, shell=True, cwd=tmp_path, check=True, capture_output=True)
     (new,) = {*tmp_path.iterdir()} - before
-    assert [one.data for one in read(new) if hasattr(one, "data")] == [one.data for one in SOME]
+    assert [item.data for item in read(new) if hasattr(item, "data")] == [item.data for item in SOME]
 
 
 @pytest.mark.parametrize("content", [CAPTURE, IN_PCAPNG], ids=["pcap", "pcapng"])
@@ -185,8 +185,8 @@ def disordered(tmp_path_factory: pytest.TempPathFactory) -> Path:
 def test_packets_in_the_wrong_order_cause_no_false_findings(disordered: Path) -> None:
     report = analyze(disordered)
     assert report.capture.packets == len(captures.packets(FILE)) - 700
-    assert [one.kind for one in report.capture.diagnostics] == ["file_damaged"]
-    assert not [one for one in report.findings if one.severity == "problem"]
+    assert [diagnostic.kind for diagnostic in report.capture.diagnostics] == ["file_damaged"]
+    assert not [finding for finding in report.findings if finding.severity == "problem"]
 
 
 @pytest.mark.skipif(shutil.which("reordercap") is None, reason="needs reordercap")

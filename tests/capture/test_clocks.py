@@ -34,7 +34,7 @@ def write(path: Path, packets: Sequence[Packet], later_ns: int = 0) -> str:
 
 def test_the_report_names_the_server_whose_clock_is_ahead() -> None:
     report = analyze([FOLLOWER, AHEAD, LEADER])
-    finding = next(one for one in report.findings if one.kind == "clocks_differ")
+    finding = next(finding for finding in report.findings if finding.kind == "clocks_differ")
     assert finding.servers == (3,)
     assert "(server 3) is 3 s ahead of the others" in finding.text
     assert report.capture.diagnosed["clocks_differ"] == 1
@@ -42,8 +42,8 @@ def test_the_report_names_the_server_whose_clock_is_ahead() -> None:
 
 def test_the_audit_reports_the_skew_and_no_false_pause() -> None:
     findings = audit([FOLLOWER, AHEAD, LEADER]).findings
-    assert "differ by 3 s" in next(one.message for one in findings if one.rule.id == "LIVE-11")
-    pauses = [one.message for one in findings if one.rule.id == "LIVE-01"]
+    assert "differ by 3 s" in next(finding.message for finding in findings if finding.rule.id == "LIVE-11")
+    pauses = [finding.message for finding in findings if finding.rule.id == "LIVE-01"]
     assert all("TCP retransmissions" in pause for pause in pauses)  # the cable was out
 
 

@@ -15,13 +15,13 @@ from raft_dissect.values import Diagnostic, Message
 from tests.support.build.plaintext import HEADER, HEARTBEAT, HELLO
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
     from pathlib import Path
 
-    from tests.support.rig.proxying import Speakers
+    from tests.support.rig.proxying import ProcessPair
 
 pytestmark = needs_root
 
@@ -37,7 +37,7 @@ def record(process: str, path: Path) -> Recording:
     return Recording(capture, CaptureWriter(str(path), capture))
 
 
-def beat(both: Speakers, times: int) -> None:
+def beat(both: ProcessPair, times: int) -> None:
     for _ in range(times):
         both.say(HEARTBEAT)
         time.sleep(0.05)
@@ -46,7 +46,7 @@ def beat(both: Speakers, times: int) -> None:
 @pytest.mark.parametrize("first_over", ["connecting", "accepting"])
 def test_a_connection_recorded_at_both_ends_is_read_once(tmp_path: Path, first_over: str) -> None:
     files = {name: tmp_path / f"{name}.pcapng" for name in ("connecting", "accepting")}
-    with speakers() as both:
+    with process_pair() as both:
         both.say(HELLO, HEARTBEAT)
         one = record(both.connecting, files["connecting"])
         beat(both, 1)

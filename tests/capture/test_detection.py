@@ -77,7 +77,9 @@ def test_a_program_of_any_name_is_found_by_its_raft_directory(start: Start, tmp_
 
 
 @pytest.mark.parametrize("spares", [0, 250])
-def test_lxd_is_told_from_its_helpers_and_its_members_have_names(spares: int, start: Start, tmp_path: Path) -> None:
+def test_lxd_is_distinguished_from_its_helpers_and_its_members_have_names(
+    spares: int, start: Start, tmp_path: Path
+) -> None:
     """Many members need several pages."""
     rows = [(1, "10.0.0.1:8443", 0, "alpha"), (2, "10.0.0.2:8443", 1, "beta")]
     rows += [(3 + n, f"10.0.0.{3 + n}:8443", 2, f"spare-{n}") for n in range(spares)]
@@ -109,7 +111,7 @@ def test_a_server_without_open_files_is_found_by_its_arguments(
     assert f"3 members in {tmp_path / below}/cluster.yaml" in detect_sources().describe()
 
 
-def test_a_juju_controller_is_told_from_an_agent_below_their_own_root(start: Start, tmp_path: Path) -> None:
+def test_a_juju_controller_is_distinguished_from_an_agent_under_their_own_root(start: Start, tmp_path: Path) -> None:
     raft_directory(tmp_path / "var/lib/juju/dqlite")
     start("jujuagentd", listen=[("127.0.0.1", 6060)], root=tmp_path)
     pid = start("jujuagentd", listen=[OWN], root=tmp_path)

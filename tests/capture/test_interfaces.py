@@ -314,7 +314,7 @@ def test_packets_that_can_be_read_earlier_wait_for_older_ones() -> None:
     assert [packet.file for packet in packets] == [0] + [1] * 3000
 
 
-def test_an_interface_that_is_quiet_does_not_hold_up_the_others() -> None:
+def test_an_idle_interface_does_not_delay_the_others() -> None:
     veth()
     with open_interfaces(["v1", "lo"]) as capture:
         send("v0", numbered(5))

@@ -21,7 +21,7 @@ from tests.support.build.plaintext import HEARTBEAT, HELLO
 from tests.support.drive.written import read, tshark
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -157,7 +157,7 @@ def test_the_rate_of_failures_is_bounded(port: str, per_interval: int) -> None:
 @pytest.mark.parametrize("interface", [None, "lo", "any"])
 def test_the_written_file_has_the_same_events_and_lasts_as_long(tmp_path: Path, interface: str | None) -> None:
     file = tmp_path / "inside.pcapng"
-    with speakers() as both, server(f"listen({OWN!r})") as process:
+    with process_pair() as both, server(f"listen({OWN!r})") as process:
         pids = [both.connecting, process.pid]
         capture = open_processes(pids) if interface is None else open_both([interface], pids)
         both.say(HELLO, HEARTBEAT)

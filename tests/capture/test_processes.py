@@ -28,7 +28,7 @@ from raft_dissect.wire.client_codec import encode_request
 from tests.support.build.plaintext import HEADER, HEARTBEAT, HELLO, LEADER, SQL
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -51,7 +51,7 @@ in_a_namespace = pytest.mark.usefixtures("_namespace")
 @in_a_namespace
 @pytest.mark.parametrize("followed", [("connecting",), ("accepting",), ("connecting", "accepting")])
 def test_a_connection_is_emitted_once_whichever_ends_are_traced(followed: tuple[str, ...]) -> None:
-    with speakers() as both, open_processes([getattr(both, name) for name in followed]) as capture:
+    with process_pair() as both, open_processes([getattr(both, name) for name in followed]) as capture:
         both.say(HELLO, HEARTBEAT, HEARTBEAT)
         both.close()
         events = list(Dissection(capture))
@@ -65,7 +65,7 @@ def test_a_connection_is_emitted_once_whichever_ends_are_traced(followed: tuple[
 @needs_root
 @in_a_namespace
 def test_a_connection_that_had_begun_before_is_read_from_its_next_message_on() -> None:
-    with speakers() as both:
+    with process_pair() as both:
         both.say(HELLO, HEARTBEAT)
         with open_processes([both.connecting]) as capture:
             both.say(HEARTBEAT, HEARTBEAT)
@@ -78,19 +78,19 @@ def test_a_connection_that_had_begun_before_is_read_from_its_next_message_on() -
 @needs_root
 @in_a_namespace
 def test_a_ring_overflow_is_a_gap() -> None:
-    with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+    with process_pair() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
         both.say(HELLO, HEARTBEAT)
         events = iter(Dissection(capture))
-        told = [next(event for event in events if isinstance(event, Message))]
+        reported = [next(event for event in events if isinstance(event, Message))]
         both.say(*[HEARTBEAT] * 1000)
-        told += takewhile(lambda event: not isinstance(event, Diagnostic), events)
+        reported += takewhile(lambda event: not isinstance(event, Diagnostic), events)
         both.say(HEARTBEAT)
         time.sleep(LONG_ENOUGH)
         both.close()
         gap, message, closed, _ = (event for event in events if not isinstance(event, ProcessEvent))
-    assert len(told) < 1000
+    assert len(reported) < 1000
     assert isinstance(gap, Diagnostic)
-    assert (gap.kind, gap.size) == ("gap", (1001 - len(told)) * len(HEARTBEAT))
+    assert (gap.kind, gap.size) == ("gap", (1001 - len(reported)) * len(HEARTBEAT))
     assert isinstance(message, Message)
     assert message.stream.round_trips is None, "nobody has seen one"
     assert isinstance(closed, TransportEvent), "what came behind the gap did not wait for the end"
@@ -105,7 +105,7 @@ def test_database_pages_use_small_ring_slots() -> None:
         layout="c-0.18.0",
         entries=[(3, table.COMMAND, bytes(4096))],
     )
-    with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+    with process_pair() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
         both.say(HELLO, *[page] * 6)  # each is written by dqlite's end and then read by the proxy
         both.close()
         messages = [event for event in Dissection(capture) if isinstance(event, Message)]
@@ -115,7 +115,7 @@ def test_database_pages_use_small_ring_slots() -> None:
 @needs_root
 @in_a_namespace
 def test_client_traffic_is_omitted_and_then_muted() -> None:
-    with speakers() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
+    with process_pair() as both, open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
         both.say(SQL, HEARTBEAT)
         next(item for item in capture.blocks() if isinstance(item, TimePassed))
         both.say(*[HEARTBEAT] * 500)  # more than the ring holds
@@ -127,7 +127,7 @@ def test_client_traffic_is_omitted_and_then_muted() -> None:
 @needs_root
 @in_a_namespace
 def test_clients_that_predate_the_capture_are_muted_too() -> None:
-    with speakers() as both:
+    with process_pair() as both:
         both.say(SQL)
         with open_processes([both.connecting], ring_size=SMALLEST_RING) as capture:
             both.say(*[LEADER] * 10)
@@ -145,15 +145,15 @@ def test_client_traffic_is_captured_on_request(has_begun: bool) -> None:
     """Only one side sends here, so there are no responses."""
     statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(6)]
     with ExitStack() as stack:
-        both = stack.enter_context(speakers())
+        both = stack.enter_context(process_pair())
         if has_begun:
             both.say(SQL)
         capture = stack.enter_context(open_processes([both.connecting], clients=True))
         both.say(*([] if has_begun else [SQL]), *statements)
         both.close()
         packets = [packet for item in capture.blocks() if isinstance(item, PacketBlock) for packet in item]
-    said = b"".join(segment.data for segment in map(decode_segment, packets) if isinstance(segment, Segment))
-    assert said == b"".join(statements if has_begun else [SQL, *statements])
+    sent = b"".join(segment.data for segment in map(decode_segment, packets) if isinstance(segment, Segment))
+    assert sent == b"".join(statements if has_begun else [SQL, *statements])
 
 
 @pytest.mark.parametrize("name", ["incusd", "microovnd", "microcloudd", "jujuagentd"])

@@ -146,20 +146,20 @@ def test_a_pcap_file_takes_only_one_link_type(tmp_path: Path) -> None:
 def test_packets_of_a_later_link_type_are_omitted_from_a_pcap_file(tmp_path: Path) -> None:
     veth("t0", "t1")
     path = tmp_path / "live.pcap"
-    said: list[str | None] = []
+    output: list[str | None] = []
     with open_interfaces(["t*"]) as capture, tunnel("tun0") as file:
         writer = CaptureWriter(str(path), capture)
         packets = 0
         for item in capture.blocks():
             if isinstance(item, PacketBlock):
-                said.append(writer.write(item))
+                output.append(writer.write(item))
                 packets += len(item)
-            if len(said) > 3:
+            if len(output) > 3:
                 capture.stop()
             os.write(file, Connection().data(1, b"raw")[14:])
             send("t0", numbered(1))
         writer.close()
-    assert [line for line in said if line is not None] == [
+    assert [line for line in output if line is not None] == [
         f"{path}: packets of link type 101 are not written, because .pcap allows only one link type; write .pcapng"
     ]
     assert {packet.link_type for packet in read(path)} == {1}
@@ -252,7 +252,7 @@ def test_a_full_disk_stops_the_writing_but_not_the_capture(suffix: str, tmp_path
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=200k", "none", str(mounted)], check=True)
     try:
         path = mounted / f"live.{suffix}"
-        said, packets = [], 0
+        output, packets = [], 0
         with open_interfaces(["lo"]) as capture:
             writer = CaptureWriter(str(path), capture)
             send("lo", numbered(9000))
@@ -260,12 +260,12 @@ def test_a_full_disk_stops_the_writing_but_not_the_capture(suffix: str, tmp_path
                 if isinstance(item, PacketBlock):
                     packets += len(item)
                     if line := writer.write(item):
-                        said.append(line)
+                        output.append(line)
                 if packets == 9000:
                     capture.stop()
             assert writer.close() is None
         assert packets == 9000
-        assert said == [f"{path}: No space left on device: no more packets are written; the capture continues"]
+        assert output == [f"{path}: No space left on device: no more packets are written; the capture continues"]
         assert not writer.is_writing
         assert numbers(read(path)) == list(range(len(read(path))))
     finally:
@@ -276,18 +276,18 @@ def test_a_rotation_makes_room_on_a_full_disk_by_removing_its_oldest_file(tmp_pa
     subprocess.run(["mount", "-t", "tmpfs", "-o", "size=2m", "none", str(tmp_path)], check=True)
     try:
         (tmp_path / "other").write_bytes(bytes(800_000))
-        said: list[str] = []
+        output: list[str] = []
         with open_interfaces(["lo"]) as capture:
             writer = CaptureWriter(str(tmp_path / "live.pcap"), capture, Rotation(size=1_500_000, files=1))
             first = writer.path
             send("lo", numbered(20_000))
             for block in blocks(capture, 20_001):
-                said += filter(None, [writer.write(block)])
-                if block.frame + len(block) > 20_000 and len(said) == 1:
+                output += filter(None, [writer.write(block)])
+                if block.frame + len(block) > 20_000 and len(output) == 1:
                     time.sleep(2.1)
                     send("lo", numbered(1, first=20_000))
             writer.close()
-        assert [line.partition(": ")[0] for line in said] == [str(first), str(writer.path)]
+        assert [line.partition(": ")[0] for line in output] == [str(first), str(writer.path)]
         assert sorted(tmp_path.iterdir()) == [writer.path, tmp_path / "other"]
         assert numbers(read(writer.path)) == [20_000]
     finally:
@@ -307,8 +307,8 @@ def test_a_file_at_its_size_limit_ends_after_a_complete_packet(tmp_path: Path) -
     with open_interfaces(["lo"]) as capture, largest_file(100_000):
         writer = CaptureWriter(str(path), capture)
         send("lo", numbered(5000))
-        said = [line for item in blocks(capture, 5000) if (line := writer.write(item))]
-    assert said == [f"{path}: File too large: no more packets are written; the capture continues"]
+        output = [line for item in blocks(capture, 5000) if (line := writer.write(item))]
+    assert output == [f"{path}: File too large: no more packets are written; the capture continues"]
     assert numbers(read(path)) == list(range(len(read(path))))
 
 

@@ -239,9 +239,12 @@ def cluster() -> Iterator[Any]:
         warnings.simplefilter("ignore")  # the scheduler's own HTTP port may be in use
         started = distributed.LocalCluster(n_workers=2, threads_per_worker=2, host="127.0.0.1", dashboard_address=None)
     with started:
-        processes = [psutil.Process(pid) for pid in (os.getpid(), *(one.pid for one in started.workers.values()))]
+        processes = [psutil.Process(pid) for pid in (os.getpid(), *(value.pid for value in started.workers.values()))]
         listening = {
-            one.laddr.ip for process in processes for one in process.net_connections() if one.status == "LISTEN"
+            connection.laddr.ip
+            for process in processes
+            for connection in process.net_connections()
+            if connection.status == "LISTEN"
         }
         assert listening == {"127.0.0.1"}
         yield started

@@ -12,8 +12,8 @@ from raft_dissect.dissection import Dissection
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request, encode_response
 from tests.support.build.capture_files import pcap
-from tests.support.build.client_scripts import FOLLOWERS, LEADER, A, B, says, timed
-from tests.support.build.clients import KINDS, Talk
+from tests.support.build.client_scripts import FOLLOWERS, LEADER, A, B, sends, timed
+from tests.support.build.clients import KINDS, Dialogue
 from tests.support.build.packets import Connection, capture
 from tests.support.drive.command import run, run_on_terminal
 
@@ -23,7 +23,7 @@ if TYPE_CHECKING:
     from raft_dissect.values import Packet
 
 
-def _heard(packets: list[Packet]) -> list[Statement]:
+def _statements_of(packets: list[Packet]) -> list[Statement]:
     dissection, tracker = Dissection(packets, clients=True), StatementTracker()
     found = [item for batch in dissection.batches() for item in tracker.feed(batch, dissection.take_clients(), None)]
     found += tracker.close(dissection.take_clients())
@@ -39,17 +39,17 @@ def _heard(packets: list[Packet]) -> list[Statement]:
     ],
 )
 def test_the_phases_of_a_write_add_up_to_its_latency(answered: int, waits: tuple[float, ...], longest: str) -> None:
-    talk = Talk(connection=Connection(A, LEADER)).execute("INSERT INTO t VALUES (1)")
-    *before, asked, answer = talk.frames
+    dialogue = Dialogue(connection=Connection(A, LEADER)).execute("INSERT INTO t VALUES (1)")
+    *before, asked, answer = dialogue.frames
     entries = [(1, table.COMMAND, bytes(4144))]
     raft = []
     for follower, stored in zip(FOLLOWERS, (20, 60), strict=True):
         fields = {"term": 1, "prev_log_index": 4, "prev_log_term": 1}
-        raft += says(5, LEADER, follower, type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
+        raft += sends(5, LEADER, follower, type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
         done = {"term": 1, "last_log_index": 5}
-        raft += says(stored, follower, LEADER, type_=table.APPEND_ENTRIES_RESULT, fields=done)
+        raft += sends(stored, follower, LEADER, type_=table.APPEND_ENTRIES_RESULT, fields=done)
     packets = timed(*((0, frame) for frame in before), *raft, (0, asked), (answered, answer))
-    (statement,) = _heard(packets)
+    (statement,) = _statements_of(packets)
     assert statement.write is not None
     assert (statement.write.entries, statement.write.bytes) == (1, 4144)
     assert statement.waits is not None
@@ -60,15 +60,15 @@ def test_the_phases_of_a_write_add_up_to_its_latency(answered: int, waits: tuple
 
 def test_a_locked_database_names_the_lock_holder(tmp_path: Path) -> None:
     """A starts writing in its fourth exchange, at 30 ms. B is refused at 201 ms."""
-    holder = Talk(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 'secret'")
+    holder = Dialogue(connection=Connection(A, LEADER)).execute("BEGIN").execute("UPDATE t SET v = 'secret'")
     opened, (begin, begun, update, updated) = holder.frames[:-4], holder.frames[-4:]
-    refused = Talk(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
+    refused = Dialogue(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
     *others, asked, answer = refused.frames
     packets = timed(
         *((0, frame) for frame in (*opened, *others)),
         *((10, begin), (11, begun), (30, update), (31, updated), (200, asked), (201, answer)),
     )
-    (failed,) = (statement for statement in _heard(packets) if statement.outcome == "failed")
+    (failed,) = (statement for statement in _statements_of(packets) if statement.outcome == "failed")
     assert failed.locked_by is not None
     assert str(failed.locked_by.stream.source) == "10.0.0.8:40000"
     assert failed.ended is not None
@@ -91,22 +91,22 @@ def test_a_lock_of_another_database_is_not_blamed() -> None:
     """Each database has its own lock. Its name is known from OPEN."""
     frames: list[bytes] = []
     for client, database in ((A, "one"), (B, "other")):
-        talk = Talk(connection=Connection(client, LEADER))
-        talk.send(encode_request("OPEN", {"filename": database, "flags": 0, "vfs": ""}))
-        talk.answer(encode_response("DB", {"database": 0}))
+        dialogue = Dialogue(connection=Connection(client, LEADER))
+        dialogue.send(encode_request("OPEN", {"filename": database, "flags": 0, "vfs": ""}))
+        dialogue.answer(encode_response("DB", {"database": 0}))
         if client is A:
-            talk.execute("BEGIN").execute("UPDATE t SET v = 1")
+            dialogue.execute("BEGIN").execute("UPDATE t SET v = 1")
         else:
-            talk.fail("INSERT INTO t VALUES (1)", 5, "database is locked")
-        frames += talk.frames
-    *_, failed = _heard(capture(frames))
+            dialogue.fail("INSERT INTO t VALUES (1)", 5, "database is locked")
+        frames += dialogue.frames
+    *_, failed = _statements_of(capture(frames))
     assert (failed.outcome, failed.database, failed.locked_by) == ("failed", "other", None)
 
 
 def test_a_writer_that_had_already_finished_is_not_blamed() -> None:
-    done = Talk(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1")
-    refused = Talk(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
-    *_, failed = _heard(capture([*done.frames, *refused.frames]))
+    done = Dialogue(connection=Connection(A, LEADER)).execute("UPDATE t SET v = 1")
+    refused = Dialogue(connection=Connection(B, LEADER)).fail("INSERT INTO t VALUES (1)", 5, "database is locked")
+    *_, failed = _statements_of(capture([*done.frames, *refused.frames]))
     assert (failed.outcome, failed.locked_by) == ("failed", None)
 
 
@@ -121,14 +121,14 @@ def test_statement_bytes_equal_entry_bytes() -> None:
     assert sum(written) <= sum(sizes.values())
     assert set(written) <= {*sizes.values(), 3 * 4144}
     (group, *_) = json.loads(run("sql", "--top", "--json", KINDS).out)
-    assert sum(one["bytes"] for one in json.loads(run("sql", "--top", "--json", KINDS).out)) == sum(written)
+    assert sum(item["bytes"] for item in json.loads(run("sql", "--top", "--json", KINDS).out)) == sum(written)
     assert group["seconds"] > 0
 
 
 def test_commit_time_is_attributed_to_the_transactions_writes(tmp_path: Path) -> None:
-    talk = Talk().execute("BEGIN").execute("UPDATE t SET v = 1").execute("SELECT 1", 0).execute("COMMIT")
+    dialogue = Dialogue().execute("BEGIN").execute("UPDATE t SET v = 1").execute("SELECT 1", 0).execute("COMMIT")
     path = tmp_path / "commit.pcap"
-    path.write_bytes(pcap(*talk.packets()))
+    path.write_bytes(pcap(*dialogue.packets()))
     assert run("sql", str(path)).lines[-1].endswith("COMMIT (open for 7 ms)")
     assert "The longest transaction was open for 7 ms: tx 1 from 10.0.0.1:40000" in run("sql", "--top", str(path)).out
     groups = {
@@ -143,7 +143,7 @@ def test_an_index_jump_is_not_iterated_over() -> None:
     for at, index in ((1, 4), (2, 2**60)):
         fields = {"term": 1, "prev_log_index": index, "prev_log_term": 1}
         entries = [(1, table.COMMAND, bytes(8))]
-        raft += says(at, LEADER, FOLLOWERS[0], type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
+        raft += sends(at, LEADER, FOLLOWERS[0], type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
     done = {"term": 1, "last_log_index": 2**60 + 1}
-    raft += says(3, FOLLOWERS[0], LEADER, type_=table.APPEND_ENTRIES_RESULT, fields=done)
-    assert _heard(timed(*raft)) == []
+    raft += sends(3, FOLLOWERS[0], LEADER, type_=table.APPEND_ENTRIES_RESULT, fields=done)
+    assert _statements_of(timed(*raft)) == []

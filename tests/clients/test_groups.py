@@ -6,17 +6,17 @@ import json
 
 from raft_dissect.clients import Statement, StatementTracker
 from raft_dissect.clients.groups import Groups
-from tests.support.build.clients import CLIENTS, Talk, heard
+from tests.support.build.clients import CLIENTS, Dialogue, client_events
 from tests.support.drive.command import run
 
 
 def test_the_slowest_groups_survive_any_number_of_others() -> None:
     """Each statement takes a millisecond."""
-    talk = Talk()
+    dialogue = Dialogue()
     for number in range(10):
-        talk.execute("UPDATE busy SET a = 1").execute(f"INSERT INTO t{number} VALUES (1)")
+        dialogue.execute("UPDATE busy SET a = 1").execute(f"INSERT INTO t{number} VALUES (1)")
     groups = Groups(most=4)
-    for statement in StatementTracker().close(heard(talk.packets())):
+    for statement in StatementTracker().close(client_events(dialogue.packets())):
         assert isinstance(statement, Statement)
         groups.add(statement)
     first, *others = groups.by_time()

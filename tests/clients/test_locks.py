@@ -8,7 +8,7 @@ import pytest
 
 from raft_dissect import statements
 from tests.support.build.client_scripts import LEADER, A, B, timed
-from tests.support.build.clients import CLIENTS, Talk
+from tests.support.build.clients import CLIENTS, Dialogue
 from tests.support.build.packets import Address, Connection
 from tests.support.drive.command import run
 
@@ -22,12 +22,12 @@ C = Address("10.0.0.7", 40000)
 
 def _client(address: Address, *script: tuple[str, int, int]) -> list[tuple[int, bytes]]:
     """A client's statements, each with the milliseconds of its request and its response."""
-    talk = Talk(connection=Connection(address, LEADER))
-    times = [0] * len(talk.frames)
+    dialogue = Dialogue(connection=Connection(address, LEADER))
+    times = [0] * len(dialogue.frames)
     for sql, asked, answered in script:
-        talk.execute(sql)
+        dialogue.execute(sql)
         times += (asked, answered)
-    return list(zip(times, talk.frames, strict=True))
+    return list(zip(times, dialogue.frames, strict=True))
 
 
 def _of(address: Address, *frames: tuple[int, bytes]) -> Statement:

@@ -10,8 +10,8 @@ import pytest
 
 from raft_dissect import statements
 from raft_dissect.wire import table
-from tests.support.build.client_scripts import FOLLOWERS, LEADER, A, says, timed
-from tests.support.build.clients import Talk
+from tests.support.build.client_scripts import FOLLOWERS, LEADER, A, sends, timed
+from tests.support.build.clients import Dialogue
 from tests.support.build.packets import Connection
 
 SCHEMA = """
@@ -25,22 +25,22 @@ INSERT INTO strict VALUES (1);
 """
 
 
-def _run(*texts: str) -> tuple[Talk, list[bool]]:
+def _run(*texts: str) -> tuple[Dialogue, list[bool]]:
     """The exchanges of a client with SQLite's own results, and whether a transaction is open after each."""
     if sys.version_info < (3, 11):
         pytest.skip("sqlite3 exposes error codes from Python 3.11 on")
-    talk, is_open = Talk(), []
+    dialogue, is_open = Dialogue(), []
     with closing(sqlite3.connect(":memory:", isolation_level=None)) as connection:
         connection.executescript(SCHEMA)
         for text in texts:
             try:
                 for part in text.split(";"):
                     connection.execute(part)
-                talk.execute(text)
+                dialogue.execute(text)
             except sqlite3.Error as error:
-                talk.fail(text, error.sqlite_errorcode, str(error))
+                dialogue.fail(text, error.sqlite_errorcode, str(error))
             is_open.append(connection.in_transaction)
-    return talk, is_open
+    return dialogue, is_open
 
 
 @pytest.mark.parametrize(
@@ -64,24 +64,24 @@ def _run(*texts: str) -> tuple[Talk, list[bool]]:
     ids=" | ".join,
 )
 def test_transaction_state_matches_sqlite(texts: tuple[str, ...]) -> None:
-    talk, is_open = _run(*texts)
-    found = list(statements(talk.packets()))
+    dialogue, is_open = _run(*texts)
+    found = list(statements(dialogue.packets()))
     assert [statement.transaction is not None and not statement.ends_transaction for statement in found] == is_open
 
 
 def test_an_implicit_rollback_ends_the_transaction_at_the_error() -> None:
-    talk, _ = _run("BEGIN", "INSERT INTO strict VALUES (1)", "SELECT 1", "COMMIT")
-    begin, failed, *later = statements(talk.packets())
+    dialogue, _ = _run("BEGIN", "INSERT INTO strict VALUES (1)", "SELECT 1", "COMMIT")
+    begin, failed, *later = statements(dialogue.packets())
     assert begin.transaction is not None
     assert (begin.transaction.end, begin.transaction.ended) == ("rolled_back", failed.ended)
     assert (begin.transaction.statements, [statement.transaction for statement in later]) == (2, [None, None])
 
 
 def test_a_write_that_is_replicated_shows_an_implicit_rollback() -> None:
-    talk = Talk(connection=Connection(A, LEADER)).execute("BEGIN").fail("DELETE FROM t", 1811, "no")
-    *before, asked, answer = talk.execute("INSERT INTO t VALUES (2)").frames
+    dialogue = Dialogue(connection=Connection(A, LEADER)).execute("BEGIN").fail("DELETE FROM t", 1811, "no")
+    *before, asked, answer = dialogue.execute("INSERT INTO t VALUES (2)").frames
     fields, entries = {"term": 1, "prev_log_index": 4, "prev_log_term": 1}, [(1, table.COMMAND, bytes(4144))]
-    raft = says(55, LEADER, FOLLOWERS[0], type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
-    raft += says(60, FOLLOWERS[0], LEADER, type_=table.APPEND_ENTRIES_RESULT, fields={"term": 1, "last_log_index": 5})
+    raft = sends(55, LEADER, FOLLOWERS[0], type_=table.APPEND_ENTRIES, fields=fields, entries=entries)
+    raft += sends(60, FOLLOWERS[0], LEADER, type_=table.APPEND_ENTRIES_RESULT, fields={"term": 1, "last_log_index": 5})
     _, failed, insert = statements(timed(*enumerate(before), *raft, (50, asked), (61, answer)))
     assert (failed.ends_transaction, insert.transaction, insert.write and insert.write.entries) == (True, None, 1)

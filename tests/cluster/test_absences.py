@@ -59,7 +59,7 @@ def test_an_outage_is_not_backdated_to_the_crash_of_a_peer() -> None:
 def test_a_server_that_changed_its_port_is_not_down_at_the_old_one(handshakes: bool) -> None:
     """It restarts on port 9002. The leader finds it there, while server 3 keeps trying 9001."""
     script = without_server_2(beat(Script(handshakes=handshakes), 0, 1000, 2, 3).at(1000).kill(2), 1000, 1500)
-    beat(script.listen(2, 2, 9002).opens_anew(), 1500, 25_000, 2, 3)
+    beat(script.listen(2, 2, 9002).with_handshakes(), 1500, 25_000, 2, 3)
     found = facts(script, *refused(*range(15_000, 25_000, 500), to=3))
     assert missing(found) == []
     assert [failure.elsewhere for failure in found.unreached] == [handshakes]
@@ -262,17 +262,23 @@ def test_traffic_to_a_new_member_is_not_attributed_to_its_predecessor() -> None:
 
 def test_consecutive_refused_attempts_are_one_period() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
-    (one,) = facts(script, *refused(1500, 2500, 3500)).unreached
-    assert (one.sender, one.receiver, one.kind, one.times) == (1, 2, "refused", 3)
-    assert (ms(one.place.time_ns), ms(one.last.time_ns)) == (1500, 3500)
+    (unreached,) = facts(script, *refused(1500, 2500, 3500)).unreached
+    assert (unreached.sender, unreached.receiver, unreached.kind, unreached.times) == (1, 2, "refused", 3)
+    assert (ms(unreached.place.time_ns), ms(unreached.last.time_ns)) == (1500, 3500)
 
 
 def test_an_unacknowledged_segment_has_its_size_and_the_last_packet_of_the_receiver() -> None:
     script = without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 9000)
-    (one,) = facts(script, *opened(500), *unacknowledged(1000)).unreached
-    assert (one.kind, one.address, one.size, one.times, one.alive) == ("unacknowledged", "10.0.0.2:9001", 100, 6, False)
-    assert one.heard is not None
-    assert ms(one.heard.time_ns) == 902
+    (unreached,) = facts(script, *opened(500), *unacknowledged(1000)).unreached
+    assert (unreached.kind, unreached.address, unreached.size, unreached.times, unreached.alive) == (
+        "unacknowledged",
+        "10.0.0.2:9001",
+        100,
+        6,
+        False,
+    )
+    assert unreached.heard is not None
+    assert ms(unreached.heard.time_ns) == 902
 
 
 def test_failures_of_unrelated_hosts_are_ignored() -> None:

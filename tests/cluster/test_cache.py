@@ -62,11 +62,11 @@ def poll(clusters: Clusters[Analysis], tick_ns: int) -> list[ClusterFacts]:
     ]
 
 
-def assert_same_at_any_look(source: object, looks: int) -> None:
+def assert_same_at_any_poll(source: object, polls: int) -> None:
     """Compare an analysis that is polled at every tick with others that are polled once, each at a different tick."""
     beats = sum(tick_ns is not None for _, tick_ns in Dissection(source).beats(TICK_NS))
     always = Clusters(Analysis)
-    once = {beats * number // looks: Clusters(Analysis) for number in range(1, looks + 1)}
+    once = {beats * number // polls: Clusters(Analysis) for number in range(1, polls + 1)}
     number = 0
     for batch, tick_ns in Dissection(source).beats(TICK_NS):
         for clusters in (always, *once.values()):
@@ -82,13 +82,13 @@ def assert_same_at_any_look(source: object, looks: int) -> None:
 
 @pytest.mark.parametrize("path", SAMPLE, ids=lambda path: path.name)
 def test_repeated_polls_give_the_same_facts_as_a_first_poll(path) -> None:
-    assert_same_at_any_look(path, looks=4)
+    assert_same_at_any_poll(path, polls=4)
 
 
 @pytest.mark.parametrize("seed", range(40 if EVERY else 8))
 def test_cached_facts_stay_correct_while_leaders_keep_changing(seed: int, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(tail, "MIN_ITEMS", STEPS)  # otherwise a first poll lacks the older history
-    assert_same_at_any_look(flapping(seed).packets(), looks=12)
+    assert_same_at_any_poll(flapping(seed).packets(), polls=12)
 
 
 @pytest.mark.parametrize("seed", range(40 if EVERY else 4))
@@ -99,18 +99,18 @@ def test_cached_facts_stay_correct_when_configurations_are_decided_out_of_order(
         fields = {"term": 3, "prev_log_index": random.randint(1, 9), "leader_commit": random.randint(1, 7)}
         script.wait(300).say(1, 2, "AppendEntries", {**fields, "prev_log_term": 2}, entries=[entry])
     assert script.facts().address_changes
-    assert_same_at_any_look(script.packets(), looks=12)
+    assert_same_at_any_poll(script.packets(), polls=12)
 
 
 def test_the_next_poll_includes_messages_of_a_deposed_leader() -> None:
     script = Script().ask(1, 2, 2).vote(2, 1, 2, 1).append(1, 2, 2, (1, 1))
     script.wait(200).ask(3, 2, 3).vote(2, 3, 3, 1).append(3, 2, 3, (1, 1))
     script.wait(200).append(1, 2, 2, (1, 1)).wait(200).append(3, 2, 3, (1, 1))
-    assert_same_at_any_look(script.packets(), looks=6)
+    assert_same_at_any_poll(script.packets(), polls=6)
 
 
 def test_cached_facts_stay_correct_when_a_gone_server_returns_on_another_connection() -> None:
     """The retransmissions to it are abandoned, and it responds again on another connection."""
     script = beat(without_server_2(beat(Script(), 0, 1000, 2, 3), 1000, 8000), 8000, 13_000, 2, 3)
     packets = in_order(by_time([*script.packets(), *sent_at(*opened(500), *unacknowledged(1000))]))
-    assert_same_at_any_look(packets, looks=12)
+    assert_same_at_any_poll(packets, polls=12)

@@ -26,7 +26,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster import ClusterFacts
 
 
-def told(facts: ClusterFacts) -> Any:
+def summary(facts: ClusterFacts) -> Any:
     """Return the whole report, without frame and stream numbers."""
     return _timed(facts._replace(end=None))
 
@@ -45,14 +45,14 @@ def alone(capture: Sequence[Packet], end_ns: int) -> Any:
     """Return the report of one cluster, with its capture extended to the end of the other's."""
     quiet = capture[-1]._replace(data=b"\0" * 60, original_length=60, time_ns=end_ns)
     (facts,) = analyze(InBlocks([*capture, quiet])).clusters
-    return told(facts)
+    return summary(facts)
 
 
 def assert_kept_apart(first: Captured, second: Captured) -> None:
     """Assert that two clusters in one capture are reported as if each were alone."""
     both = by_time([*first, *second])
     end = both[-1].time_ns
-    assert [told(facts) for facts in analyze(InBlocks(both)).clusters] == [alone(first, end), alone(second, end)]
+    assert [summary(facts) for facts in analyze(InBlocks(both)).clusters] == [alone(first, end), alone(second, end)]
 
 
 @pytest.mark.parametrize("ports", [{}, {9001: 9101}], ids=["other hosts", "other ports"])

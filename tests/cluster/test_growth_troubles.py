@@ -46,7 +46,7 @@ def repeated(trouble, times):
     return script
 
 
-def steps_of_looks(trouble, *times):
+def steps_of_polls(trouble, *times):
     """Count the steps of the polls during the given occurrences of a fault."""
     clusters, found = Clusters(Analysis), dict.fromkeys(times, 0)
     watch = Watch(clusters)
@@ -65,13 +65,13 @@ def steps_of_looks(trouble, *times):
 
 @pytest.mark.parametrize("trouble", [other_roles, leader_missed, leader_not_captured])
 def test_polling_a_recurring_fault_takes_constant_work(trouble):
-    early, late = steps_of_looks(trouble, 30, 100)
+    early, late = steps_of_polls(trouble, 30, 100)
     assert late < 1.2 * early
 
 
 def test_remembered_hangs_do_not_make_a_poll_quadratic():
     assert len(repeated(follower_hangs, 3).facts().silences) == 3
-    early, late = steps_of_looks(follower_hangs, 30, 100)
+    early, late = steps_of_polls(follower_hangs, 30, 100)
     assert late < 100 / 30 * early
 
 

@@ -171,7 +171,7 @@ class Scene:
         self.paths.stream(stream, place(at + 2))
         return stream
 
-    def tell(self, stream: Stream, kind: TransportEventKind, *at: float) -> None:
+    def emit(self, stream: Stream, kind: TransportEventKind, *at: float) -> None:
         for time in at:
             self.paths.event(TransportEvent(stream, kind, place(time), place(time)))
 
@@ -189,9 +189,9 @@ def test_retransmissions_within_a_second_are_one_event() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)
-    scene.tell(stream, "retransmission", 1000, 1200, 2200, 3201)
-    scene.tell(stream, "zero_window", 3300)
-    scene.tell(stream, "retransmission", 3400)
+    scene.emit(stream, "retransmission", 1000, 1200, 2200, 3201)
+    scene.emit(stream, "zero_window", 3300)
+    scene.emit(stream, "retransmission", 3400)
     fact = scene.fact(1, 2)
     assert (fact.retransmissions, fact.zero_windows, fact.place) == (5, 1, place(0))
     assert [(e.kind, e.times, e.place, e.last) for e in fact.events] == [
@@ -206,8 +206,8 @@ def test_retransmissions_within_a_second_are_one_event() -> None:
 def test_retransmissions_on_two_connections_are_two_events() -> None:
     scene = Scene()
     first, second, _ = scene.open(1, 2), scene.open(1, 2, 20), scene.open(2, 1)
-    scene.tell(first, "retransmission", 1000)
-    scene.tell(second, "retransmission", 1100)
+    scene.emit(first, "retransmission", 1000)
+    scene.emit(second, "retransmission", 1100)
     again = [(event.stream, event.times) for event in scene.fact(1, 2).events if event.kind == "retransmissions"]
     assert again == [(first.number, 1), (second.number, 1)]
 
@@ -216,7 +216,7 @@ def test_retransmissions_are_counted_for_any_period() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)
-    scene.tell(stream, "retransmission", 1000, 1200, 1400)
+    scene.emit(stream, "retransmission", 1000, 1200, 1400)
     one, two = scene.servers.sender(stream), scene.servers.receiver(stream)
     ask = scene.paths.retransmissions
     assert ask(one, two, place(1000).time_ns, place(1200).time_ns) == 2
@@ -247,10 +247,10 @@ def test_failed_attempts_are_merged_until_one_succeeds() -> None:
     scene = Scene()
     scene.open(2, 1)
     for number in range(3):
-        scene.tell(scene.stream(1, "10.0.0.2:9001"), "refused", 1000 * number)
-    scene.tell(scene.stream(1, "10.0.0.2:9001"), "unanswered", 3000)
+        scene.emit(scene.stream(1, "10.0.0.2:9001"), "refused", 1000 * number)
+    scene.emit(scene.stream(1, "10.0.0.2:9001"), "unanswered", 3000)
     scene.open(1, 2, 4000)
-    scene.tell(scene.stream(1, "10.0.0.2:9001"), "unanswered", 5000)
+    scene.emit(scene.stream(1, "10.0.0.2:9001"), "unanswered", 5000)
     fact = scene.fact(1, 2)
     assert (fact.refused, fact.unanswered, fact.opened) == (3, 2, 1)
     assert [(event.kind, event.times) for event in fact.events] == [
@@ -267,15 +267,15 @@ def test_attempts_count_only_between_servers() -> None:
     scene.open(1, 2)
     scene.open(2, 1)
     for receiver in ("10.0.0.2:22", "10.0.0.1:9001", "10.0.0.9:9001"):
-        scene.tell(scene.stream(1, receiver), "refused", 10)
-    scene.tell(scene.stream(0, "10.0.0.2:9001", host="10.0.0.77"), "refused", 10)
+        scene.emit(scene.stream(1, receiver), "refused", 10)
+    scene.emit(scene.stream(0, "10.0.0.2:9001", host="10.0.0.77"), "refused", 10)
     assert [(path.sender, path.receiver, path.refused) for path in scene.paths.facts(END)] == [(1, 2, 0), (2, 1, 0)]
 
 
 def test_a_server_that_never_answers_is_known_by_its_configured_address() -> None:
     scene = Scene()
     scene.open(1, 2)
-    scene.tell(scene.stream(1, "10.0.0.3:9001"), "unanswered", 10)
+    scene.emit(scene.stream(1, "10.0.0.3:9001"), "unanswered", 10)
     assert scene.paths.facts(END)[1:] == ()
     scene.servers.role(wire.ConfigurationServer(3, "10.0.0.3:9001", 1))
     assert (scene.fact(1, 3).unanswered, scene.fact(1, 3).opened) == (1, 0)
@@ -285,9 +285,9 @@ def test_a_scan_of_ports_does_not_hide_the_failures_between_servers() -> None:
     scene = Scene()
     scene.open(1, 2)
     scene.open(2, 1)
-    scene.tell(scene.stream(1, "10.0.0.2:9001"), "refused", 10)
+    scene.emit(scene.stream(1, "10.0.0.2:9001"), "refused", 10)
     for port in range(1, 5000):
-        scene.tell(scene.stream(0, f"10.0.0.2:{port}", host="10.0.0.66"), "refused", 20)
+        scene.emit(scene.stream(0, f"10.0.0.2:{port}", host="10.0.0.66"), "refused", 20)
     assert scene.fact(1, 2).refused == 1
     assert len(scene.paths._failures) <= 1000
 
@@ -296,7 +296,7 @@ def test_the_first_thousand_and_the_last_of_very_many_events_are_kept() -> None:
     scene = Scene()
     stream = scene.open(1, 2)
     scene.open(2, 1)
-    scene.tell(stream, "retransmission", *range(2000, 2000 * 11_000, 2000))
+    scene.emit(stream, "retransmission", *range(2000, 2000 * 11_000, 2000))
     fact = scene.fact(1, 2)
     assert len(fact.events) <= MAX_EVENTS
     assert (fact.first_events[-1].place, fact.events[-1].place) == (place(2000 * 999), place(2000 * 10_999))
@@ -310,7 +310,7 @@ def test_events_after_the_end_of_a_stream_are_counted_with_it() -> None:
     scene.open(2, 1)
     stream.segments = 5
     scene.paths.closed(stream, place(10))
-    scene.tell(stream, "retransmission", 20)
+    scene.emit(stream, "retransmission", 20)
     fact = scene.fact(1, 2)
     assert (fact.segments, fact.retransmissions, fact.opened) == (5, 1, 1)
 

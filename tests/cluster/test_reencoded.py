@@ -25,7 +25,7 @@ REFUSED = ("RequestVote", "RequestVoteResult", "AppendEntriesResult")
 """The messages that releases before 0.17.1 reject if they have a version byte."""
 
 
-def said() -> list[tuple[int, int, Message]]:
+def sent_items() -> list[tuple[int, int, Message]]:
     """Return (sender, receiver, message) tuples. Each server's address follows from its id."""
     found = sorted((item for item in messages(packets(FILE)) if isinstance(item, Message)), key=lambda fact: fact.place)
     return [(_id(item.stream.source), _id(item.stream.destination), item) for item in found]
@@ -38,7 +38,7 @@ def _id(end: Endpoint) -> int:
 def written_by(canonical: str, cowsql: str) -> ClusterFacts:
     """Re-encode the messages in these wire formats, with zeros as the data of entries and snapshots."""
     script = Script(cowsql)
-    everything = said()
+    everything = sent_items()
     began = everything[0][2].place.time_ns
     for sender, receiver, message in everything:
         script.layout = cowsql if sender == 2 else canonical
@@ -55,7 +55,7 @@ def test_old_releases_cannot_decode_the_votes_and_results_of_a_new_cowsql(canoni
     expected = {
         (2, reader, tuple(name for name in REFUSED if name in sent), "refused", certain)
         for reader in (1, 3)
-        if (sent := {message.name for sender, receiver, message in said() if (sender, receiver) == (2, reader)})
+        if (sent := {message.name for sender, receiver, message in sent_items() if (sender, receiver) == (2, reader)})
     }
     assert len(expected) == 2
     assert {pair[:5] for pair in written_by(canonical, "w-0.22.1").incompatible} == expected

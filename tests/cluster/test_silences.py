@@ -29,10 +29,10 @@ def test_follower_that_hangs_is_silent_until_it_answers_again() -> None:
     assert silence.seconds == pytest.approx(5.002)
     assert silence.ended is not None
     assert (ms(silence.place.time_ns), ms(silence.ended.time_ns)) == (3000, 6002)
-    told = [
+    reported = [
         (event.kind, ms(event.place.time_ns)) for event in events(script.packets()) if isinstance(event.fact, Silence)
     ]
-    assert told == [("follower_silent", 3000), ("follower_returned", 6002)]
+    assert reported == [("follower_silent", 3000), ("follower_returned", 6002)]
 
 
 def test_follower_that_hangs_to_the_end_is_silent_until_the_last_request() -> None:
@@ -80,10 +80,10 @@ def test_follower_is_not_silent_if_its_responses_are_not_captured() -> None:
 def test_follower_is_not_silent_if_the_kernel_dropped_its_responses() -> None:
     """Responses are missing for five seconds, and dropped packets are reported in each of them."""
     packets: list[Packet | CaptureProblem] = []
-    told = 0
+    reported = 0
     for packet in beat(beat(beat(Script(), 0, 1000, 2, 3), 1000, 6000, 3), 6000, 7000, 2, 3).packets():
-        if packet.time_ns >= START + (told + 1) * SECOND:
-            told += 1
+        if packet.time_ns >= START + (reported + 1) * SECOND:
+            reported += 1
             packets.append(CaptureProblem("dropped", 0, packet.frame, 0, "dropped", 9, packet.time_ns))
         packets.append(packet)
     kinds = {event.kind for event in events(cast("list[Packet]", packets))}

@@ -114,7 +114,7 @@ def test_fast_path_gives_the_same_facts_for_merged_captures() -> None:
     assert short_way(events) == long_way(events)
 
 
-class Talk:
+class Dialogue:
     """Events without packets: streams between servers, some of which begin with a handshake."""
 
     def __init__(self) -> None:
@@ -227,13 +227,13 @@ def scenes(draw: st.DrawFn) -> list[Step]:
 
 @few(60)
 @given(st.lists(st.one_of(scenes(), scenes(), scenes(), ANYTHING), max_size=14))
-def test_fast_path_gives_the_same_facts_for_random_traffic(said: list[list[Step]]) -> None:
-    talk = Talk()
-    for number, step in enumerate((step for steps in said for step in steps), 10):
-        talk.take((*step[:5], min(max(step[5] + number, 0), 2**62 - 1)), number)
-    expected = long_way(talk.events)
-    assert short_way(talk.events) == expected
-    assert short_way(talk.events, 7, in_rows) == expected
+def test_fast_path_gives_the_same_facts_for_random_traffic(sent: list[list[Step]]) -> None:
+    dialogue = Dialogue()
+    for number, step in enumerate((step for steps in sent for step in steps), 10):
+        dialogue.take((*step[:5], min(max(step[5] + number, 0), 2**62 - 1)), number)
+    expected = long_way(dialogue.events)
+    assert short_way(dialogue.events) == expected
+    assert short_way(dialogue.events, 7, in_rows) == expected
 
 
 def test_numbers_of_64_bits_stay_exact() -> None:
@@ -303,9 +303,9 @@ def test_follower_that_received_on_a_new_connection_did_not_lose_its_leader() ->
 
 
 def test_leadership_begins_with_its_earliest_packet_even_if_that_came_late() -> None:
-    talk = Talk()
+    dialogue = Dialogue()
     for number, (what, time_ns) in enumerate([("RequestVote", 1), *[("AppendEntries", 10)] * 3, ("AppendEntries", 5)]):
-        talk.take((what, 1, 2, {"term": 2, "candidate_id": 1}, 4, time_ns), number)
-    facts = short_way(talk.events)
+        dialogue.take((what, 1, 2, {"term": 2, "candidate_id": 1}, 4, time_ns), number)
+    facts = short_way(dialogue.events)
     assert facts is not None
     assert [leader.first.time_ns for leader in facts.leaders] == [5]

@@ -24,7 +24,7 @@ def failing(rounds: int, *, heartbeat_ms: int, retry_ms: int) -> Script:
 
 def reported(script: Script) -> tuple[bool, bool]:
     """Whether the audit and the report have a storm."""
-    kinds = {one.kind for finding in diagnose((script.facts(),)) for one in (finding, *finding.effects)}
+    kinds = {item.kind for finding in diagnose((script.facts(),)) for item in (finding, *finding.effects)}
     return bool(of_packets(script.packets()).of("LIVE-03")), "election_storm" in kinds
 
 

@@ -178,9 +178,9 @@ _MARGIN_NS = 500 * MILLISECOND
 def led_times(capture: Sequence[Packet], whole: ClusterFacts) -> list[int]:
     """Return when a full capture shows an active leader, excluding its leaderless periods."""
     leading = {"AppendEntries", "InstallSnapshot", "TimeoutNow"}
-    heard = [item for item in messages(InBlocks(capture)) if isinstance(item, Message) and item.name in leading]
+    received = [item for item in messages(InBlocks(capture)) if isinstance(item, Message) and item.name in leading]
     nobody = [(gap.first.time_ns, gap.last.time_ns) for gap in whole.leaderless]
-    times = [item.place.time_ns for item in heard]
+    times = [item.place.time_ns for item in received]
     return [time for time in times if not any(first < time < last for first, last in nobody)]
 
 
@@ -204,9 +204,9 @@ def test_leaders_inferred_from_responses_match_the_full_capture(capture: str) ->
         for unseen in cluster.unseen_leaders:
             found += 1
             name = hosts[unseen.leader] if isinstance(unseen.leader, str) else unseen.leader
-            reign = led[unseen.term, name]
-            assert reign.first <= unseen.first
-            assert unseen.last.time_ns - reign.last.time_ns < 4 * SECOND  # late, where packets are held back
+            tenure = led[unseen.term, name]
+            assert tenure.first <= unseen.first
+            assert unseen.last.time_ns - tenure.last.time_ns < 4 * SECOND  # late, where packets are held back
     assert found >= len(led)
 
 

@@ -45,7 +45,7 @@ def words(outcome: Outcome) -> str:
 # Findings
 
 
-def test_violation_is_told_with_rule_servers_time_and_both_frames(tmp_path: Path) -> None:
+def test_a_violation_shows_its_rule_servers_time_and_both_frames(tmp_path: Path) -> None:
     file = write(falling_term(), tmp_path)
     done = run("audit", file)
     _, before, after = frames(file, 2)
@@ -74,7 +74,7 @@ def test_what_went_wrong_first_is_on_top_and_what_followed_under_it() -> None:
     assert re.match(r" - EL-12 \(violation\): .* frame 956 - LM-04 \(violation\): ", followed)
 
 
-def test_memory_in_unused_bytes_is_told_last() -> None:
+def test_leaked_memory_is_reported_last() -> None:
     done = run("audit", "s1-canon-0.18.1.pcap")
     assert "Findings" not in done.lines
     assert done.lines.index("Unused bytes") > done.lines.index("Measurements")
@@ -130,7 +130,7 @@ def test_each_cluster_is_judged_by_itself(tmp_path: Path) -> None:
 # JSON
 
 
-def test_json_findings_have_what_the_documentation_says(tmp_path: Path) -> None:
+def test_json_findings_match_the_documentation(tmp_path: Path) -> None:
     file = write(falling_term(times=2), tmp_path)
     finding, summary = run("audit", "--json", file).records
     _, before, first, last = frames(file, 2)
@@ -199,7 +199,7 @@ def test_violation_wins_over_damage(tmp_path: Path) -> None:
     assert run("audit", "--fail-on", "never", file).code == 3
 
 
-def test_capture_without_raft_is_fine_and_said_in_one_line() -> None:
+def test_a_capture_without_raft_succeeds_with_one_line_of_output() -> None:
     done = run("audit", TLS)
     assert (done.code, done.out) == (0, "")
     assert "no Raft traffic found" in one_line(done.err)
@@ -288,7 +288,7 @@ def test_rules_lists_every_rule() -> None:
 
 
 @pytest.mark.parametrize("rule", RULES, ids=lambda rule: rule.id)
-def test_explain_says_all_about_every_rule(rule: Rule, capsys: pytest.CaptureFixture[str]) -> None:
+def test_explain_describes_every_rule_in_full(rule: Rule, capsys: pytest.CaptureFixture[str]) -> None:
     assert main(["audit", "--explain", rule.id.lower()]) == 0
     out, err = capsys.readouterr()
     assert err == ""

@@ -31,24 +31,28 @@ def objects(file: str) -> list[dict[str, Any]]:
 @pytest.mark.parametrize("file", [S2, S5, S6])
 def test_leaders_are_those_that_the_servers_logged(file: str) -> None:
     logged = captures.truth(captures.run_of(file))["leaders_by_term"]
-    expected = [(int(term), one["node"]) for term, ones in logged.items() for one in ones]
-    told = [(one["term"], one["leader"]) for one in objects(file) if one["event"] == "leader"]
-    assert sorted(told) == sorted(expected)
+    expected = [(int(term), item["node"]) for term, ones in logged.items() for item in ones]
+    reported = [(record["term"], record["leader"]) for record in objects(file) if record["event"] == "leader"]
+    assert sorted(reported) == sorted(expected)
 
 
 def test_every_kind_is_documented_and_names_its_packet() -> None:
     for file in (S2, S5, S6, "s4-64k-canon-0.18.1.pcap", "s1-snaplen96-canon-0.18.1.pcap"):
-        for one in objects(file):
-            assert one["event"] in KINDS
-            assert {"frame", "time", "time_ns", "cluster"} <= one.keys()
+        for record in objects(file):
+            assert record["event"] in KINDS
+            assert {"frame", "time", "time_ns", "cluster"} <= record.keys()
 
 
 def test_a_transfer_has_a_start_and_an_end_event() -> None:
     logged = captures.truth(captures.run_of(S5))["timeout_now_sent"]
-    told = [one for one in objects(S5) if one["event"].startswith("transfer")]
-    assert [one["event"] for one in told].count("transfer_begun") == len(logged)
-    begun = {(one["leader"], one["target"], one["term"]) for one in told if one["event"] == "transfer_begun"}
-    ended = {(one["leader"], one["target"], one["term"]) for one in told if one["event"] == "transfer_ended"}
+    reported = [record for record in objects(S5) if record["event"].startswith("transfer")]
+    assert [event["event"] for event in reported].count("transfer_begun") == len(logged)
+    begun = {
+        (event["leader"], event["target"], event["term"]) for event in reported if event["event"] == "transfer_begun"
+    }
+    ended = {
+        (event["leader"], event["target"], event["term"]) for event in reported if event["event"] == "transfer_ended"
+    }
     assert ended <= begun
 
 
@@ -58,8 +62,8 @@ def test_text_names_servers_and_frames() -> None:
     assert all(re.fullmatch(r"\d\d:\d\d:\d\d\.\d{3}  .* \(frame \d+\)", line) for line in lines)
     led = [re.search(r"server (\d) is leader in term (\d)", line) for line in lines]
     logged = captures.truth(captures.run_of(S2))["leaders_by_term"]
-    assert {(one[2], int(one[1])) for one in led if one} == {
-        (term, one["node"]) for term, ones in logged.items() for one in ones
+    assert {(leadership[2], int(leadership[1])) for leadership in led if leadership} == {
+        (term, item["node"]) for term, ones in logged.items() for item in ones
     }
 
 

@@ -78,20 +78,20 @@ LINES = {
 def packets(name: str) -> list[Packet]:
     folder = SITUATIONS if (SITUATIONS / f"{name}.pcap").exists() else PCAPS
     with open_capture([str(folder / f"{name}.pcap")]) as capture:
-        return [one for one in capture if isinstance(one, Packet)]
+        return [item for item in capture if isinstance(item, Packet)]
 
 
 def part(name: str, begin: float, end: float) -> list[Packet]:
     """Return the packets in an interval, given in seconds since the first packet."""
     whole = packets(name)
-    return numbered([one for one in whole if begin <= (one.time_ns - whole[0].time_ns) / 1e9 < end])
+    return numbered([item for item in whole if begin <= (item.time_ns - whole[0].time_ns) / 1e9 < end])
 
 
 def line(name: str, begin: float = 0, end: float = 1e9) -> str:
     """Return the health line of a capture, or of an interval of it."""
     report = analyze(part(name, begin, end))
-    (said,) = health_lines(conditions(report), Clock(), names_in(report.clusters))
-    return said
+    (expected,) = health_lines(conditions(report), Clock(), names_in(report.clusters))
+    return expected
 
 
 @pytest.mark.parametrize("name", LINES)
@@ -100,7 +100,7 @@ def test_the_line_has_the_state_and_the_next_step(name: str) -> None:
 
 
 @pytest.mark.parametrize(
-    ("name", "begin", "said"),
+    ("name", "begin", "expected"),
     [
         ("hung-follower", 5, "2/3 servers up; one more failure loses quorum; server 10.77.0.2 is hung"),
         ("firewall-one-way", 8, "2/3 servers up; one more failure loses quorum; server 1 is cut off"),
@@ -113,20 +113,22 @@ def test_the_line_has_the_state_and_the_next_step(name: str) -> None:
         ),
     ],
 )
-def test_a_server_that_was_missing_before_the_capture_is_not_counted_as_up(name: str, begin: float, said: str) -> None:
+def test_a_server_that_was_missing_before_the_capture_is_not_counted_as_up(
+    name: str, begin: float, expected: str
+) -> None:
     """The leader sends nothing to the last one, because its kernel is in retransmission backoff."""
-    assert said in line(name, begin, begin + 4)
+    assert expected in line(name, begin, begin + 4)
 
 
 def test_the_isolated_server_is_missing_and_not_its_peers() -> None:
     """Server 1 was partitioned from the others from 6.9 s to 9.9 s after the first packet."""
-    said = line("dq7-dqlite-1.18.6", 5.5, 9.5)
-    assert "server 10.77.77.3 is leader (term 2); 2/3 servers up" in said
-    assert "; server 10.77.77.1 is cut off" in said
+    expected = line("dq7-dqlite-1.18.6", 5.5, 9.5)
+    assert "server 10.77.77.3 is leader (term 2); 2/3 servers up" in expected
+    assert "; server 10.77.77.1 is cut off" in expected
 
 
 def test_an_encrypted_capture_on_a_follower_gives_unknown() -> None:
-    at_follower = [one for one in packets("tls-joined-late") if bytes([10, 77, 0, 2]) in one.data[:40]]
+    at_follower = [packet for packet in packets("tls-joined-late") if bytes([10, 77, 0, 2]) in packet.data[:40]]
     (found,) = conditions(analyze(numbered(at_follower)))
     assert (found.state, found.leader) == ("unknown", "10.77.0.1")
 
@@ -144,8 +146,8 @@ def test_an_estimated_leader_lasts_until_its_last_heartbeat() -> None:
 
 def test_report_and_health_agree_that_an_encrypted_cluster_has_no_leader() -> None:
     """Two of three servers were killed at 13:24:01.956 and 13:24:02.002."""
-    said = run("report", str(SITUATIONS / "tls-two-of-three-down.pcap")).out
-    assert " ".join(said.split()).startswith(
+    expected = run("report", str(SITUATIONS / "tls-two-of-three-down.pcap")).out
+    assert " ".join(expected.split()).startswith(
         "No leader since 13:24:01. 1/3 servers up; quorum needs 2 (estimated from encrypted traffic)."
     )
 
@@ -167,7 +169,7 @@ def test_leader_and_missing_servers_match_the_logs(run_: str) -> None:
     (found,) = conditions(analyze(PCAPS / f"{run_}.pcap"))
     assert found.leader == truth["leaders_by_term"][str(found.term)][0]["node"]
     assert found.members is not None
-    assert {one.server for one in found.members.missing} == down
+    assert {absence.server for absence in found.members.missing} == down
 
 
 def restarted(*, is_back: bool) -> Script:
@@ -187,7 +189,7 @@ def test_a_restarted_server_counts_once_it_has_caught_up(is_back: bool, state: s
 def test_a_follower_whose_requests_were_not_captured_is_not_called_lagging() -> None:
     """The leader's messages to server 2 take another route, so its responses cannot be matched."""
     to_2 = bytes([10, 0, 0, 1, 10, 0, 0, 2])
-    seen = [one for one in restarted(is_back=True).packets() if to_2 not in one.data]
+    seen = [packet for packet in restarted(is_back=True).packets() if to_2 not in packet.data]
     (facts,) = analyze(numbered(seen), ports=[PORT]).clusters
     assert health(facts).state == "healthy"
 
@@ -197,12 +199,15 @@ def test_several_clusters_get_a_line_each_and_the_worst_decides() -> None:
     report = analyze(numbered(by_time([*one, *begun_at(other, one[0].time_ns)])))
     found = conditions(report)
     lines = list(health_lines(found, Clock(), names_in(report.clusters)))
-    assert [one.partition(" is leader")[0] for one in lines] == [
+    assert [line.partition(" is leader")[0] for line in lines] == [
         "cluster 1: degraded: server 1",
         "cluster 2: healthy: server 1",
     ]
     record = health_record(found, Clock())
-    assert (record["state"], [one["state"] for one in record["clusters"]]) == ("degraded", ["degraded", "healthy"])
+    assert (record["state"], [cluster["state"] for cluster in record["clusters"]]) == (
+        "degraded",
+        ["degraded", "healthy"],
+    )
 
 
 # The command
@@ -221,7 +226,7 @@ def test_json_is_one_object() -> None:
     (record,) = run("health", "--json", str(SITUATIONS / "quorum-lost-known-voters.pcap")).records
     since = record.pop("since")
     assert since.startswith("2026-12-20T07:39:55.")
-    assert [one.pop("since")[:20] for one in record["missing"]] == ["2026-12-20T07:39:55."] * 2
+    assert [absence.pop("since")[:20] for absence in record["missing"]] == ["2026-12-20T07:39:55."] * 2
     assert record == {
         "schema": 1,
         "state": "no_leader",

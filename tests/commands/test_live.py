@@ -108,7 +108,7 @@ def is_stuck(pid: int) -> bool:
 
 
 @pytest.mark.parametrize(("signals", "code"), [([signal.SIGTERM], 0), ([signal.SIGINT, signal.SIGINT], 130)])
-def test_signals_end_it_with_a_whole_file_when_nobody_reads_its_lines(
+def test_signals_end_live_with_a_complete_file_when_its_output_is_not_read(
     signals: list[int], code: int, tmp_path: Path
 ) -> None:
     file = tmp_path / "live.pcap"

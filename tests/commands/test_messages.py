@@ -96,7 +96,7 @@ def records(*files: str) -> list[Record]:
 
 
 @cache
-def said(file: str) -> list[Record]:
+def summary(file: str) -> list[Record]:
     return [record for record in records(file) if "message" in record]
 
 
@@ -105,7 +105,7 @@ def said(file: str) -> list[Record]:
 
 @pytest.mark.parametrize("file", FEW)
 def test_records_have_the_documented_keys_and_types(file: str) -> None:
-    for record in said(file):
+    for record in summary(file):
         name = record["message"]
         documented = {**ALWAYS, **TERM, **OWN[name]}
         possible: dict[str, Kind] = {
@@ -161,7 +161,7 @@ def test_frames_are_those_that_tshark_shows(file: str) -> None:
     for line in done.stdout.splitlines():
         number, time, src4, dst4, src6, dst6, sport, dport, stream = line.split("\t")
         shown[int(number)] = (time, src4 or f"[{src6}]", dst4 or f"[{dst6}]", sport, dport, stream)
-    for record in said(file):
+    for record in summary(file):
         time, src, dst, sport, dport, stream = shown[record["frame"]]
         seconds, _, fraction = time.partition(".")
         assert record["time_ns"] == int(seconds) * 10**9 + int(fraction.ljust(9, "0"))
@@ -173,14 +173,14 @@ def test_frames_are_those_that_tshark_shows(file: str) -> None:
 def test_senders_and_receivers_match_the_ground_truth(file: str) -> None:
     run_truth = truth(file.removesuffix(".pcap"))
     ids = run_truth.get("raft_ids", {number: int(number) for number in run_truth["nodes"]})
-    counted = Counter((record["sender_id"], record["receiver_id"], record["message"]) for record in said(file))
+    counted = Counter((record["sender_id"], record["receiver_id"], record["message"]) for record in summary(file))
     for pair, counts in run_truth["message_counts"].items():
         sender, receiver = (ids[number] for number in pair.split("->"))
         for name, count in counts.items():
             assert count["received"] <= counted.pop((sender, receiver, name), 0) <= count["write_ok"]
     assert not counted
     addresses = {ids[number]: address for number, address in run_truth["nodes"].items()}
-    for record in said(file):
+    for record in summary(file):
         assert record["sender_address"] == addresses[record["sender_id"]]
         assert record["sender_known_by"] == "handshake"
         assert record["handshake"] == ("dqlite" if "dqlite" in file else "raft")
@@ -188,7 +188,7 @@ def test_senders_and_receivers_match_the_ground_truth(file: str) -> None:
 
 def test_the_dialect_follows_from_the_bytes() -> None:
     """Server 2 runs cowsql. Only its votes and results have a version byte."""
-    for record in said("s9-canon0.18.1+cowsql0.22.1.pcap"):
+    for record in summary("s9-canon0.18.1+cowsql0.22.1.pcap"):
         versioned = record["sender_id"] == 2 and record["message"] in (
             "RequestVote",
             "RequestVoteResult",
@@ -201,7 +201,7 @@ def test_the_dialect_follows_from_the_bytes() -> None:
 
 
 def test_entry_indexes_continue_from_prev_log_index() -> None:
-    appends = [record for record in said("s6-canon-0.18.1.pcap") if record["message"] == "AppendEntries"]
+    appends = [record for record in summary("s6-canon-0.18.1.pcap") if record["message"] == "AppendEntries"]
     kinds = set()
     for record in appends:
         assert len(record["entries"]) == record["n_entries"]
@@ -221,7 +221,7 @@ def test_entry_indexes_continue_from_prev_log_index() -> None:
 
 
 def test_snapshot_has_its_configuration() -> None:
-    (snapshot,) = (record for record in said("dq4-dqlite-1.18.6.pcap") if record["message"] == "InstallSnapshot")
+    (snapshot,) = (record for record in summary("dq4-dqlite-1.18.6.pcap") if record["message"] == "InstallSnapshot")
     run_truth = truth("dq4-dqlite-1.18.6")
     (logged,) = run_truth["install_snapshot_received"]
     assert (snapshot["last_index"], snapshot["last_term"]) == (logged["last_idx"], logged["last_term"])
@@ -247,17 +247,17 @@ def test_the_hash_is_the_sha256_of_the_payload() -> None:
 
 def test_the_hash_requires_the_option_and_a_complete_payload() -> None:
     file = "s4-ipv6-cowsql-0.22.1.pcap"
-    assert all(record.get("payload_sha256") for record in said(file) if record["payload_length"])
+    assert all(record.get("payload_sha256") for record in summary(file) if record["payload_length"])
     assert not any("payload_sha256" in record for record in run("messages", "--json", file).records)
-    assert not any("payload_sha256" in record for record in said("s1-snaplen96-canon-0.18.1.pcap"))
-    for record in said(file):
+    assert not any("payload_sha256" in record for record in summary("s1-snaplen96-canon-0.18.1.pcap"))
+    for record in summary(file):
         if record["message"] == "InstallSnapshot":
             assert re.fullmatch("[0-9a-f]{64}", record["payload_sha256"])
 
 
 def test_a_truncated_message_has_its_captured_fields() -> None:
     """A snaplen of 96 leaves 30 bytes of the message: the preamble, the term and 6 more."""
-    for record in said("s1-snaplen96-canon-0.18.1.pcap"):
+    for record in summary("s1-snaplen96-canon-0.18.1.pcap"):
         assert record["partial"] is True
         own = set(record) - set(ALWAYS) - {"partial", "missing"}
         assert own == {"term"}
@@ -271,7 +271,7 @@ def test_file_is_named_only_when_there_are_several() -> None:
     nodes = [f"s1-5n-cowsql-0.22.1.node{number}.pcap" for number in (1, 2, 3)]
     merged = records(*nodes)
     assert {record["file"] for record in merged} == set(nodes)
-    whole = Counter(record["message"] for record in said("s1-5n-cowsql-0.22.1.node1.pcap"))
+    whole = Counter(record["message"] for record in summary("s1-5n-cowsql-0.22.1.node1.pcap"))
     assert Counter(record["message"] for record in merged)["AppendEntries"] == whole["AppendEntries"]
     frames = {(r["file"], r["frame"]): r["time_ns"] for r in merged}
     for index, node in enumerate(nodes):
@@ -282,7 +282,7 @@ def test_file_is_named_only_when_there_are_several() -> None:
 
 def test_every_message_and_diagnostic_has_a_record() -> None:
     file = "s8-reorder10-canon-0.18.1.pcap"
-    assert Counter(record["message"] for record in said(file)) == run_file(file).counts
+    assert Counter(record["message"] for record in summary(file)) == run_file(file).counts
     kinds = [record["diagnostic"] for record in records(file) if "diagnostic" in record]
     assert kinds == [diagnostic.kind for diagnostic in run_file(file).diagnostics]
     unfinished = next(record for record in records(file) if "diagnostic" in record)
@@ -291,7 +291,7 @@ def test_every_message_and_diagnostic_has_a_record() -> None:
 
 
 def test_field_that_a_layout_does_not_carry_is_absent() -> None:
-    for record in said("s1-canon-0.9.0.pcap"):
+    for record in summary("s1-canon-0.9.0.pcap"):
         assert not set(record) & {"pre_vote", "disrupt_leader", "features", "capacity"}
 
 

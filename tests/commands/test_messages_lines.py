@@ -91,7 +91,7 @@ def test_lines_of_golden_vectors_of_all_releases_on_one_stream() -> None:
     )
 )
 def test_lines_of_arbitrary_messages(
-    said: list[tuple[str, str, dict[str, int], list[tuple[int, int, bytes]], int, bool]],
+    sent: list[tuple[str, str, dict[str, int], list[tuple[int, int, bytes]], int, bool]],
 ) -> None:
     streams = [stream(), stream(2)]
     check(
@@ -100,7 +100,7 @@ def test_lines_of_arbitrary_messages(
             streams[other],
             time_ns,
         )
-        for name, layout, fields, entries, time_ns, other in said
+        for name, layout, fields, entries, time_ns, other in sent
     )
 
 

@@ -161,9 +161,9 @@ NOTHING = {
 @pytest.mark.parametrize("there", NOTHING)
 def test_an_empty_result_lists_the_available_values(there: str) -> None:
     """The servers' logs have 739 messages."""
-    said = f"raft-dissect: none of 739 messages matches the filters; the capture has {there}\n"
-    assert run("messages", *NOTHING[there], FILE) == ("", said, 0)
-    assert run("messages", "--json", *NOTHING[there], FILE) == ("", said, 0)
+    wording = f"raft-dissect: none of 739 messages matches the filters; the capture has {there}\n"
+    assert run("messages", *NOTHING[there], FILE) == ("", wording, 0)
+    assert run("messages", "--json", *NOTHING[there], FILE) == ("", wording, 0)
 
 
 @pytest.mark.parametrize(
@@ -204,9 +204,9 @@ def test_event_filters_select_a_subset_of_all_events() -> None:
 def test_the_report_of_an_interval_has_its_facts() -> None:
     """According to the logs, 2 transfers to 3 at 02:47:08.1, and 3 to 1 at 02:47:10.1. Server 1 stops at 02:47:18."""
     (cluster,) = json.loads(run("report", "--json", "--from", "02:47:10", "--to", "02:47:18", FILE).out)["clusters"]
-    assert [(one["leader"], one["term"]) for one in cluster["leaders"]] == [(3, 3), (1, 4)]
-    assert [(one["leader"], one["target"]) for one in cluster["transfers"]] == [(3, 1)]
-    assert {one["sender"] for one in cluster["traffic"]} == {1, 2, 3}
+    assert [(leadership["leader"], leadership["term"]) for leadership in cluster["leaders"]] == [(3, 3), (1, 4)]
+    assert [(transfer["leader"], transfer["target"]) for transfer in cluster["transfers"]] == [(3, 1)]
+    assert {flow["sender"] for flow in cluster["traffic"]} == {1, 2, 3}
     text = run("report", "--from", "02:47:10", "--to", "02:47:18", FILE).out
     assert text.startswith("Leader: server 1 (term 4, since 02:47:10). 3/3 voters up; can tolerate 1")
 
@@ -214,8 +214,12 @@ def test_the_report_of_an_interval_has_its_facts() -> None:
 def test_the_report_of_a_server_keeps_the_cluster_status() -> None:
     whole, of_one = (json.loads(run("report", "--json", *more, FILE).out) for more in ([], ["--server", "2"]))
     ((all_facts,), (facts,)) = whole["clusters"], of_one["clusters"]
-    assert facts["transfers"] == [one for one in all_facts["transfers"] if 2 in (one["leader"], one["target"])]
-    assert facts["elections"] == [one for one in all_facts["elections"] if 2 in (one["candidate"], one["leader"])]
+    assert facts["transfers"] == [
+        transfer for transfer in all_facts["transfers"] if 2 in (transfer["leader"], transfer["target"])
+    ]
+    assert facts["elections"] == [
+        election for election in all_facts["elections"] if 2 in (election["candidate"], election["leader"])
+    ]
     assert run("report", "--server", "2", FILE).lines[0] == run("report", FILE).lines[0]
     assert "no server matches 9; the capture has servers 1, 2, 3" in run("report", "--server", "9", FILE).err
 

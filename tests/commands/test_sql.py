@@ -13,7 +13,7 @@ from raft_dissect.report.clients.text import fitted
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 from raft_dissect.wire.client_table import MAX_BODY
 from tests.support.build.capture_files import pcap
-from tests.support.build.clients import CLIENTS, DONE, KINDS, LOCKED, LOST, LXD, MORE, Talk, said
+from tests.support.build.clients import CLIENTS, DONE, KINDS, LOCKED, LOST, LXD, MORE, Dialogue, stream_messages
 from tests.support.drive.command import run, run_on_terminal
 from tests.support.rig.dqlite_client import ROWS, ROWS_END, _Body
 
@@ -24,18 +24,18 @@ EXECUTING = (5, 6, 8, 9)
 """EXEC, QUERY, EXEC_SQL, QUERY_SQL."""
 
 
-def _capture(folder: Path, talk: Talk) -> str:
+def _capture(folder: Path, dialogue: Dialogue) -> str:
     path = folder / "clients.pcap"
-    path.write_bytes(pcap(*talk.packets()))
+    path.write_bytes(pcap(*dialogue.packets()))
     return str(path)
 
 
 def test_a_line_has_client_statement_and_result(tmp_path: Path) -> None:
-    talk = Talk().execute("UPDATE t SET a = 1 WHERE b = 'x'", changed=3)
-    talk.fail("INSERT INTO t VALUES (1)", 5, "database is locked").fail(
+    dialogue = Dialogue().execute("UPDATE t SET a = 1 WHERE b = 'x'", changed=3)
+    dialogue.fail("INSERT INTO t VALUES (1)", 5, "database is locked").fail(
         'SELEC "secret"', 1, 'near "SELEC": syntax error'
     )
-    head, *lines = run("sql", _capture(tmp_path, talk)).lines
+    head, *lines = run("sql", _capture(tmp_path, dialogue)).lines
     assert " ".join(head.split()) == "frame time client database tx took longest wait result statement"
     assert [" ".join(line.split()) for line in lines] == [
         "5 22:13:20.005000 10.0.0.1:40000 ? - 1 ms 3 changed UPDATE t SET a = ? WHERE b = ?",
@@ -56,14 +56,14 @@ def test_statements_of_all_kinds_match_the_recorded_outcomes() -> None:
     """The changed rows, failures and transactions were noted when the capture was made."""
     records = run("sql", "--json", KINDS).records
     assert {record["database"] for record in records} == {"test.db"}
-    told = {record["statement"]: record for record in records}
-    assert told["DELETE FROM t"]["changes"] == 6
-    assert told["SELECT count(*) FROM t"]["rows"] == 1
-    assert told["PRAGMA wal_checkpoint"]["code"] == 100
-    assert told["VACUUM"]["outcome"] == "unanswered"  # it crashed the server
+    reported = {record["statement"]: record for record in records}
+    assert reported["DELETE FROM t"]["changes"] == 6
+    assert reported["SELECT count(*) FROM t"]["rows"] == 1
+    assert reported["PRAGMA wal_checkpoint"]["code"] == 100
+    assert reported["VACUUM"]["outcome"] == "unanswered"  # it crashed the server
     transactions = Counter(record["transaction"] for record in records if record["transaction"])
     assert transactions == {1: 1, 2: 3, 3: 3}
-    assert told["SAVEPOINT a"]["transaction"] == told["RELEASE a"]["transaction"]
+    assert reported["SAVEPOINT a"]["transaction"] == reported["RELEASE a"]["transaction"]
 
 
 def test_a_lost_leadership_is_an_error() -> None:
@@ -73,9 +73,9 @@ def test_a_lost_leadership_is_an_error() -> None:
 
 def test_totals_match_the_streams() -> None:
     """The expected totals were counted from the streams with the test rig's own client."""
-    requests = [message for asked, _ in said(LXD, 8443) for message in asked if message.type in EXECUTING]
+    requests = [message for asked, _ in stream_messages(LXD, 8443) for message in asked if message.type in EXECUTING]
     rows = 0
-    for _, answers in said(LXD, 8443):
+    for _, answers in stream_messages(LXD, 8443):
         for type_, _, body in answers:
             if type_ == ROWS:
                 columns = _Body(body).u64()
@@ -99,10 +99,10 @@ def _take(body: bytes, rows: list[tuple[object, ...]]) -> bool:
 
 
 def test_statements_that_differ_in_their_values_are_one_group(tmp_path: Path) -> None:
-    talk = Talk()
+    dialogue = Dialogue()
     for number in range(5):
-        talk.execute(f"INSERT INTO t VALUES ({number}, 'name {number}')")
-    path = _capture(tmp_path, talk.execute("COMMIT"))
+        dialogue.execute(f"INSERT INTO t VALUES ({number}, 'name {number}')")
+    path = _capture(tmp_path, dialogue.execute("COMMIT"))
     first, head, group, *_ = run("sql", "--top", path).lines
     assert first == "6 statements, 6 ms in total"
     assert head.split() == ["count", "total", "slowest", "rows", "changed", "statement"]
@@ -112,15 +112,15 @@ def test_statements_that_differ_in_their_values_are_one_group(tmp_path: Path) ->
 
 def test_a_long_statement_with_a_comparison_is_truncated_at_its_end(tmp_path: Path) -> None:
     sql = "DELETE FROM sessions_of_users WHERE expires > 17 AND user_id IN (SELECT id FROM users WHERE name = 'x')"
-    *_, line = run_on_terminal("sql", "--top", _capture(tmp_path, Talk().execute(sql)), columns=80).lines
+    *_, line = run_on_terminal("sql", "--top", _capture(tmp_path, Dialogue().execute(sql)), columns=80).lines
     assert line.endswith(" DELETE FROM sessions_of_users WHERE expires >")
 
 
 @pytest.mark.parametrize("form", [[], ["--json"], ["--csv"], ["--top"], ["--top", "--json"], ["--top", "--csv"]])
 def test_content_is_shown_only_with_values(tmp_path: Path, form: list[str]) -> None:
-    talk = Talk().execute("UPDATE t SET a = 'secret' WHERE b = ?", parameters=(Value(3, "secret"),))
-    talk.fail("INSERT INTO t VALUES ('secret')", 1, 'no such thing as "secret"')
-    path = _capture(tmp_path, talk)
+    dialogue = Dialogue().execute("UPDATE t SET a = 'secret' WHERE b = ?", parameters=(Value(3, "secret"),))
+    dialogue.fail("INSERT INTO t VALUES ('secret')", 1, 'no such thing as "secret"')
+    path = _capture(tmp_path, dialogue)
     assert "secret" not in run("sql", *form, path).out
     if "--top" not in form:
         assert "secret" in run("sql", *form, "--values", path).out
@@ -164,9 +164,9 @@ def test_an_empty_result_lists_the_available_values() -> None:
 
 
 def test_missing_bytes_are_reported(tmp_path: Path) -> None:
-    talk = Talk().execute("BEGIN").execute("INSERT INTO t VALUES (1)").execute("COMMIT").execute("BEGIN")
-    del talk.frames[6]
-    lines = run("sql", _capture(tmp_path, talk)).lines
+    dialogue = Dialogue().execute("BEGIN").execute("INSERT INTO t VALUES (1)").execute("COMMIT").execute("BEGIN")
+    del dialogue.frames[6]
+    lines = run("sql", _capture(tmp_path, dialogue)).lines
     assert (
         sum("bytes missing on 10.0.0.1:40000 > 10.0.0.2:9001; statements may be missing" in line for line in lines) == 1
     )
@@ -192,32 +192,34 @@ def test_the_error_of_a_query_follows_its_column_names() -> None:
     assert (errors[106], errors[114]) == ((2067, "UNIQUE constraint failed: t.v"), (1, "malformed JSON"))
 
 
-def _query(sql: str) -> Talk:
-    return Talk().send(encode_request("QUERY_SQL", {"database": 0, "sql": sql}))
+def _query(sql: str) -> Dialogue:
+    return Dialogue().send(encode_request("QUERY_SQL", {"database": 0, "sql": sql}))
 
 
 def test_malformed_parameters_are_left_out(tmp_path: Path) -> None:
     request = bytearray(encode_request("EXEC_SQL", {"database": 0, "sql": "SELECT ?", "parameters": (Value(1, 7),)}))
     request[-15] = 99  # the type of the parameter
-    talk = Talk().execute("BEGIN").send(bytes(request))
-    path = _capture(tmp_path, talk.answer(encode_response("FAILURE", {"code": 1, "message": "bind parameters"})))
+    dialogue = Dialogue().execute("BEGIN").send(bytes(request))
+    path = _capture(tmp_path, dialogue.answer(encode_response("FAILURE", {"code": 1, "message": "bind parameters"})))
     assert run("sql", "--values", path).lines[-1].endswith("bind parameters: SELECT ?")
     assert run("sql", "--values", "--json", path).records[-1]["parameters"] == []
 
 
 def test_non_finite_floats_are_objects(tmp_path: Path) -> None:
     row = tuple(Value(2, float(text)) for text in ("-inf", "nan", "1.5"))
-    talk = _query("SELECT a, b, c FROM t").answer(
+    dialogue = _query("SELECT a, b, c FROM t").answer(
         encode_response("ROWS", {"columns": "abc", "rows": [row], "end": DONE})
     )
-    (record,) = run("sql", "--values", "--json", _capture(tmp_path, talk)).records
+    (record,) = run("sql", "--values", "--json", _capture(tmp_path, dialogue)).records
     assert record["first_rows"] == [[{"float": "-Infinity"}, {"float": "NaN"}, 1.5]]
 
 
 def test_a_request_over_the_size_limit_is_reported(tmp_path: Path) -> None:
     request = encode_request("EXEC_SQL", {"database": 0, "sql": f"INSERT INTO t VALUES ('{'x' * MAX_BODY}')"})
-    talk = Talk().send(request, (60_000,)).answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": 1}))
-    done = run("sql", "--json", _capture(tmp_path, talk.execute("COMMIT")))
+    dialogue = (
+        Dialogue().send(request, (60_000,)).answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": 1}))
+    )
+    done = run("sql", "--json", _capture(tmp_path, dialogue.execute("COMMIT")))
     assert f"a client request of {len(request) - 8:,} bytes is over the limit of 16 MiB" in done.err
     found = [(record["statement"], record["truncated"]) for record in done.records]
     assert found == [("INSERT INTO t VALUES (?", True), ("COMMIT", False)]
@@ -225,10 +227,10 @@ def test_a_request_over_the_size_limit_is_reported(tmp_path: Path) -> None:
 
 def test_rows_are_counted_across_a_response_over_the_size_limit(tmp_path: Path) -> None:
     small, large = (Value(1, 1),), (Value(4, bytes(MAX_BODY)),)
-    talk = _query("SELECT a FROM t")
-    talk.answer(encode_response("ROWS", {"columns": "a", "rows": [small, large], "end": MORE}), 60_000)
-    talk.answer(encode_response("ROWS", {"columns": "a", "rows": [small], "end": DONE}))
-    done = run("sql", "--json", _capture(tmp_path, talk))
+    dialogue = _query("SELECT a FROM t")
+    dialogue.answer(encode_response("ROWS", {"columns": "a", "rows": [small, large], "end": MORE}), 60_000)
+    dialogue.answer(encode_response("ROWS", {"columns": "a", "rows": [small], "end": DONE}))
+    done = run("sql", "--json", _capture(tmp_path, dialogue))
     assert "a client response of" in done.err
     assert [record["rows"] for record in done.records] == [3]
 

@@ -83,20 +83,20 @@ def test_standard_input_and_several_files_are_decrypted_as_well(tmp_path: Path) 
 
 
 @pytest.mark.parametrize(
-    ("content", "said"),
+    ("content", "wording"),
     [
         (None, "No such file"),
         (b"", "this key log is empty"),
         (b"# comment\nhello world\n", "this is not a key log"),
     ],
 )
-def test_a_key_log_without_secrets_is_an_error(content: bytes | None, said: str, tmp_path: Path) -> None:
+def test_a_key_log_without_secrets_is_an_error(content: bytes | None, wording: str, tmp_path: Path) -> None:
     path = tmp_path / "keys"
     if content is not None:
         path.write_bytes(content)
     done = run("messages", "--tls-keys", str(path), TLS)
     assert done.code == 4
-    assert said in done.err.splitlines()[0]
+    assert wording in done.err.splitlines()[0]
     assert str(path) in done.err.splitlines()[0]
 
 
@@ -230,7 +230,7 @@ def either(packet: Packet) -> Packet:
     ("wrap", "names"),
     [
         (either, {"GTP", "PPP"}),
-        *(pytest.param(*one, marks=thorough) for one in ((nflog, {"NFLOG"}), (erspan, {"ERSPAN"}), (tzsp, {"TZSP"}))),
+        *(pytest.param(*item, marks=thorough) for item in ((nflog, {"NFLOG"}), (erspan, {"ERSPAN"}), (tzsp, {"TZSP"}))),
     ],
 )
 def test_tshark_unwraps_unsupported_link_types_and_tunnels(wrap: object, names: set[str]) -> None:
@@ -249,14 +249,14 @@ def test_tshark_unwraps_unsupported_link_types_and_tunnels(wrap: object, names: 
 def test_truncated_packets_are_unwrapped_as_far_as_captured(size: int) -> None:
     """They are cut within the TCP header, and within a message header."""
 
-    def told(packets: list[Packet], more: int, **options: bool) -> list[tuple[object, ...]]:
+    def comparable(packets: list[Packet], more: int, **options: bool) -> list[tuple[object, ...]]:
         cut = [packet._replace(data=packet.data[: size + more]) for packet in packets]
         events = (event for event in Dissection(cut, **options) if isinstance(event, Message))
         return [(event.name, event.offset, event.header, event.missing) for event in events]
 
     packets = [erspan(packet) for packet in HEALTHY]
     around = len(packets[0].data) - len(HEALTHY[0].data)
-    assert told(packets, around, via_tshark=True) == told(HEALTHY, 0)
+    assert comparable(packets, around, via_tshark=True) == comparable(HEALTHY, 0)
 
 
 @pytest.fixture(scope="module", name="wrapped")
@@ -273,9 +273,9 @@ def test_a_wrapped_capture_is_unwrapped_automatically(wrapped: str) -> None:
 
 
 def test_a_missing_tshark_is_mentioned_when_nothing_was_found(wrapped: str) -> None:
-    said = "install tshark and use --via-tshark to unwrap NFLOG"
-    assert said in one_line(run("messages", wrapped, env=NOWHERE).err)
-    assert said in " ".join(run("report", wrapped, env=NOWHERE).out.split())
+    wording = "install tshark and use --via-tshark to unwrap NFLOG"
+    assert wording in one_line(run("messages", wrapped, env=NOWHERE).err)
+    assert wording in " ".join(run("report", wrapped, env=NOWHERE).out.split())
     health = run("health", wrapped, env=NOWHERE)
     assert health.out == "unknown: packets are inside NFLOG; install tshark, and add --via-tshark\n"
 

@@ -152,8 +152,11 @@ def test_database_at_a_time_has_only_the_commits_until_then() -> None:
     script = replicated([step.frames() for step in found])
     times = [event.place.time_ns for event in Dissection(script.packets()) if isinstance(event, Message)]
     for index, step in enumerate(found, 1):
-        told_ns = times[index]  # entry N is committed when the next message says so
-        assert image(contents(script.packets(), lambda time_ns, told_ns=told_ns: time_ns > told_ns)) == step.image
+        reported_ns = times[index]  # entry N is committed when the next message says so
+        assert (
+            image(contents(script.packets(), lambda time_ns, reported_ns=reported_ns: time_ns > reported_ns))
+            == step.image
+        )
 
 
 def test_recreated_cluster_has_its_own_databases() -> None:

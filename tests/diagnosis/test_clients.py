@@ -79,7 +79,7 @@ def test_a_lasting_fault_is_the_first_finding_in_every_command(
 
 
 @pytest.mark.parametrize(("name", "value"), [("write-lock-held", 0), ("control-healthy", 1)])
-def test_the_metric_says_whether_writes_succeed(name: str, value: int) -> None:
+def test_the_metric_shows_whether_writes_succeed(name: str, value: int) -> None:
     values = of_file(str(CLIENTS / f"{name}.inside.pcapng.xz")).values
     assert [found for (metric, _), found in values.items() if metric.endswith("_cluster_writes_succeed")] == [value]
 
@@ -258,7 +258,7 @@ def test_contention_while_other_writes_succeed_is_no_warning(is_visible: bool) -
     assert (findings, health.state, health.writes_succeed) == ([], "healthy", True)
 
 
-def test_events_report_a_lock_that_begins_in_a_calm_cluster() -> None:
+def test_events_report_a_lock_that_begins_in_a_steady_cluster() -> None:
     late = Client(B).repeat(every_second(80_000, 100_000), INSERT, LOCKED).execute(100_000, INSERT)
     events = api.events(timed(*heartbeats(110_000), *late.frames))
     assert [event.kind for event in events if "finding" in event.kind] == ["finding_begun", "finding_ended"]
@@ -323,12 +323,12 @@ def members(client: Client, ms: int, *versions: tuple[int, int, int]) -> Client:
     return client.request(ms, query, encode_response("ROWS", {"columns": columns, "rows": typed, "end": DONE}))
 
 
-@pytest.mark.parametrize(("old", "says"), [((60, 318, 0), "an older database schema"), ((61, 317, 0), "fewer API")])
-def test_members_that_are_not_upgraded_are_named(old: tuple[int, int, int], says: str) -> None:
+@pytest.mark.parametrize(("old", "expected"), [((60, 318, 0), "an older database schema"), ((61, 317, 0), "fewer API")])
+def test_members_that_are_not_upgraded_are_named(old: tuple[int, int, int], expected: str) -> None:
     client = members(members(Client(A), 15_000, (61, 318, 0), old, old), 16_000, old)
     (finding,), health = diagnosed(heartbeats(END), client)
     assert (finding.kind, health.state) == ("upgrade_pending", "degraded")
-    assert finding.text.startswith(f"Servers 3 and 4 have {says}")
+    assert finding.text.startswith(f"Servers 3 and 4 have {expected}")
     assert "61" not in finding.text
 
 

@@ -140,7 +140,7 @@ def test_the_process_alone_shows_only_that_a_peer_is_unresponsive(kind: str) -> 
         assert verdict(truth, finding(claim, 2), source="process").false
 
 
-def test_the_exit_of_the_watched_process_says_nothing_about_its_peers() -> None:
+def test_the_exit_of_the_watched_process_proves_nothing_about_its_peers() -> None:
     truth, watched = drill(fault("kill", 2)), {"at": 2, "source": "process"}
     assert verdict(truth, finding("process_exited", 2), **watched) == Verdict(True, [], [])
     assert verdict(truth, finding("server_down", 1), **watched).false == ["report: server_down of 1 (healthy)"]
@@ -321,7 +321,7 @@ def test_a_cause_of_a_situation_is_false_of_another_fault() -> None:
 
 
 @pytest.mark.parametrize("kind", ["stale_clients", "writes_failing"])
-def test_clients_may_be_said_to_suffer_only_while_they_did(kind: str) -> None:
+def test_client_impact_is_accepted_only_while_clients_were_affected(kind: str) -> None:
     truth, still = failover("unplug"), finding(kind, 1)
     truth.failed_writes = {"3": [ELECTED]}
     assert verdict(truth, still, at=2).false

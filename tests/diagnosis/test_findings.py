@@ -76,7 +76,7 @@ MOVED = ConfigurationFact(
         ((MOVED,), "Stop server 3. It was removed from the cluster"),
     ],
 )
-def test_who_looks_for_a_server_where_it_was_is_named_with_both_addresses(
+def test_a_server_that_dials_an_old_address_is_reported_with_both_addresses(
     configurations: tuple[ConfigurationFact, ...], advice: str
 ) -> None:
     lost = Unreached(3, 2, "refused", "10.0.0.2:9001", 9, at(10), at(20), None, True, None, None, None, None)
@@ -84,7 +84,7 @@ def test_who_looks_for_a_server_where_it_was_is_named_with_both_addresses(
     finding = only(
         NOTHING._replace(
             servers=(SEEN[0], places, SEEN[2]),
-            leaders=(reign(1, 2, 0, 100),),
+            leaders=(leadership(1, 2, 0, 100),),
             unreached=(lost._replace(elsewhere=True),),
             configurations=configurations,
         )
@@ -98,7 +98,7 @@ def kinds(facts: ClusterFacts) -> list[str]:
     return [finding.kind for finding in diagnose(facts)]
 
 
-def reign(leader: int, term: int, first: float, last: float) -> Leadership:
+def leadership(leader: int, term: int, first: float, last: float) -> Leadership:
     return Leadership(term, leader, at(first), at(last), "unknown")
 
 
@@ -109,7 +109,7 @@ def vote(candidate: int, term: int, when: float, *, won: bool = False, reason: b
 
 
 def test_a_cluster_without_trouble_has_no_findings() -> None:
-    assert diagnose(NOTHING._replace(leaders=(reign(1, 2, 0, 100),))) == ()
+    assert diagnose(NOTHING._replace(leaders=(leadership(1, 2, 0, 100),))) == ()
 
 
 @pytest.mark.parametrize(
@@ -124,9 +124,9 @@ def test_a_server_that_lost_all_connections_restarted_only_if_its_port_was_close
     assert only(NOTHING._replace(absences=times)).text == text
 
 
-def test_a_time_without_a_leader_says_who_led_before_and_after_and_for_how_long() -> None:
+def test_a_leaderless_period_names_its_duration_and_the_leaders_before_and_after() -> None:
     facts = NOTHING._replace(
-        leaders=(reign(1, 2, 0, 10), reign(3, 5, 12.5, 60)),
+        leaders=(leadership(1, 2, 0, 10), leadership(3, 5, 12.5, 60)),
         leaderless=(Leaderless(at(10), at(12.5), "connection_lost", "elected", 3),),
         elections=(vote(2, 3, 11), vote(2, 4, 11.5), vote(3, 5, 12, won=True)),
     )
@@ -143,25 +143,25 @@ def test_a_time_without_a_leader_says_who_led_before_and_after_and_for_how_long(
     ("last", "ended", "severity"), [(12, True, "warning"), (16, True, "problem"), (12, False, "problem")]
 )
 def test_no_leader_is_a_problem_when_it_lasts_or_does_not_end(last: float, ended: bool, severity: str) -> None:
-    later = (reign(3, 5, last, 60),) if ended else ()
-    facts = NOTHING._replace(leaders=(reign(1, 2, 0, 10), *later), leaderless=(Leaderless(at(10), at(last)),))
+    later = (leadership(3, 5, last, 60),) if ended else ()
+    facts = NOTHING._replace(leaders=(leadership(1, 2, 0, 10), *later), leaderless=(Leaderless(at(10), at(last)),))
     assert only(facts).severity == severity
 
 
 def test_the_usual_pause_between_two_leaders_is_no_finding() -> None:
     facts = NOTHING._replace(
-        leaders=(reign(1, 2, 0, 10), reign(3, 5, 10.6, 60)), leaderless=(Leaderless(at(10), at(10.6)),)
+        leaders=(leadership(1, 2, 0, 10), leadership(3, 5, 10.6, 60)), leaderless=(Leaderless(at(10), at(10.6)),)
     )
     assert diagnose(facts) == ()
 
 
 def test_a_leader_that_loses_its_office_and_wins_it_back_is_elected_again() -> None:
-    finding = only(NOTHING._replace(leaders=tuple(reign(1, 2 + n, 10 * n, 10 * n + 9) for n in range(5))))
+    finding = only(NOTHING._replace(leaders=tuple(leadership(1, 2 + n, 10 * n, 10 * n + 9) for n in range(5))))
     assert (finding.kind, finding.text) == ("restless_leadership", "Server 1 was re-elected 4 times in 49 s.")
 
 
 def test_two_leaders_of_one_term_are_a_problem() -> None:
-    finding = only(NOTHING._replace(leaders=(reign(1, 7, 0, 10), reign(2, 7, 3, 12))))
+    finding = only(NOTHING._replace(leaders=(leadership(1, 7, 0, 10), leadership(2, 7, 3, 12))))
     assert (finding.severity, finding.kind) == ("problem", "two_leaders")
     assert finding.text.startswith("Split brain: servers 1 and 2 each acted as leader in term 7.")
 
@@ -184,7 +184,7 @@ def test_a_server_that_loses_its_vote_three_times_is_unsteady(times: int, found:
 
 
 def test_two_leaders_of_many_terms_are_one_problem() -> None:
-    leaders = [reign(leader, term, 3 * term, 3 * term + 2) for term in (7, 8, 9) for leader in (2, 1)]
+    leaders = [leadership(leader, term, 3 * term, 3 * term + 2) for term in (7, 8, 9) for leader in (2, 1)]
     finding = only(NOTHING._replace(leaders=tuple(leaders)))
     assert finding.text.startswith("Split brain: servers 1 and 2 each acted as leader in 3 terms, from 7 to 9.")
 
@@ -201,7 +201,7 @@ def test_connections_of_one_host_are_not_taken_for_several_leaders_nor_its_serve
 
 
 @pytest.mark.parametrize(("rounds", "found"), [(7, []), (8, ["election_storm"])])
-def test_eight_rounds_one_after_the_other_that_elect_nobody_are_a_storm(rounds: int, found: list[str]) -> None:
+def test_eight_consecutive_failed_rounds_are_a_storm(rounds: int, found: list[str]) -> None:
     assert kinds(NOTHING._replace(elections=tuple(vote(1, 2 + n, n) for n in range(rounds)))) == found
 
 
@@ -211,20 +211,20 @@ def test_lost_elections_ten_seconds_apart_are_no_storm() -> None:
 
 def test_the_end_of_the_capture_is_no_evidence_since_it_is_no_packet() -> None:
     end = Place(round(13e9), 0)
-    facts = NOTHING._replace(leaders=(reign(1, 2, 0, 10),), leaderless=(Leaderless(at(10), end),))
+    facts = NOTHING._replace(leaders=(leadership(1, 2, 0, 10),), leaderless=(Leaderless(at(10), end),))
     assert only(facts).evidence == (at(10),)
 
 
-def test_a_candidate_that_nobody_votes_for_while_another_leads_is_named_with_the_reason() -> None:
+def test_a_candidate_rejected_while_another_server_leads_is_reported_with_the_reason() -> None:
     elections = tuple(vote(4, 3 + n, 1 + 100 * n, reason=True) for n in range(3))
-    finding = only(NOTHING._replace(leaders=(reign(1, 2, 0, 1000),), elections=elections))
+    finding = only(NOTHING._replace(leaders=(leadership(1, 2, 0, 1000),), elections=elections))
     assert (finding.kind, finding.servers) == ("vain_candidate", (4,))
     assert "3 times" in finding.text
     assert "its log is behind" in finding.text
 
 
-def test_leaders_that_follow_each_other_quickly_are_told_of_and_transfers_explain_them() -> None:
-    leaders = tuple(reign(1 + n % 2, 2 + n, 10 * n, 10 * n + 9.9) for n in range(5))
+def test_frequent_leader_changes_are_reported_and_transfers_explain_them() -> None:
+    leaders = tuple(leadership(1 + n % 2, 2 + n, 10 * n, 10 * n + 9.9) for n in range(5))
     assert only(NOTHING._replace(leaders=leaders)).severity == "warning"
     transfers = tuple(Transfer(1 + n % 2, 1 + (n + 1) % 2, 2 + n, "done", 0.1, at(10 * n + 9.9)) for n in range(4))
     asked = only(NOTHING._replace(leaders=leaders, transfers=transfers))
@@ -272,7 +272,7 @@ def test_a_hung_follower_is_named_with_the_duration(ended: Place | None, start: 
     assert finding.text.startswith(start)
 
 
-def test_answers_that_the_capture_may_have_missed_accuse_nobody() -> None:
+def test_responses_that_the_capture_may_have_missed_cause_no_finding() -> None:
     """Neither when the follower's TCP is not in the capture, nor when nobody's answers to the leader are."""
     unknown = REPLICATION._replace(follower=3, answered=0, ack_seconds=None)
     assert kinds(NOTHING._replace(replication=(REPLICATION, unknown))) == ["one_sided"]
@@ -292,13 +292,13 @@ def test_a_follower_that_never_catches_up_is_a_problem_and_one_that_took_long_a_
 def test_a_follower_need_not_catch_up_with_a_deposed_leader() -> None:
     """Server 1 hung, and its successor rejects the one request that it sends when it resumes."""
     rejected = CatchUp(1, 2, 3, 1, None, None, False, None, at(4), None)
-    leaders = (reign(2, 3, 0, 20), reign(1, 2, 4, 4))
+    leaders = (leadership(2, 3, 0, 20), leadership(1, 2, 4, 4))
     assert (
         diagnose(NOTHING._replace(leaders=leaders, replication=(REPLICATION,), catch_ups=(rejected,), end=at(20))) == ()
     )
 
 
-def test_entries_that_were_not_stored_are_told_of_with_what_came_of_them() -> None:
+def test_unpersisted_entries_are_reported_with_their_outcome() -> None:
     failed = Rejection("append_entries", 3, 1, 2, "write_failed", 8, 7, at(4))
     finding = only(NOTHING._replace(rejections=(failed, failed)))
     assert (finding.severity, finding.kind, finding.servers) == ("problem", "write_failed", (3,))
@@ -312,7 +312,7 @@ def test_entries_that_were_not_stored_are_told_of_with_what_came_of_them() -> No
 SNAPSHOT = Snapshot(1, 3, 2, 10, 2, 1 << 20, at(1), at(2), at(3), "installed")
 
 
-def test_snapshots_over_and_over_are_told_of_with_their_size() -> None:
+def test_repeated_snapshots_are_reported_with_their_size() -> None:
     sent = tuple(SNAPSHOT._replace(started=at(10 * number), answered=at(10 * number + 2)) for number in range(3))
     finding = only(NOTHING._replace(snapshots=sent))
     assert finding.kind == "repeated_snapshots"
@@ -323,7 +323,7 @@ def test_snapshots_over_and_over_are_told_of_with_their_size() -> None:
 def test_copies_of_a_snapshot_that_are_sent_at_once_need_nothing() -> None:
     """A server that comes back refuses several requests, and gets a snapshot for each of them."""
     copies = [SNAPSHOT._replace(started=at(1 + n / 1000), finished=at(1 + n / 1000), answered=None) for n in range(4)]
-    sent = (copies[0]._replace(answered=at(1.01)), *(one._replace(outcome="unanswered") for one in copies[1:]))
+    sent = (copies[0]._replace(answered=at(1.01)), *(copy._replace(outcome="unanswered") for copy in copies[1:]))
     finding = only(NOTHING._replace(snapshots=sent))
     assert (finding.severity, finding.effects) == ("note", ())
     assert (
@@ -342,17 +342,17 @@ def test_a_follower_that_answers_all_but_snapshots_is_slow_to_store_them() -> No
     assert "Check the log and the disk of server 3" in silent.advice
 
 
-def test_a_snapshot_that_some_releases_never_take_is_told_of_unless_it_was_taken() -> None:
+def test_a_snapshot_too_large_for_some_releases_is_reported_unless_it_was_accepted() -> None:
     """Dqlite closes the connection for a payload of more than 500 MiB in what follows v1.17.3 and v1.18.6."""
     cut = SNAPSHOT._replace(bytes=612 << 20, outcome="cut", finished=None, answered=None)
     finding = only(NOTHING._replace(snapshots=(cut, cut, cut)))
     assert (finding.severity, finding.kind, finding.servers) == ("problem", "snapshot_too_large", (3, 1))
     assert "A snapshot of 612 MiB" in finding.text
     assert "at most 500 MiB" in finding.text
-    assert [one.kind for one in finding.effects] == ["repeated_snapshots", "failed_snapshots"]
+    assert [effect.kind for effect in finding.effects] == ["repeated_snapshots", "failed_snapshots"]
     taken = SNAPSHOT._replace(bytes=612 << 20)
     smaller = cut._replace(bytes=500 << 20)
-    cowsql = tuple(one._replace(releases="cowsql/raft v0.20.0..main") for one in NOTHING.servers)
+    cowsql = tuple(server._replace(releases="cowsql/raft v0.20.0..main") for server in NOTHING.servers)
     for others in (
         NOTHING._replace(snapshots=(cut, taken)),
         NOTHING._replace(snapshots=(smaller,)),
@@ -361,7 +361,7 @@ def test_a_snapshot_that_some_releases_never_take_is_told_of_unless_it_was_taken
         assert only(others).kind == "failed_snapshots"
 
 
-def test_snapshots_that_failed_are_told_of_and_those_in_progress_are_not() -> None:
+def test_failed_snapshots_are_reported_and_those_in_progress_are_not() -> None:
     cut = SNAPSHOT._replace(outcome="cut", finished=None, answered=None)
     assert only(NOTHING._replace(snapshots=(SNAPSHOT, cut))).text == (
         "1 of 2 snapshots from server 1 to server 3 failed (1 interrupted)."
@@ -383,9 +383,7 @@ def test_a_server_that_cannot_be_connected_to_is_named_after_some_attempts() -> 
 
 
 @pytest.mark.parametrize(("ends", "found"), [(4, []), (5, ["broken_connections"])])
-def test_connections_that_end_again_and_again_between_two_that_are_there_are_told_of(
-    ends: int, found: list[str]
-) -> None:
+def test_repeated_disconnects_between_running_servers_are_reported(ends: int, found: list[str]) -> None:
     lives = [(at(2 * number), at(2 * number + 1), number) for number in range(ends)]
     events = tuple(
         PathEvent(kind, 1, place, place, stream)
@@ -411,7 +409,7 @@ def test_packet_loss_on_several_links_of_one_host_is_one_finding_about_that_host
 @pytest.mark.parametrize(
     ("outcome", "words"), [("ignored", "did not start an election"), ("failed", "lost the election")]
 )
-def test_a_transfer_that_failed_is_told_of(outcome: str, words: str) -> None:
+def test_a_failed_transfer_is_reported(outcome: str, words: str) -> None:
     transfer = Transfer(1, 2, 3, "failed" if outcome == "failed" else "ignored", None, at(1))
     assert words in only(NOTHING._replace(transfers=(transfer,))).text
     assert diagnose(NOTHING._replace(transfers=(transfer._replace(outcome="done"),))) == ()
@@ -433,7 +431,7 @@ def test_a_server_with_a_loopback_address_is_named_unless_all_are_on_one_machine
 ) -> None:
     members = change(2, {1: table.VOTER, 2: table.VOTER}, {1: "127.0.0.1:9001"})
     script = Script(host=host).append(1, 2, 2, (1, 1), members).result(2, 1, 2, 2)
-    assert [one.servers for one in diagnose(script.facts()) if one.kind == "own_address"] == named
+    assert [finding.servers for finding in diagnose(script.facts()) if finding.kind == "own_address"] == named
 
 
 def test_servers_whose_handshakes_are_not_in_the_capture_are_named() -> None:
@@ -449,7 +447,7 @@ def test_servers_whose_handshakes_are_not_in_the_capture_are_named() -> None:
     assert text == "The capture started mid-connection, so server 10.0.0.3 is shown by address instead of id."
 
 
-def test_answers_that_are_not_in_the_capture_are_told_of() -> None:
+def test_responses_missing_from_the_capture_are_reported() -> None:
     missing = REPLICATION._replace(answered=0, unanswered=0, ack_seconds=None)
     finding = only(NOTHING._replace(replication=(missing,)))
     assert (finding.severity, finding.kind, finding.servers) == ("note", "one_sided", (2, 1))
@@ -475,7 +473,7 @@ def test_servers_whose_releases_cannot_decode_each_other_are_named() -> None:
 
 @pytest.mark.parametrize("host", [1, 2, 3])
 @pytest.mark.parametrize("sent", [True, False])
-def test_half_of_a_capture_accuses_nobody(host: int, sent: bool) -> None:
+def test_half_of_a_capture_produces_no_false_positive(host: int, sent: bool) -> None:
     """The packets that one server sends, or those that it gets: of a healthy cluster, until it was stopped."""
     address = bytes((10, 77, 77, host))
     place = slice(26, 30) if sent else slice(30, 34)
@@ -485,7 +483,7 @@ def test_half_of_a_capture_accuses_nobody(host: int, sent: bool) -> None:
     assert {finding.severity for finding in report.findings} == {"note"}
 
 
-def test_leaders_whose_messages_are_not_in_the_capture_are_told_of() -> None:
+def test_leaders_whose_messages_are_not_captured_are_reported() -> None:
     traffic = (Traffic(2, 1, {"AppendEntriesResult": 9}, 400, at(3)),)
     facts = NOTHING._replace(traffic=traffic, leader_unknown=(LeaderUnknown(at(10), at(40), "unseen_leader"),))
     finding = only(facts)
@@ -501,10 +499,12 @@ def test_a_cause_is_as_severe_as_what_follows_from_it() -> None:
     """A parted network is a warning while somebody leads, and a problem when nobody can."""
     links = ((1, 2), (2, 1), (1, 3), (3, 1))
     lost = tuple(LinkFault(*link, "blocked", at(2), at(12), None, 5) for link in links)
-    led = NOTHING._replace(leaders=(reign(1, 2, 0, 20),), link_faults=lost, end=at(20))
-    assert [(one.severity, one.ended) for one in diagnose(led) if one.kind == "partition"] == [("warning", None)]
-    left = led._replace(leaders=(reign(1, 2, 0, 2),), leaderless=(Leaderless(at(2), at(20)),))
-    (found,) = (one for one in diagnose(left) if one.kind == "partition")
+    led = NOTHING._replace(leaders=(leadership(1, 2, 0, 20),), link_faults=lost, end=at(20))
+    assert [(finding.severity, finding.ended) for finding in diagnose(led) if finding.kind == "partition"] == [
+        ("warning", None)
+    ]
+    left = led._replace(leaders=(leadership(1, 2, 0, 2),), leaderless=(Leaderless(at(2), at(20)),))
+    (found,) = (finding for finding in diagnose(left) if finding.kind == "partition")
     assert (found.severity, [effect.kind for effect in found.effects]) == ("problem", ["no_leader"])
 
 

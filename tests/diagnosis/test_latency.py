@@ -62,7 +62,7 @@ def test_slow_disk_of_the_leader_is_a_problem_though_followers_are_quick() -> No
     assert time_in(finding.text, "Writes take about ") == pytest.approx(386, rel=0.2)
 
 
-def test_long_way_is_no_problem_and_no_slow_disk() -> None:
+def test_a_long_round_trip_is_neither_a_problem_nor_a_slow_disk() -> None:
     """Each packet takes 30 ms."""
     (finding,) = found("healthy-slow-way")
     assert (finding.severity, finding.kind) == ("note", "distant_servers")
@@ -85,7 +85,7 @@ def test_process_that_stood_still_has_no_slow_disk() -> None:
     assert not found("hung-follower")
 
 
-def said_of(
+def findings_of(
     *pairs: ReplicationFact, paths: tuple[PathFact, ...] = WIRE, absences: tuple[Absence, ...] = ()
 ) -> list[Finding]:
     """The findings about latency when this is all that is known."""
@@ -97,7 +97,7 @@ def same(seconds: float) -> Spread:
     return Spread(100, *[seconds] * 5)
 
 
-def test_one_late_acknowledgement_makes_no_long_way() -> None:
+def test_one_late_acknowledgement_is_not_a_high_round_trip_time() -> None:
     """What is read inside a process has none, but for those of the end of its connections."""
     quick = REPLICATION._replace(
         ack_seconds=same(0.008),
@@ -108,10 +108,10 @@ def test_one_late_acknowledgement_makes_no_long_way() -> None:
     )
     end = PATH._replace(sender=quick.follower, receiver=quick.leader, round_trip_seconds=Spread(1, *[7.9] * 5))
     found = diagnose((NOTHING._replace(replication=(quick,), paths=(end,)),))
-    assert [one.kind for one in found if one.kind in KINDS] == []
+    assert [item.kind for item in found if item.kind in KINDS] == []
 
 
-def test_slow_disks_are_told_of_when_only_heartbeats_show_commits() -> None:
+def test_slow_disks_are_reported_when_only_heartbeats_show_commits() -> None:
     """Both followers take 300 ms; the leader of dqlite speaks again after 500 ms."""
     slow = REPLICATION._replace(
         ack_seconds=same(0.3),
@@ -120,7 +120,7 @@ def test_slow_disks_are_told_of_when_only_heartbeats_show_commits() -> None:
         commit_at_least_seconds=same(0.0),
         commit_at_most_seconds=same(0.5),
     )
-    (finding,) = said_of(slow, slow._replace(follower=3))
+    (finding,) = findings_of(slow, slow._replace(follower=3))
     assert (finding.severity, finding.kind) == ("problem", "slow_disks")
     assert "at least 300 ms" in finding.text
     assert "500 ms" not in finding.text
@@ -135,7 +135,7 @@ def test_slow_follower_is_one_that_writes_wait_for_when_no_other_is_left() -> No
         commit_at_most_seconds=same(0.25),
     )
     gone = slow._replace(follower=3, answered=0, ack_seconds=None, store_seconds=None)
-    (finding,) = said_of(slow, gone)
+    (finding,) = findings_of(slow, gone)
     assert finding.kind == "slow_disks"
 
 
@@ -147,7 +147,7 @@ def test_real_dqlite_cluster_with_sound_disks_has_no_latency_finding(name: str) 
 def test_follower_that_works_off_a_backlog_is_catching_up() -> None:
     """Server 1 returned about 7,800 entries behind."""
     findings = analyze(TEST_DATA / "latency" / "catching-up.pcapng.gz").findings
-    (finding,) = [one for one in findings if one.kind == "lagging_follower"]
+    (finding,) = [finding for finding in findings if finding.kind == "lagging_follower"]
     assert finding.text.startswith("Server 1 is catching up:")
     assert "needs about 3" in finding.text
     assert "disk" not in finding.text + finding.advice
@@ -176,44 +176,44 @@ FAST = follower(2, 0.001, 0.002)
 def test_follower_is_a_warning_only_if_it_is_very_slow_or_always_slow(
     fastest: float, usual: float, severities: list[str]
 ) -> None:
-    assert [finding.severity for finding in said_of(FAST, follower(3, fastest, usual))] == severities
+    assert [finding.severity for finding in findings_of(FAST, follower(3, fastest, usual))] == severities
 
 
 def test_overloaded_machine_is_only_a_note() -> None:
-    (finding,) = said_of(follower(2, 0.002, 0.15), follower(3, 0.002, 0.2))
+    (finding,) = findings_of(follower(2, 0.002, 0.15), follower(3, 0.002, 0.2))
     assert (finding.severity, finding.kind) == ("note", "slow_disks")
 
 
 def test_time_lost_to_retransmissions_or_an_outage_is_not_blamed_on_a_disk() -> None:
     lossy = tuple(path._replace(retransmissions=30) for path in WIRE)
     outage = (Absence(3, "hung", at(5), at(3), at(15)),)
-    assert not said_of(FAST, follower(3, 0.001, 0.6), paths=lossy)
-    assert not said_of(follower(2, 0.001, 0.6), follower(3, 0.001, 0.6), paths=lossy)
-    assert not said_of(FAST, follower(3, 0.001, 0.6), absences=outage)
-    assert said_of(FAST, follower(3, 0.4, 0.6), absences=outage), "an outage does not slow down every write"
+    assert not findings_of(FAST, follower(3, 0.001, 0.6), paths=lossy)
+    assert not findings_of(follower(2, 0.001, 0.6), follower(3, 0.001, 0.6), paths=lossy)
+    assert not findings_of(FAST, follower(3, 0.001, 0.6), absences=outage)
+    assert findings_of(FAST, follower(3, 0.4, 0.6), absences=outage), "an outage does not slow down every write"
 
 
 @pytest.mark.parametrize(("heartbeat", "severity"), [(0.4, "note"), (0.001, "warning")])
 def test_without_round_trip_times_only_quick_heartbeats_rule_out_the_network(heartbeat: float, severity: str) -> None:
-    (finding,) = said_of(FAST, follower(3, 0.4, 0.5, heartbeat), paths=())
+    (finding,) = findings_of(FAST, follower(3, 0.4, 0.5, heartbeat), paths=())
     assert finding.severity == severity
     assert ("network" in finding.advice) == (severity == "note")
 
 
 def test_follower_behind_a_slow_link_is_named_with_the_network() -> None:
     paths = tuple(path._replace(round_trip_seconds=same(0.2)) if path.receiver == 3 else path for path in WIRE)
-    (finding,) = said_of(FAST, follower(3, 0.2, 0.21, 0.2), paths=paths)
+    (finding,) = findings_of(FAST, follower(3, 0.2, 0.21, 0.2), paths=paths)
     assert (finding.kind, finding.servers) == ("slow_follower", (3, 1))
     assert "network between server 1 and server 3" in finding.advice
 
 
 def test_slow_follower_whose_lag_grows_is_not_catching_up() -> None:
     lag = tuple(Lag(at(second), 300 * second, None) for second in range(20))
-    assert said_of(FAST, follower(3, 0.4, 0.5)._replace(lag=lag))
+    assert findings_of(FAST, follower(3, 0.4, 0.5)._replace(lag=lag))
 
 
 def test_latency_of_a_short_burst_is_no_finding() -> None:
-    assert not said_of(FAST, follower(3, 0.4, 0.5)._replace(last=at(1)))
+    assert not findings_of(FAST, follower(3, 0.4, 0.5)._replace(last=at(1)))
 
 
 @pytest.mark.parametrize(("measured", "severities"), [(0.7, ["problem"]), (0.06, ["note"]), (0.02, [])])

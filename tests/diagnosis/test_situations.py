@@ -19,7 +19,7 @@ if TYPE_CHECKING:
 
     from raft_dissect import Report
 
-SAID = {
+EXPECTED_TEXT = {
     "firewall-one-way": ("lost_one_way", "from server 10.77.0.2 to server 1", "other direction worked"),
     "cut-one-way": ("lost_one_way", "from server 10.77.0.1 to server 2", "for the last", "other direction worked"),
     "old-backup": ("lost_entries", "Server 2", "without 64 entries"),
@@ -69,9 +69,9 @@ def report(name: str) -> Report:
     return analyze(file)
 
 
-@pytest.mark.parametrize("name", SAID)
+@pytest.mark.parametrize("name", EXPECTED_TEXT)
 def test_the_first_finding_names_the_cause(name: str) -> None:
-    kind, *words = SAID[name]
+    kind, *words = EXPECTED_TEXT[name]
     first = report(name).findings[0]
     assert first.kind == kind
     assert [word for word in words if word not in first.text] == []
@@ -83,20 +83,20 @@ def test_a_server_that_is_still_down_comes_before_the_election_that_is_over() ->
     assert election.text == "No leader for 6.08 s: leader 1 went down. Server 3 then led term 2."
 
 
-@pytest.mark.parametrize("name", [name for name in SAID if name != "lxd-leader-killed"])
+@pytest.mark.parametrize("name", [name for name in EXPECTED_TEXT if name != "lxd-leader-killed"])
 def test_what_follows_from_it_is_no_second_root_cause(name: str) -> None:
-    cluster = [one for one in report(name).root_causes if one.severity != "note"]
+    cluster = [cause for cause in report(name).root_causes if cause.severity != "note"]
     assert len(cluster) == 1
 
 
-def test_a_server_that_hung_and_unseated_the_leader_is_told_with_both() -> None:
+def test_a_server_that_hung_and_deposed_the_leader_is_reported_for_both() -> None:
     hung, unseated = report("hung-follower").findings[:2]
     assert "Server 2 was hung for 7.9 s" in hung.text
     assert "server 2 rejoined after 7.9 s and requested votes, which disrupted leader 1" in unseated.text
     assert "pre-vote" in unseated.advice
 
 
-def test_a_machine_that_stood_still_is_back_when_it_is_heard_and_not_when_tcp_reaches_it_again() -> None:
+def test_a_frozen_host_is_back_when_it_sends_and_not_when_tcp_reaches_it_again() -> None:
     """It stood still for 9.01 s, and its leader had sent a heartbeat up to 0.1 s before."""
     (absence,) = report("paused-machine").clusters[0].absences
     assert absence.seconds == pytest.approx(9.01, abs=0.2)
@@ -108,23 +108,25 @@ def test_a_machine_that_stood_still_is_back_when_it_is_heard_and_not_when_tcp_re
 def test_times_without_a_leader_show_inside_tls_as_well() -> None:
     """From the last heartbeat, up to 0.1 s before a leader was stopped, to the next one's election in the logs."""
     facts = report("tls-leader-stalls").estimated[0]
-    found = [(one.leader, time.seconds) for one, time in zip(facts.leaders, facts.leaderless, strict=False)]
+    found = [(item.leader, time.seconds) for item, time in zip(facts.leaders, facts.leaderless, strict=False)]
     assert found == [("10.77.0.2", pytest.approx(3.2, abs=0.1)), ("10.77.0.3", pytest.approx(3.13, abs=0.1))]
-    assert [one.kind for one in report("tls-leader-stalls").root_causes] == ["no_leader"] * 2
+    assert [cause.kind for cause in report("tls-leader-stalls").root_causes] == ["no_leader"] * 2
 
 
 def test_a_snaplen_that_leaves_the_heads_of_records_is_enough_inside_tls() -> None:
     """What is cut away could not be read in any case."""
     with open_capture([str(SITUATIONS / "tls-leader-stalls.pcap")]) as capture:
-        cut = [one._replace(data=one.data[:128]) for one in capture if isinstance(one, Packet)]
-    assert [one.text for one in analyze(cut).findings] == [one.text for one in report("tls-leader-stalls").findings]
+        cut = [item._replace(data=item.data[:128]) for item in capture if isinstance(item, Packet)]
+    assert [finding.text for finding in analyze(cut).findings] == [
+        finding.text for finding in report("tls-leader-stalls").findings
+    ]
 
 
 def test_a_clock_that_is_set_ahead_is_no_time_without_a_leader_inside_tls() -> None:
     with open_capture([str(SITUATIONS / "tls-joined-late.pcap")]) as capture:
-        packets = [one for one in capture if isinstance(one, Packet)]
+        packets = [item for item in capture if isinstance(item, Packet)]
     middle, hour = packets[len(packets) // 2].time_ns, 3600 * 10**9
-    found = analyze([one._replace(time_ns=one.time_ns + hour * (one.time_ns > middle)) for one in packets])
+    found = analyze([packet._replace(time_ns=packet.time_ns + hour * (packet.time_ns > middle)) for packet in packets])
     assert {leader.leader.host for leader in found.sealed[0].leaders} == {"10.77.0.1"}
     assert found.findings == ()
 
@@ -132,7 +134,7 @@ def test_a_clock_that_is_set_ahead_is_no_time_without_a_leader_inside_tls() -> N
 def part_of(name: str, is_captured: Callable[[bytes], bool]) -> Report:
     """What a capture of some of the packets would have said."""
     with open_capture([str(SITUATIONS / f"{name}.pcap")]) as capture:
-        return analyze(numbered([one for one in capture if isinstance(one, Packet) and is_captured(one.data)]))
+        return analyze(numbered([item for item in capture if isinstance(item, Packet) and is_captured(item.data)]))
 
 
 def at_host(name: str, host: str) -> Report:
@@ -142,20 +144,20 @@ def at_host(name: str, host: str) -> Report:
 
 
 @pytest.mark.parametrize(
-    ("name", "host", "said"),
+    ("name", "host", "expected"),
     [
         ("quorum-lost-known-voters", "10.77.0.3", "servers 1 and 2 are down. A quorum needs 2 of the 3 voters"),
         ("four-voters", "10.77.0.2", "servers 1 and 3 are down. A quorum needs 3 of the 4 servers"),
     ],
 )
-def test_the_last_one_that_runs_is_enough_to_see_that_nobody_can_lead(name: str, host: str, said: str) -> None:
-    assert said in at_host(name, host).findings[0].text
+def test_the_last_running_server_shows_that_no_leader_is_possible(name: str, host: str, expected: str) -> None:
+    assert expected in at_host(name, host).findings[0].text
 
 
 @pytest.mark.parametrize(("name", "host"), [("mtu", "10.77.0.2"), ("tls-unplugged", "10.77.0.2")])
-def test_a_follower_that_hears_no_leader_does_not_prove_that_there_is_none(name: str, host: str) -> None:
+def test_a_follower_without_heartbeats_does_not_prove_that_there_is_no_leader(name: str, host: str) -> None:
     """Of three servers it sees two, and the other two go on."""
-    assert "no_leader" not in [one.kind for one in at_host(name, host).findings]
+    assert "no_leader" not in [finding.kind for finding in at_host(name, host).findings]
 
 
 def test_a_capture_of_what_goes_to_servers_alone_blames_no_firewall() -> None:
@@ -176,8 +178,8 @@ def test_who_is_gone_does_not_go_on_to_send() -> None:
 
 
 @pytest.mark.parametrize("name", ["healthy-restart", "healthy-slow-way", "commit-time-healthy"])
-def test_nothing_is_said_against_a_healthy_cluster(name: str) -> None:
-    assert {one.severity for one in report(name).findings} <= {"note"}
+def test_a_healthy_cluster_has_no_findings(name: str) -> None:
+    assert {finding.severity for finding in report(name).findings} <= {"note"}
 
 
 def test_the_first_server_of_lxd_has_not_moved_because_it_does_not_know_its_address() -> None:

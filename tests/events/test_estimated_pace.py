@@ -64,8 +64,8 @@ def watching(packets: list[Packet]) -> tuple[Dissection, Clusters[Analysis], Wat
 def from_file(packets: list[Packet]) -> list[tuple[int, object]]:
     dissection, clusters, watch = watching(packets)
     following = WatchDriver(clusters, watch, dissection)
-    looks = (look for beat in dissection.beats(TICK_NS, together=True) for look in following.take(*beat))
-    return [(now_ns, event) for now_ns, events in looks for event in events]
+    polled = (poll for beat in dissection.beats(TICK_NS, together=True) for poll in following.take(*beat))
+    return [(now_ns, event) for now_ns, events in polled for event in events]
 
 
 def live(packets: list[Packet]) -> Iterator[tuple[int, list, Watch]]:

@@ -16,7 +16,7 @@ from raft_dissect.events.watch import TICK_NS
 from tests.support.build.capture_files import enhanced, interface, pcap, section
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.scripts import Script
-from tests.support.drive.events import told
+from tests.support.drive.events import emitted
 from tests.support.effort import EVERY
 from tests.support.paths import TEST_DATA
 
@@ -27,17 +27,17 @@ if TYPE_CHECKING:
 
 
 def followed(path: Path) -> tuple[list[tuple[ClusterEvent, int]], int]:
-    """Like `told`, but skipping ticks. Also return the number of polls."""
+    """Like `emitted`, but skipping ticks. Also return the number of polls."""
     dissection, clusters = Dissection(path), Clusters(Analysis)
     watch = Watch(clusters)
     following = WatchDriver(clusters, watch, dissection)
-    found, looks = [], 0
+    found, n_polls = [], 0
     for batch, tick_ns in dissection.beats(TICK_NS, together=True):
         for now_ns, events in following.take(batch, tick_ns):
             found += [(event, now_ns) for event in events]
-            looks += 1
+            n_polls += 1
     end_ns = dissection.statistics.last_ns or 0
-    return found + [(event, end_ns) for event in watch.poll(end_ns, is_last=True)], looks
+    return found + [(event, end_ns) for event in watch.poll(end_ns, is_last=True)], n_polls
 
 
 def troubled(seed: int) -> Script:
@@ -67,14 +67,14 @@ def troubled(seed: int) -> Script:
 def test_skipping_ticks_emits_the_same_events_at_the_same_ticks(seed: int, tmp_path: Path) -> None:
     path = tmp_path / "troubled.pcap"
     path.write_bytes(pcap(*troubled(seed).packets()))
-    assert followed(path)[0] == told(path)
+    assert followed(path)[0] == emitted(path)
 
 
 def test_a_steady_cluster_is_polled_at_few_ticks(tmp_path: Path) -> None:
     path = tmp_path / "calm.pcap"
     path.write_bytes(pcap(*heartbeats(1500).packets()))
-    _, looks = followed(path)
-    assert looks < 15_000 / 5
+    _, n_polls = followed(path)
+    assert n_polls < 15_000 / 5
 
 
 def test_few_ticks_are_polled_after_a_brief_connection_loss(tmp_path: Path) -> None:
@@ -85,8 +85,8 @@ def test_few_ticks_are_polled_after_a_brief_connection_loss(tmp_path: Path) -> N
         script.kill(2)
     path = tmp_path / "lost.pcap"
     path.write_bytes(pcap(*script.packets()))
-    _, looks = followed(path)
-    assert looks < 1200 / 5
+    _, n_polls = followed(path)
+    assert n_polls < 1200 / 5
 
 
 def test_damage_before_the_first_packet_does_not_start_the_ticks_in_1970(tmp_path: Path) -> None:
@@ -96,8 +96,8 @@ def test_damage_before_the_first_packet_does_not_start_the_ticks_in_1970(tmp_pat
     path.write_bytes(b"".join([section(), interface(), enhanced(bytes(60), 2**63), *blocks]))
     dissection, clusters = Dissection(path), Clusters(Analysis)
     following = WatchDriver(clusters, Watch(clusters), dissection)
-    looks = (look for beat in dissection.beats(TICK_NS, together=True) for look in following.take(*beat))
-    times = [now_ns for now_ns, _ in islice(looks, 1000)]
+    polls = (poll for beat in dissection.beats(TICK_NS, together=True) for poll in following.take(*beat))
+    times = [now_ns for now_ns, _ in islice(polls, 1000)]
     assert packets[0].time_ns <= times[0]
 
 
@@ -106,4 +106,4 @@ def test_heartbeats_that_are_read_ahead_do_not_hide_a_hung_server() -> None:
     path = TEST_DATA / "drills" / "0126-go-tls-3-hang-leader" / "at3.process.late.pcapng.gz"
     found, _ = followed(path)
     assert "server_missing" in [event.kind for event, _ in found]
-    assert found == told(path)
+    assert found == emitted(path)

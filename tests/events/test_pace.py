@@ -11,7 +11,7 @@ from raft_dissect.events import Watch, throttle
 from raft_dissect.events.watch import TICK_NS
 from tests.support.build.heartbeats import heartbeats
 from tests.support.build.storms import storm
-from tests.support.drive.events import SECOND, told
+from tests.support.drive.events import SECOND, emitted
 
 if TYPE_CHECKING:
     from types import FrameType
@@ -55,7 +55,7 @@ def test_a_poll_costs_nothing_after_a_minute_of_steady_traffic() -> None:
 
 def test_a_leader_that_falls_silent_after_minutes_is_reported_within_two_seconds() -> None:
     script = heartbeats(130).wait(5000).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
-    late = [(event.kind, until - event.place.time_ns) for event, until in told(script.packets())[-2:]]
+    late = [(event.kind, until - event.place.time_ns) for event, until in emitted(script.packets())[-2:]]
     assert [kind for kind, _ in late] == ["leader_ended", "leader_returned"]
     assert max(waited for _, waited in late) <= 2 * SECOND
 
@@ -66,6 +66,6 @@ def test_a_follower_that_is_silent_for_minutes_is_reported_and_so_is_its_return(
         script.wait(500).append(1, 2, 2, (1, 1))
     for _ in range(10):
         script.wait(500).append(1, 2, 2, (1, 1)).result(2, 1, 2, 1)
-    late = [(event.kind, until - event.place.time_ns) for event, until in told(script.packets())[-2:]]
+    late = [(event.kind, until - event.place.time_ns) for event, until in emitted(script.packets())[-2:]]
     assert [kind for kind, _ in late] == ["follower_silent", "follower_returned"]
     assert max(waited for _, waited in late) <= SECOND

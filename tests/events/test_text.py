@@ -48,7 +48,7 @@ def sentence(kind: str, fact: object) -> str:
         ("snapshot_ended", SNAPSHOT, "snapshot of 2 KiB up to index 77 for server 2: installed"),
     ],
 )
-def test_an_event_is_told_in_a_sentence(kind: str, fact: object, expected: str) -> None:
+def test_an_event_is_described_in_a_sentence(kind: str, fact: object, expected: str) -> None:
     assert sentence(kind, fact) == expected
 
 
@@ -57,6 +57,6 @@ def test_what_is_not_known_is_left_out_or_a_question_mark() -> None:
     assert sentence("snapshot_begun", unknown) == "server 1 is sending a snapshot up to index ? to server 2"
 
 
-def test_text_from_outside_is_told_as_it_is_but_for_control_characters() -> None:
+def test_captured_text_is_shown_unchanged_except_for_control_characters() -> None:
     damaged = Diagnostic("file_damaged", AT, None, 24, None, "{kind}[0]\x1b[2J")
     assert sentence("diagnostic", damaged) == r"file_damaged: {kind}[0]\x1b[2J"

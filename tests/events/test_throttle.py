@@ -11,7 +11,7 @@ from raft_dissect.events.driver import WatchDriver
 from raft_dissect.events.watch import TICK_NS
 from tests.support.build.capture_files import pcap
 from tests.support.build.scripts import SPARE, VOTER, Script, change
-from tests.support.drive.events import SECOND, told
+from tests.support.drive.events import SECOND, emitted
 
 if TYPE_CHECKING:
     from collections.abc import Iterator
@@ -50,7 +50,7 @@ def polls(path: Path) -> Iterator[tuple[int, list[ClusterEvent]]]:
 
 
 def delays(script: Script, kind: str) -> list[int]:
-    return [now_ns - event.place.time_ns for event, now_ns in told(script.packets()) if event.kind == kind]
+    return [now_ns - event.place.time_ns for event, now_ns in emitted(script.packets()) if event.kind == kind]
 
 
 def test_the_first_five_hundred_events_are_not_delayed() -> None:
@@ -81,7 +81,7 @@ def test_events_are_prompt_again_after_the_churn() -> None:
 def test_a_recovery_is_emitted_before_its_loss_counts_as_lasting() -> None:
     """Otherwise the text output would show a brief outage, and fold its end away."""
     script = heartbeats(heartbeats(churn(330), 11, answered=False), 15)
-    found = {event.kind: (event.place.time_ns, now_ns) for event, now_ns in told(script.packets())}
+    found = {event.kind: (event.place.time_ns, now_ns) for event, now_ns in emitted(script.packets())}
     assert found["follower_returned"][1] <= found["follower_silent"][0] + 10 * SECOND + TICK_NS
 
 
@@ -89,4 +89,4 @@ def test_skipping_ticks_does_not_change_when_events_are_emitted(tmp_path: Path) 
     script = heartbeats(heartbeats(churn(330), 30).kill(2).wait(3000), 30)
     path = tmp_path / "churn.pcap"
     path.write_bytes(pcap(*script.packets()))
-    assert [(event, now_ns) for now_ns, events in polls(path) for event in events] == told(path)
+    assert [(event, now_ns) for now_ns, events in polls(path) for event in events] == emitted(path)

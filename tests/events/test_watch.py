@@ -17,7 +17,7 @@ from tests.support.build.elections import handed_over, led
 from tests.support.build.packets import START, Address, Connection
 from tests.support.build.scripts import Script, command
 from tests.support.build.transformations import by_time, numbered
-from tests.support.drive.events import SECOND, events, told, told_of
+from tests.support.drive.events import SECOND, emitted, emitted_from, events
 from tests.support.drive.runs import InBlocks
 from tests.support.effort import EVERY
 from tests.support.paths import PCAPS
@@ -42,7 +42,7 @@ FILES = captures.CLEAR if EVERY else ["s2-cowsql-0.22.1.pcap", "s4-64k-canon-0.1
 @pytest.mark.parametrize("file", FILES)
 def test_each_fact_of_the_report_is_emitted_once_at_its_packet_and_stays_true(file: str) -> None:
     """The exception: a round that its candidate has abandoned can still get late refusals."""
-    found = [event for event, _ in told_of(file)]
+    found = [event for event, _ in emitted_from(file)]
     clusters = analyze(PCAPS / file).clusters
     assert bool(found) == bool(clusters)
     for kind, facts in (
@@ -135,7 +135,7 @@ def test_a_server_that_answers_no_connection_attempt_is_reported_while_it_is_sil
         script.at(100 * turn).append(1, 3, 2, (2, 2)).result(3, 1, 2, 2)
     asking = Connection(Address("10.0.0.1", 50000), Address("10.0.0.2", 9001)).syn()
     syns = [Packet(asking, START + second * SECOND, 1, len(asking), 1) for second in (5, 6, 8)]
-    found = told(numbered(by_time([*script.packets(), *syns])))
+    found = emitted(numbered(by_time([*script.packets(), *syns])))
     ((unanswered, at_ns),) = [event for event in found if event[0].kind == "connection_unanswered"]
     assert isinstance(unanswered.fact, ConnectionChange)
     assert (unanswered.fact.sender, unanswered.fact.receiver) == (1, 2)
@@ -144,7 +144,7 @@ def test_a_server_that_answers_no_connection_attempt_is_reported_while_it_is_sil
 
 @pytest.mark.parametrize("file", captures.CLEAR if EVERY else ["s4-64k-canon-0.18.1.pcap"])
 def test_single_packets_give_the_same_events_as_files(file: str) -> None:
-    of_file = [event for event, _ in told_of(file)]
+    of_file = [event for event, _ in emitted_from(file)]
     assert described(events(captures.packets(file))) == described(of_file)
 
 
@@ -168,7 +168,9 @@ def test_a_slow_transfer_is_not_reported_as_failed(refusals: int) -> None:
 @pytest.mark.parametrize("file", ["s2-cowsql-0.22.1.pcap", "s5-canon-0.18.1.pcap"])
 def test_an_event_is_emitted_within_a_second_of_its_packet(file: str) -> None:
     proven = {"term_change", "leader", "rejection", "election_begun", "transfer_begun", "configuration", "restart"}
-    late = [event for event, at_ns in told_of(file) if event.kind in proven and at_ns - event.place.time_ns > SECOND]
+    late = [
+        event for event, at_ns in emitted_from(file) if event.kind in proven and at_ns - event.place.time_ns > SECOND
+    ]
     assert not late
 
 
@@ -185,10 +187,10 @@ def test_no_event_is_emitted_twice_when_packets_are_missing(file: str, seed: int
         if isinstance(fact, TermChange):
             once["term", fact.server, fact.new] += 1
         elif isinstance(fact, Leadership):
-            reign = "leader", fact.term, fact.leader
-            once[reign] += event.kind == "leader"
-            assert (reign in over) == (event.kind == "leader_returned")
-            (over.add if event.kind == "leader_ended" else over.discard)(reign)
+            tenure = "leader", fact.term, fact.leader
+            once[tenure] += event.kind == "leader"
+            assert (tenure in over) == (event.kind == "leader_returned")
+            (over.add if event.kind == "leader_ended" else over.discard)(tenure)
     assert set(once.values()) == {1}
 
 

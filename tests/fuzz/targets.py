@@ -25,7 +25,7 @@ from raft_dissect.values import Packet
 from raft_dissect.wire import MalformedError, btree, client_codec, client_rows, dqlite, table, tls_handshake
 from tests.fuzz import mutators, seeds
 from tests.support import captures
-from tests.support.build.clients import Talk
+from tests.support.build.clients import Dialogue
 
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Iterator
@@ -81,12 +81,12 @@ def reassembly(data: bytes) -> None:
 def connection(data: bytes) -> None:
     """Both directions of one connection, with and without its SYN: TLS, clients and member lists span segments."""
     for has_syn in (True, False):
-        talk = Talk(opened=False)
-        talk.frames += talk.connection.opening() if has_syn else [talk.connection.ack(0)]
+        dialogue = Dialogue(opened=False)
+        dialogue.frames += dialogue.connection.opening() if has_syn else [dialogue.connection.ack(0)]
         for number, turn in enumerate(data.split(seeds.TURN)):
             if turn:
-                (talk.answer if number % 2 else talk.send)(turn)
-        dissection = Dissection(talk.packets(), clients=has_syn, watch_sealed=True)
+                (dialogue.answer if number % 2 else dialogue.send)(turn)
+        dissection = Dissection(dialogue.packets(), clients=has_syn, watch_sealed=True)
         list(dissection)
         dissection.sealed()
 

@@ -112,7 +112,7 @@ def layers_in(path: Any, port: int, count: int) -> PacketList:
 
 def test_layers_of_segments_pair_across_the_two_connections() -> None:
     pairs, _ = layers_in(PCAPS / "s1-canon-0.18.1.pcap", 9001, 60).sr()
-    hosts = [[(one.underlayer.underlayer.src, one.underlayer.underlayer.dst) for one in pair] for pair in pairs]
+    hosts = [[(item.underlayer.underlayer.src, item.underlayer.underlayer.dst) for item in pair] for pair in pairs]
     assert len(hosts) >= 4
     assert all(forth == back[::-1] for forth, back in hosts)
 
@@ -131,8 +131,8 @@ def test_responses_pair_with_the_request_before_them_on_their_connection() -> No
 def test_copies_of_a_sessions_packets_are_equal_and_still_pair(duplicate: Any) -> None:
     original = session("s4-64k-canon-0.18.1")
     copied = PacketList(duplicate(list(original)))
-    assert [(bytes(one), one.summary(), one.frame, one.time) for one in copied] == [
-        (bytes(one), one.summary(), one.frame, one.time) for one in original
+    assert [(bytes(item), item.summary(), item.frame, item.time) for item in copied] == [
+        (bytes(item), item.summary(), item.frame, item.time) for item in original
     ]
     assert len(copied.sr()[1]) == 1
 

@@ -91,7 +91,7 @@ def test_tcp_session_yields_client_messages() -> None:
         unbind(9000)
     found = [type(layer) for packet in packets for layer in packet.iterpayloads()]
     # 41 requests, of which the first of each connection is put together with the protocol word before it.
-    assert [found.count(one) for one in (DqliteClient, DqliteRequest, DqliteResponse)] == [11, 30, 40]
+    assert [found.count(item) for item in (DqliteClient, DqliteRequest, DqliteResponse)] == [11, 30, 40]
 
 
 def test_tcp_session_waits_for_the_end_of_a_response() -> None:

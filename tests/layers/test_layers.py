@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 MESSAGES = vectors.load("raft_message")
 EVERYTHING = vectors.load("raft_message", "configuration", "uv_tcp_handshake", "dqlite_connect", "stream")
 PUBLIC = [getattr(layers, name) for name in layers.__all__]
-CLASSES = [one for one in PUBLIC if isinstance(one, type) and issubclass(one, Packet)]
+CLASSES = [item for item in PUBLIC if isinstance(item, type) and issubclass(item, Packet)]
 FLAGS = ("disrupt_leader", "pre_vote")
 NOT_OWN = {"type", "header_length", "version", "entries", "configuration", "data", *FLAGS}
 

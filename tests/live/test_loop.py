@@ -74,14 +74,18 @@ def record(file: str) -> Recorder:
 @pytest.mark.parametrize("file", FILES)
 def test_views_receive_the_results_of_events_and_audit(file: str) -> None:
     recorder = record(file)
-    assert [(one.kind, one.place) for one in recorder.events] == [(one.kind, one.place) for one in events(PCAPS / file)]
-    told = Counter((one.rule.id, one.verdict, one.place) for one in recorder.findings)
-    assert told == Counter((one.rule.id, one.verdict, one.place) for one in of_file(file).findings)
+    assert [(event.kind, event.place) for event in recorder.events] == [
+        (event.kind, event.place) for event in events(PCAPS / file)
+    ]
+    reported = Counter((finding.rule.id, finding.verdict, finding.place) for finding in recorder.findings)
+    assert reported == Counter((finding.rule.id, finding.verdict, finding.place) for finding in of_file(file).findings)
 
 
 @pytest.mark.parametrize("file", FILES)
 def test_the_leaders_are_those_that_the_servers_logged(file: str) -> None:
-    logged = [one["node"] for term in captures.truth(captures.run_of(file))["leaders_by_term"].values() for one in term]
+    logged = [
+        item["node"] for term in captures.truth(captures.run_of(file))["leaders_by_term"].values() for item in term
+    ]
     shown = [cluster.leader for snapshot in record(file).snapshots for cluster in snapshot.clusters if cluster.leader]
     assert [leader for leader, _ in groupby(shown)] == [leader for leader, _ in groupby(logged)]
 
@@ -91,7 +95,7 @@ def test_counts_add_up() -> None:
     last = recorder.last
     assert last is not None
     assert last.packets == len(captures.packets("s4-64k-canon-0.18.1.pcap"))
-    assert last.happened == Counter(one.kind for one in recorder.events)
+    assert last.happened == Counter(event.kind for event in recorder.events)
     assert last.messages == Counter(message.name for message in captures.run_file("s4-64k-canon-0.18.1.pcap").messages)
 
 
@@ -100,8 +104,8 @@ def test_findings_name_the_cluster_that_they_are_about() -> None:
     healthy, other = captures.packets("noise-canon-0.18.1.pcap"), captures.packets("s5-canon-0.10.0.pcap")
     other = begun_at(moved(other, ("10.77.77.", "10.88.88.")), healthy[0].time_ns + 500_000_000)
     packets = numbered(by_time([*healthy, *other]))
-    found = [one.cluster for one in recorded(packets).findings if one.rule.id == "CM-03"]
-    alone = [one for one in of_file("s5-canon-0.10.0.pcap").findings if one.rule.id == "CM-03"]
+    found = [finding.cluster for finding in recorded(packets).findings if finding.rule.id == "CM-03"]
+    alone = [finding for finding in of_file("s5-canon-0.10.0.pcap").findings if finding.rule.id == "CM-03"]
     assert found == [1] * len(alone) != []
 
 
@@ -111,8 +115,8 @@ def test_the_tls_port_is_reported_while_its_connections_are_open(capsys: pytest.
     recorder = Recorder()
     Loop(Dissection(midway), [recorder, TextLines(Clock(), Style(), None)]).run()
     assert [list(snapshot.tls_ports) for snapshot in recorder.snapshots[20:]] == [[9443]] * len(recorder.snapshots[20:])
-    told, summary = (" ".join(part.split()) for part in capsys.readouterr().out.split("\n\n"))
-    assert told.count("no readable Raft yet; port 9443 carries TLS: decrypt it with --tls-keys FILE") == 1
+    reported, summary = (" ".join(part.split()) for part in capsys.readouterr().out.split("\n\n"))
+    assert reported.count("no readable Raft yet; port 9443 carries TLS: decrypt it with --tls-keys FILE") == 1
     assert "with 0 messages in 8.16 s. No Raft was found; port 9443 carries TLS" in summary
     assert "violation" not in summary
     assert not any(snapshot.tls_ports for snapshot in record("s4-64k-canon-0.18.1.pcap").snapshots)

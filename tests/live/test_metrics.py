@@ -73,14 +73,14 @@ VOTES = ("vote", "pre_vote")
 
 
 def asked_for_votes(truth: dict[str, Any]) -> set[tuple[int, int, int]]:
-    return {(one["node"], one["term"], one["prevote"]) for one in truth["request_votes_sent"]}
+    return {(item["node"], item["term"], item["prevote"]) for item in truth["request_votes_sent"]}
 
 
 @pytest.mark.parametrize("file", ["s4-64k-canon-0.18.1.pcap", "s3-cowsql-0.22.1.pcap"])
 def test_rejections_are_those_that_the_servers_logged(file: str) -> None:
     truth, found = captures.truth(captures.run_of(file)), of_file(file)
     assert found.sum("raft_dissect_rejections_total", kind="append_entries") == truth["n_rejections_sent"]
-    refused = sum(not one["granted"] for one in truth["vote_results_sent"])
+    refused = sum(not item["granted"] for item in truth["vote_results_sent"])
     assert found.sum("raft_dissect_rejections_total", kind="request_vote") == refused
 
 
@@ -101,10 +101,10 @@ def test_snapshots_are_those_that_the_servers_logged() -> None:
     run = "s4-64k-canon-0.18.1"
     received, found = captures.truth(run)["install_snapshot_received"], of_file(f"{run}.pcap")
     assert found.one("raft_dissect_snapshots_total") == len(received)
-    assert found.one("raft_dissect_snapshot_bytes_total") == sum(one["data"] for one in received)
+    assert found.one("raft_dissect_snapshot_bytes_total") == sum(record["data"] for record in received)
     outcomes = found.get("raft_dissect_snapshots_ended_total", cluster="1")
     assert outcomes == {
-        (one,): one == "installed" for one in ("installed", "already_had", "refused", "cut", "unanswered")
+        (item,): item == "installed" for item in ("installed", "already_had", "refused", "cut", "unanswered")
     }
 
 
@@ -130,7 +130,7 @@ def test_servers_reach_what_they_logged_at_their_end() -> None:
 def test_a_server_that_is_down_lags_behind_the_present_leader() -> None:
     """Server 1 is killed with 303 entries; a later leader's log ends at 360."""
     found = of_file("lo-cowsql-0.22.1.pcap")
-    assert [one["last_index"] for one in captures.truth("lo-cowsql-0.22.1")["exits"]] == [360, 360]
+    assert [exit_["last_index"] for exit_ in captures.truth("lo-cowsql-0.22.1")["exits"]] == [360, 360]
     assert found.get("raft_dissect_server_lag_entries", cluster="1") == {("1",): 360 - 303, ("2",): 0}
 
 
@@ -153,22 +153,24 @@ def test_voters_that_the_capture_does_not_show_are_not_counted() -> None:
 
 def test_an_unseen_server_has_no_state_without_a_leader() -> None:
     """Server 4 is in the configuration but sends nothing; later the others stop as well."""
-    packets = [one for one in captures.packets("s6-canon-0.18.1.pcap") if bytes([10, 77, 77, 4]) not in one.data[:40]]
-    known = packets[: next(at for at, one in enumerate(packets) if one.time_ns - packets[0].time_ns > 2 * SECOND)]
+    packets = [
+        packet for packet in captures.packets("s6-canon-0.18.1.pcap") if bytes([10, 77, 77, 4]) not in packet.data[:40]
+    ]
+    known = packets[: next(at for at, item in enumerate(packets) if item.time_ns - packets[0].time_ns > 2 * SECOND)]
     stranger = known[-1]._replace(data=bytes(60), time_ns=known[-1].time_ns + 5 * SECOND)
     found = scraped(numbered([*known, stranger]))
     assert not any(found.get("raft_dissect_cluster_has_leader").values())
     assert found.one("raft_dissect_server_info", server="4", role="spare") == 1
     states = found.get("raft_dissect_server_state", cluster="1")
-    assert {one for one, value in states.items() if value} == {(server, "unknown") for server in "1234"}
+    assert {item for item, value in states.items() if value} == {(server, "unknown") for server in "1234"}
 
 
 @pytest.mark.parametrize("file", FILES)
 def test_findings_and_events_are_those_of_the_commands(file: str) -> None:
     found = of_file(file)
-    judged = Counter((one.rule.id, one.verdict) for one in audit(PCAPS / file).findings)
+    judged = Counter((finding.rule.id, finding.verdict) for finding in audit(PCAPS / file).findings)
     assert +Counter(found.get("raft_dissect_audit_findings_total")) == judged
-    events = Counter(one.kind for one in told(file))
+    events = Counter(event.kind for event in emitted(file))
     assert found.get("raft_dissect_events_total") == {(kind,): events[kind] for kind in KINDS}
 
 
@@ -197,7 +199,7 @@ def requests_and_answers(file: str) -> dict[tuple[str, str], list[tuple[Message,
 def near(bounds: tuple[float, ...], counts: list[float], exact: list[float]) -> bool:
     """Whether the bucket counts match the exact values, with a tolerance of 2 %."""
     return all(
-        sum(one <= 0.98 * bound for one in exact) <= count <= sum(0.98 * one <= bound for one in exact)
+        sum(item <= 0.98 * bound for item in exact) <= count <= sum(0.98 * item <= bound for item in exact)
         for bound, count in zip(bounds, counts, strict=True)
     )
 
@@ -391,12 +393,12 @@ def test_counts_are_added_when_clusters_are_merged() -> None:
 
 
 @lru_cache
-def told(file: str) -> list[ClusterEvent]:
+def emitted(file: str) -> list[ClusterEvent]:
     return list(events(PCAPS / file))
 
 
 def snapshot_begun(number: int) -> ClusterEvent:
-    (found,) = (one for one in told("s4-64k-canon-0.18.1.pcap") if one.kind == "snapshot_begun")
+    (found,) = (event for event in emitted("s4-64k-canon-0.18.1.pcap") if event.kind == "snapshot_begun")
     return found._replace(cluster=number)
 
 
@@ -425,7 +427,7 @@ def test_kernel_drops_are_counted_per_interface(view: MetricsView) -> None:
 def test_a_packet_that_is_missing_is_a_gap() -> None:
     """One AppendEntries is taken out, in the middle of its stream."""
     file = "noise-canon-0.18.1.pcap"
-    sent = [one for one in captures.run_file(file).messages if one.type == table.APPEND_ENTRIES]
+    sent = [message for message in captures.run_file(file).messages if message.type == table.APPEND_ENTRIES]
     lost = sent[len(sent) // 2].place.frame
     there = captures.packets(file)
     segment = tcp_of(there[lost - 1])

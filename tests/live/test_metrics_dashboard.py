@@ -48,9 +48,9 @@ def queries() -> list[str]:
     """The queries of the dashboard's panels, variables and annotations, and of the alerts."""
     found = dashboard()
     panels = [target["expr"] for panel in found["panels"] for target in panel.get("targets", ())]
-    variables = [one["definition"] for one in found["templating"]["list"] if one["type"] == "query"]
+    variables = [item["definition"] for item in found["templating"]["list"] if item["type"] == "query"]
     alerts = (ROOT / "docs" / "alerts.yml").read_text().split("- alert: ")[1:]
-    return panels + variables + alerts + [one["expr"] for one in found["annotations"]["list"] if "expr" in one]
+    return panels + variables + alerts + [item["expr"] for item in found["annotations"]["list"] if "expr" in item]
 
 
 def series_of_the_table() -> dict[str, set[str]]:
@@ -119,4 +119,4 @@ def test_the_dashboard_has_the_fields_that_grafana_requires() -> None:
             assert panel["description"], panel["title"]
             assert {target["datasource"]["uid"] for target in panel["targets"]} == {"${datasource}"}
     assert len({panel["id"] for panel in found["panels"]}) == len(found["panels"])
-    assert {one["name"] for one in found["templating"]["list"]} == {"datasource", "instance", "cluster"}
+    assert {item["name"] for item in found["templating"]["list"]} == {"datasource", "instance", "cluster"}

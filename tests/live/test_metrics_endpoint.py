@@ -122,7 +122,7 @@ def test_both_formats_give_the_same_series(view: MetricsView) -> None:
     assert plain.content_type.startswith("text/plain")
     assert other.content_type.startswith("application/openmetrics-text; version=1.0.0")
     ours = [
-        {one: value for one, value in found.values.items() if one[0].startswith("raft_")} for found in (plain, other)
+        {item: value for item, value in found.values.items() if item[0].startswith("raft_")} for found in (plain, other)
     ]
     assert ours[0] == ours[1]
 
@@ -192,10 +192,10 @@ def test_an_error_of_the_loop_ends_the_endpoint() -> None:
     assert threading.active_count() == threads
 
 
-def test_clients_that_speak_no_http_or_go_away_do_no_harm(view: MetricsView, capfd: pytest.CaptureFixture[str]) -> None:
-    for said in (b"\x16\x03\x01\x02\x00\x01", b"GET\r\n\r\n", b"DELETE / HTTP/1.1\r\n\r\n", b"GET / HTTP/1.1\r\n", b""):
+def test_non_http_clients_and_disconnects_do_no_harm(view: MetricsView, capfd: pytest.CaptureFixture[str]) -> None:
+    for sent in (b"\x16\x03\x01\x02\x00\x01", b"GET\r\n\r\n", b"DELETE / HTTP/1.1\r\n\r\n", b"GET / HTTP/1.1\r\n", b""):
         with socket.create_connection(view.address) as client:
-            client.sendall(said)
+            client.sendall(sent)
     assert Scrape(view).one("raft_dissect_capturing") == 1
     view.close()
     assert capfd.readouterr() == ("", "")

@@ -30,7 +30,7 @@ from tests.support.paths import ROOT
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root, send
 from tests.support.rig.numbered import numbered
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 
 if TYPE_CHECKING:
     from collections.abc import Iterable
@@ -109,7 +109,11 @@ def test_a_written_file_has_the_number_and_the_time_of_the_drops(tmp_path: Path)
 @needs_root
 def test_payloads_are_skipped_before_any_message_is_dropped() -> None:
     """The ring has room for 32 of the 60 system calls with their whole payload."""
-    with networks.new_namespace(), speakers() as both, open_processes([both.connecting], ring_size=1 << 20) as capture:
+    with (
+        networks.new_namespace(),
+        process_pair() as both,
+        open_processes([both.connecting], ring_size=1 << 20) as capture,
+    ):
         both.say(HELLO, *[LARGE] * 30)
         both.close()
         events = list(Dissection(capture))
@@ -122,8 +126,8 @@ def test_payloads_are_skipped_before_any_message_is_dropped() -> None:
 def test_a_connection_that_opens_while_the_ring_is_full_is_read_afterwards() -> None:
     with (
         networks.new_namespace(),
-        speakers() as busy,
-        speakers() as new,
+        process_pair() as busy,
+        process_pair() as new,
         open_processes([busy.connecting, new.connecting], ring_size=1 << 16) as capture,
     ):
         busy.say(HELLO, *[HEARTBEAT] * 300)
@@ -139,7 +143,7 @@ def test_a_connection_that_opens_while_the_ring_is_full_is_read_afterwards() -> 
 @pytest.mark.parametrize("source", ["interface", "process", "both"])
 def test_a_backlog_at_the_deadline_is_reported_as_dropped(source: str, monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(shutdown, "_DRAIN_SECONDS", 0)
-    with networks.new_namespace(), speakers() as both:
+    with networks.new_namespace(), process_pair() as both:
         capture: Capturing
         if source == "both":
             capture = open_both(["lo"], [both.connecting])

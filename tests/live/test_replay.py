@@ -53,7 +53,7 @@ def test_leaving_the_screen_stops_the_replay(monkeypatch: pytest.MonkeyPatch) ->
 
 
 @pytest.mark.parametrize(
-    ("arguments", "code", "said"),
+    ("arguments", "code", "expected"),
     [
         ((FILE,), 2, "requires --screen"),
         (("--screen", "--write", "out.pcap", FILE), 2, "--write"),
@@ -61,6 +61,6 @@ def test_leaving_the_screen_stops_the_replay(monkeypatch: pytest.MonkeyPatch) ->
         (("--screen", FILE), 4, "terminal"),
     ],
 )
-def test_invalid_replay_options_are_rejected(arguments: tuple[str, ...], code: int, said: str) -> None:
+def test_invalid_replay_options_are_rejected(arguments: tuple[str, ...], code: int, expected: str) -> None:
     done = run("live", *arguments)
-    assert (done.code, said in one_line(done.err)) == (code, True)
+    assert (done.code, expected in one_line(done.err)) == (code, True)

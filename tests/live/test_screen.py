@@ -91,9 +91,9 @@ def test_a_server_that_is_down_does_not_count_as_up() -> None:
     """Server 1 is killed 2.1 s after the capture begins, and is back after 4.1 s."""
 
     async def check(view: Shown) -> None:
-        _, state, _, _, _, _, lag, heard, unit = row(view, "1")
+        _, state, _, _, _, _, lag, received, unit = row(view, "1")
         assert (state, unit) == ("unknown", "s")
-        assert 1.5 < float(heard) < 2
+        assert 1.5 < float(received) < 2
         assert int(lag) > 0
         assert [row(view, server)[1] for server in "23"] == ["LEADER", "follower"]
         await view.end()
@@ -206,11 +206,11 @@ def test_idle_heartbeats_are_hidden_and_counted() -> None:
         # Every message from the first line to the last one is a line, or is counted.
         assert ladder.serials[-1] - ladder.serials[0] + 1 == len(lines) + sum(left)
         assert ladder.serials[-1] < total
-        said = [line for line in lines if "AppendEntries prev" in line]
+        output = [line for line in lines if "AppendEntries prev" in line]
         await view.press("h")
         assert "messages: all" in view.panel("ladder")[0]
         lines = [ladder.line(position).plain for position in range(len(ladder.serials))]
-        assert len([line for line in lines if "AppendEntries prev" in line]) > len(said)
+        assert len([line for line in lines if "AppendEntries prev" in line]) > len(output)
 
     run_screen_test(STEADY, check)
 
@@ -323,9 +323,9 @@ def test_clusters_with_the_same_ids_are_shown_one_at_a_time() -> None:
                 # Both ended with a leader that nobody disputed.
                 assert "CANDIDATE" not in servers
                 terms |= {int(row(view, server)[3]) for server in "123"}
-                told = [line for line in view.panel("events")[1:] if "cluster" in line]
-                assert told
-                assert all(f"cluster {number}: " in line for line in told)
+                reported = [line for line in view.panel("events")[1:] if "cluster" in line]
+                assert reported
+                assert all(f"cluster {number}: " in line for line in reported)
                 assert len(view.panel("ladder")) == view.of("ladder").size.height
                 await view.press("c")
             assert "cluster 1 of 2: " in view.panel("cluster")[0]

@@ -72,19 +72,19 @@ def test_the_timeline_has_a_segment_for_each_leader_as_long_as_it_led() -> None:
 def test_a_silent_spare_is_not_listed_as_unknown() -> None:
     """Leaders send nothing to spares, and a dqlite cluster may have any number of them."""
     known = cluster(LeaderSpan(SECOND, 1, 4))
-    for role, told in (("spare", ""), ("voter", "not known yet: state of 3 (no messages seen)")):
+    for role, printed in (("spare", ""), ("voter", "not known yet: state of 3 (no messages seen)")):
         silent = row(3)._replace(role=role, term=None, state="unknown")
         servers = (*(server._replace(role="voter") for server in known.servers), silent)
-        assert lines.unknowns(known._replace(servers=servers)) == told
+        assert lines.unknowns(known._replace(servers=servers)) == printed
 
 
 @pytest.mark.parametrize(
-    ("bounds", "told"),
+    ("bounds", "printed"),
     [((0.245, 1.43), "commit p50 > 245 ms p99 > 1.43 s"), ((0.0, 1.43), "commit p99 > 1.43 s"), ((0.0, 0.0), "")],
 )
-def test_a_zero_bound_of_the_commit_latency_is_omitted(bounds: tuple[float, float], told: str) -> None:
+def test_a_zero_bound_of_the_commit_latency_is_omitted(bounds: tuple[float, float], printed: str) -> None:
     known = cluster()._replace(rates=Rates(None, None, (), bounds))
-    assert lines.trend(known, Style(), 80).removeprefix("messages/s -").strip() == told
+    assert lines.trend(known, Style(), 80).removeprefix("messages/s -").strip() == printed
 
 
 def test_paused_and_ended_headers_differ_from_the_live_one() -> None:
@@ -104,18 +104,20 @@ def test_servers_with_long_addresses_stay_distinguishable(width: int) -> None:
     )
     found = [line.plain for line in lines.servers(known, 2 * SECOND, width, 9)][1:]
     assert all(host[-4:] in line.split(" id ?")[0] for host, line in zip(hosts, found, strict=True))
-    said = lines.title(known, 1, 2 * SECOND, width).plain
-    assert len(said) <= width
-    assert said.endswith(("1.0 s", "2 entries/s"))
+    output = lines.title(known, 1, 2 * SECOND, width).plain
+    assert len(output) <= width
+    assert output.endswith(("1.0 s", "2 entries/s"))
 
 
-@pytest.mark.parametrize(("missing", "told"), [(0, "fault tolerance 1"), (1, "fault tolerance 0"), (2, "quorum lost")])
-def test_the_cluster_title_shows_the_fault_tolerance(missing: int, told: str) -> None:
+@pytest.mark.parametrize(
+    ("missing", "printed"), [(0, "fault tolerance 1"), (1, "fault tolerance 0"), (2, "quorum lost")]
+)
+def test_the_cluster_title_shows_the_fault_tolerance(missing: int, printed: str) -> None:
     away = tuple(Absence(number, "down", Place(1, 1), Place(1, 1), None) for number in range(missing))
     condition = Condition("degraded" if away else "healthy", Quorum((0, 1, 2), True, True, away, ()), leader=1)
     known = cluster(LeaderSpan(SECOND, 1, 4))._replace(condition=condition)
-    said = lines.title(known, 1, 13 * SECOND, 80).plain
-    assert said == f"leader 1, term 4 for at least 12.0 s  {3 - missing} of 3 voters up, {told}"
+    output = lines.title(known, 1, 13 * SECOND, 80).plain
+    assert output == f"leader 1, term 4 for at least 12.0 s  {3 - missing} of 3 voters up, {printed}"
 
 
 @given(
@@ -141,13 +143,13 @@ def test_a_second_with_too_many_messages_is_sampled_and_rare_ones_are_seen() -> 
     sampler.tick(11 * SECOND)
     assert len(found) == PER_TICK
     assert sampler.sampled == (PER_TICK, len(messages))
-    looked_at = Counter(one.name for _, one in found)
-    assert looked_at["RequestVote"] + looked_at["RequestVoteResult"] == min(len(rare), PER_TICK)
+    sampled_names = Counter(item.name for _, item in found)
+    assert sampled_names["RequestVote"] + sampled_names["RequestVoteResult"] == min(len(rare), PER_TICK)
     # In the next second all messages are sampled.
     assert len(sampler.take(MessageBatch.of(messages[:PER_TICK]))) == PER_TICK
     assert sampler.take(MessageBatch.of(messages[:1])) == []
     sampler.tick(11 * SECOND + SECOND // 10)
-    assert [one.serial for _, one in sampler.take(MessageBatch.of(messages[:1]))] == [len(messages) + PER_TICK + 1]
+    assert [item.serial for _, item in sampler.take(MessageBatch.of(messages[:1]))] == [len(messages) + PER_TICK + 1]
 
 
 @pytest.mark.parametrize(
@@ -177,10 +179,10 @@ def test_leaders_of_the_picture_are_those_that_the_servers_logged(file: str) -> 
 def test_rejections_in_a_row_are_one_event() -> None:
     view = ScreenView()
     Loop(Dissection(PCAPS / "s4-64k-canon-0.18.1.pcap"), [view]).run()
-    told = [event for event in view.picture.events if event.kind == "rejection"]
-    assert sum(event.times for event in told) == captures.truth("s4-64k-canon-0.18.1")["n_rejections_received"]
-    assert len(told) < 5
-    assert f"{told[-1].times}x server 1 rejected entries from server 3" in told[-1].full_text
+    printed = [event for event in view.picture.events if event.kind == "rejection"]
+    assert sum(event.times for event in printed) == captures.truth("s4-64k-canon-0.18.1")["n_rejections_received"]
+    assert len(printed) < 5
+    assert f"{printed[-1].times}x server 1 rejected entries from server 3" in printed[-1].full_text
 
 
 @pytest.mark.parametrize(

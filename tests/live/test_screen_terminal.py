@@ -182,23 +182,23 @@ def test_nothing_depends_on_colour(tmp_path: Path) -> None:
 
 @needs_tmux
 @pytest.mark.parametrize(
-    ("before", "size", "said"),
+    ("before", "size", "wording"),
     [
         ("", (70, 20), "requires a terminal of 80x24, but this one is 70x20"),
         ("TERM=dumb", (80, 24), "TERM is dumb"),
         *([("TERM=", (80, 24), "TERM is not set")] if EVERY else []),
     ],
 )
-def test_an_unsuitable_terminal_is_reported(tmp_path: Path, before: str, size: tuple[int, int], said: str) -> None:
+def test_an_unsuitable_terminal_is_reported(tmp_path: Path, before: str, size: tuple[int, int], wording: str) -> None:
     with terminal(tmp_path, f"{before} {program(STEADY)}", size) as opened:
         lines = opened.wait_for(lambda text: "code" in text)
         text = " ".join(line.strip() for line in lines if line)
-        assert said in re.sub(r" +", " ", "".join(lines)) or said in text
+        assert wording in re.sub(r" +", " ", "".join(lines)) or wording in text
         assert "for line output" in text
         assert "code 1" in lines
 
 
-def test_without_a_terminal_it_says_so() -> None:
+def test_a_missing_terminal_is_reported() -> None:
     run = subprocess.run(
         [sys.executable, "-m", "tests.support.drive.screens", STEADY],
         capture_output=True,

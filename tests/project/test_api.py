@@ -109,7 +109,9 @@ def test_messages_and_statements_can_be_pickled() -> None:
     file = TEST_DATA / "clients" / "locked.pcap"
     messages, statements = list(raft_dissect.messages(file)), list(raft_dissect.statements(file))
     copied_messages, copied_statements = pickle.loads(pickle.dumps((messages, statements)))
-    assert [(one.fields, one.stream.source) for one in copied_messages] == [
-        (one.fields, one.stream.source) for one in messages
+    assert [(message.fields, message.stream.source) for message in copied_messages] == [
+        (message.fields, message.stream.source) for message in messages
     ]
-    assert [(one.sql, one.seconds) for one in copied_statements] == [(one.sql, one.seconds) for one in statements]
+    assert [(statement.sql, statement.seconds) for statement in copied_statements] == [
+        (statement.sql, statement.seconds) for statement in statements
+    ]

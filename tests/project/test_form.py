@@ -236,14 +236,14 @@ def test_any_rows_of_clients(columns: int, words: list[int], rest: bytes) -> Non
 # --- The same events ---
 
 
-def said(event: Any) -> tuple[object, ...]:
+def summary(event: Any) -> tuple[object, ...]:
     """All fields of an event, as values that are comparable between the builds."""
     kind = type(event).__name__
     if kind == "Message":
         seen = event.first, event.place, captures.content(event), event.digests
         return kind, event.stream.number, *seen, *_decoded(event)
     if kind == "Diagnostic":
-        message = None if event.message is None else said(event.message)
+        message = None if event.message is None else summary(event.message)
         number = None if event.stream is None else event.stream.number
         return kind, event.kind, event.place, number, event.offset, event.size, event.detail, message
     return kind, event.stream.number, *event[1:]
@@ -262,8 +262,8 @@ def assert_same_dissection(path: Path, **options: Any) -> int:
     """Check that both builds read a capture file alike, and return the number of events."""
     ours = Dissection(path, **options)
     theirs = uncompiled("raft_dissect.dissection").Dissection(path, **options)
-    events = list(map(said, ours))
-    assert events == list(map(said, theirs))
+    events = list(map(summary, ours))
+    assert events == list(map(summary, theirs))
     assert statistics(ours) == statistics(theirs)
     return len(events)
 

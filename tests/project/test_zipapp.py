@@ -22,7 +22,7 @@ from tests.support.drive.wireshark import needs_tshark
 from tests.support.paths import PCAPS, ROOT
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 from tests.support.rig.public_python import PYTHON, needs_public_python
 from tests.support.rig.waiting import wait_for
 
@@ -102,7 +102,7 @@ def test_live_reads_a_process_and_serves_metrics_after_the_file_has_become_unrea
 ) -> None:
     tmp_path.chmod(0o700)
     private = shutil.copy(pyz, tmp_path)
-    with networks.new_namespace(), speakers() as both:
+    with networks.new_namespace(), process_pair() as both:
         arguments = ["live", "--process", both.connecting, "--metrics", ":9290", "--user", "nobody", "--json"]
         command = [PYTHON, "-I", "-S", private, *arguments]
         with subprocess.Popen(command, stdout=subprocess.PIPE, stderr=subprocess.PIPE, text=True) as live:

@@ -102,7 +102,7 @@ def test_the_metrics_have_the_incidents_and_the_ring(tmp_path: Path) -> None:
 def test_folding_outlasts_a_restart_and_ends_after_an_hour(tmp_path: Path) -> None:
     for start in (0, 3500, 3700):
         record(outages(start + 16, (2, start + 5, start + 16), start=start), tmp_path)
-    assert [(second(one, "begin"), one["repeats"]) for one in manifests(tmp_path)] == [(0, 1), (3700, 0)]
+    assert [(second(manifest, "begin"), manifest["repeats"]) for manifest in manifests(tmp_path)] == [(0, 1), (3700, 0)]
 
 
 def test_the_oldest_bundle_makes_room_but_one_that_the_user_renamed_stays(tmp_path: Path) -> None:

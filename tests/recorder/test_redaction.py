@@ -27,7 +27,10 @@ def redacted(packets: Iterable[Packet]) -> list[Packet]:
 
 
 def headers(packets: list[Packet]) -> list[object]:
-    return [(one.place, one.type, one.fields, one.entries, one.changes, one.configuration) for one in messages(packets)]
+    return [
+        (message.place, message.type, message.fields, message.entries, message.changes, message.configuration)
+        for message in messages(packets)
+    ]
 
 
 @pytest.mark.parametrize(
@@ -51,7 +54,7 @@ def test_the_findings_stay_the_same(file: Path) -> None:
 
 def test_headers_and_configurations_of_real_servers_stay_the_same() -> None:
     packets = read(PCAPS / "s4-64k-canon-0.18.1.pcap")
-    assert any(one.configuration for one in messages(packets))
+    assert any(message.configuration for message in messages(packets))
     assert headers(redacted(packets)) == headers(packets)
 
 

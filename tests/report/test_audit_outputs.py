@@ -115,17 +115,17 @@ def case(root: ElementTree.Element, rule: Rule) -> ElementTree.Element:
 
 
 def lines(result: Audited, width: int | None = 80) -> list[str]:
-    told = list(audit_text(result, Clock(), Style(), width))
-    assert all(len(line) <= (width or 80) and line == line.rstrip() for line in told)
-    return told
+    printed = list(audit_text(result, Clock(), Style(), width))
+    assert all(len(line) <= (width or 80) and line == line.rstrip() for line in printed)
+    return printed
 
 
 # Text
 
 
 def test_most_severe_comes_first_and_one_rule_stays_together() -> None:
-    told = lines(audited(NOTE, WARNING, SUSPECT, VIOLATION, VIOLATION._replace(peer=3)))
-    heads = [line.split()[:2] for line in told if line.startswith("  ") and not line.startswith("   ")]
+    printed = lines(audited(NOTE, WARNING, SUSPECT, VIOLATION, VIOLATION._replace(peer=3)))
+    heads = [line.split()[:2] for line in printed if line.startswith("  ") and not line.startswith("   ")]
     assert heads[:4] == [["violation", "MON-06"], ["suspect", "MON-02"], ["warning", "LIVE-02"], ["note", "LIVE-02"]]
 
 
@@ -141,29 +141,29 @@ def test_finding_names_the_defect_with_the_release_that_fixed_it() -> None:
 
 
 def test_many_findings_of_one_rule_are_counted() -> None:
-    told = lines(audited(*(VIOLATION._replace(peer=peer) for peer in range(20))))
-    assert sum("Server 2 sends" in line for line in told) == 5
-    assert any("and 15 more findings of this rule; --json lists them all" in line for line in told)
+    printed = lines(audited(*(VIOLATION._replace(peer=peer) for peer in range(20))))
+    assert sum("Server 2 sends" in line for line in printed) == 5
+    assert any("and 15 more findings of this rule; --json lists them all" in line for line in printed)
 
 
-def test_rules_are_told_by_what_became_of_them() -> None:
-    told = lines(audited(VIOLATION))
-    assert told[told.index("  passed (number of checks):") + 1] == "    MON-01 250  MON-03 12"
-    words = " ".join(" ".join(told).split())
+def test_rules_are_listed_by_outcome() -> None:
+    printed = lines(audited(VIOLATION))
+    assert printed[printed.index("  passed (number of checks):") + 1] == "    MON-01 250  MON-03 12"
+    words = " ".join(" ".join(printed).split())
     assert f"sometimes skipped: {REASONS['gap']}: MON-03 4" in words
     assert f"never evaluated: {REASONS['unknown_voters']}: SN-01 7" in words
-    failed = told.index("  with findings:") + 1
-    assert told[failed : failed + 3] == [
+    failed = printed.index("  with findings:") + 1
+    assert printed[failed : failed + 3] == [
         "    MON-02: 1 suspect, passed 244 times",
         "    MON-06: 3 violations, passed 10 times",
         "    LIVE-02: 2 observations, passed 1 time",
     ]
 
 
-def test_rule_that_never_came_up_does_not_look_like_one_that_held() -> None:
-    told = lines(audited(tallies=(tally(TERM), tally(COMMIT, 3))))
-    assert "    no applicable messages in the capture: MON-01" in told
-    assert told[-1] == "Nothing found: 1 of 2 rules evaluated 3 times in 500 messages."
+def test_an_unevaluated_rule_does_not_look_like_one_that_held() -> None:
+    printed = lines(audited(tallies=(tally(TERM), tally(COMMIT, 3))))
+    assert "    no applicable messages in the capture: MON-01" in printed
+    assert printed[-1] == "Nothing found: 1 of 2 rules evaluated 3 times in 500 messages."
 
 
 def test_frames_of_several_files_have_the_number_of_their_file() -> None:
@@ -173,9 +173,9 @@ def test_frames_of_several_files_have_the_number_of_their_file() -> None:
 
 @pytest.mark.parametrize("width", [20, 40, 80, None])
 def test_hostile_text_is_harmless_in_text(width: int | None) -> None:
-    told = "\n".join(audit_text(audited(VIOLATION._replace(message=HOSTILE)), Clock(), Style(), width))
-    assert all(line.isprintable() for line in told.split("\n"))
-    assert "\\x1b" in told
+    printed = "\n".join(audit_text(audited(VIOLATION._replace(message=HOSTILE)), Clock(), Style(), width))
+    assert all(line.isprintable() for line in printed.split("\n"))
+    assert "\\x1b" in printed
 
 
 def test_endless_text_is_cut() -> None:
@@ -280,8 +280,8 @@ def test_junit_skips_what_was_never_evaluated_and_says_why() -> None:
 def test_junit_fails_where_the_run_does(fail_on: FailOn, failing: set[str]) -> None:
     findings = (VIOLATION, SUSPECT, WARNING)
     root = junit(audited(*findings), fail_on)
-    failed = [one for one in root.iter("testcase") if one.find("failure") is not None]
-    assert {one.attrib["name"].split()[0] for one in failed} == failing
+    failed = [item for item in root.iter("testcase") if item.find("failure") is not None]
+    assert {item.attrib["name"].split()[0] for item in failed} == failing
     for finding in findings:
         assert fails([finding], fail_on) == (finding.rule.id in failing)
 

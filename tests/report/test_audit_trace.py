@@ -77,7 +77,7 @@ def test_election_and_first_entry_step_by_step() -> None:
             assert list(line["event"]["msg"]) == KEYS
 
 
-def test_state_says_what_the_server_has_shown() -> None:
+def test_a_state_reflects_what_the_server_has_sent() -> None:
     lines = trace(cluster())
     (leader,) = of(lines, "BecomeLeader", 1)
     assert leader["state"] == {"term": 2, "vote": "1", "commit": 0}
@@ -127,7 +127,7 @@ def test_queued_request_is_received_only_when_its_receiver_has_its_term() -> Non
     assert names[request + 1] == ("BecomeFollower", "1")
 
 
-def test_leader_whose_election_was_not_captured_follows_nobody_first() -> None:
+def test_a_leader_whose_election_was_not_captured_does_not_start_as_a_follower() -> None:
     """What reaches it in its own term comes behind its election, however late its own first message is seen."""
     lines = trace(Script().result(2, 1, 2, 5).append(1, 2, 2, (2, 5)).append(1, 2, 2, (2, 5)))
     assert [name for name, nid in events(lines) if nid == "1"] == [

@@ -147,11 +147,11 @@ def test_an_outage_is_not_hidden_by_the_same_id_in_another_cluster(browser: Brow
 
 def test_the_leader_at_a_time_is_given_for_each_cluster(capture: Path) -> None:
     """According to the logs: server 1 in term 6 in the first cluster, server 3 in term 2 in the second."""
-    told = " ".join(" ".join(run("report", "--at", "02:21:30", str(capture)).lines).split())
-    assert told.startswith("Leader at 02:21:30.000: (cluster 1) server 1 (term 6), from 02:21:29.536")
-    assert "; (cluster 2) server 3 (term 2), from" in told
+    printed = " ".join(" ".join(run("report", "--at", "02:21:30", str(capture)).lines).split())
+    assert printed.startswith("Leader at 02:21:30.000: (cluster 1) server 1 (term 6), from 02:21:29.536")
+    assert "; (cluster 2) server 3 (term 2), from" in printed
     (record,) = run("report", "--json", "--at", "02:21:30", str(capture)).records
-    assert [(one["leader"], one["term"]) for one in record["clusters"]] == [(1, 6), (3, 2)]
+    assert [(cluster["leader"], cluster["term"]) for cluster in record["clusters"]] == [(1, 6), (3, 2)]
 
 
 def test_the_page_is_no_wider_than_the_window(browser: Browser) -> None:

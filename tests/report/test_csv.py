@@ -74,7 +74,9 @@ def test_messages_are_counted_as_on_the_wire() -> None:
 
 def test_every_refusal_is_a_row() -> None:
     elections = report(FILE)["clusters"][0]["elections"]
-    expected = [(item["frame"], one["voter"], one["reason"]) for item in elections for one in item["refused"]]
+    expected = [
+        (item["frame"], refusal["voter"], refusal["reason"]) for item in elections for refusal in item["refused"]
+    ]
     assert [(int(row["frame"]), int(row["voter"]), row["reason"]) for row in table("refusals", FILE)] == expected
 
 

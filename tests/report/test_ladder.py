@@ -27,7 +27,7 @@ def arrows(lines: list[str]) -> list[tuple[str, str, str]]:
     head = next(line for line in lines if line.split()[:2] == ["frame", "time"])
     start = 21
     columns = {start + found.start(): found[0] for found in re.finditer(r"\S+", head[start : head.index(" message")])}
-    told = []
+    reported = []
     for line in lines[lines.index(head) + 1 :]:
         drawn = line[start : max(columns) + 1]
         if ">" not in drawn and "<" not in drawn:
@@ -37,8 +37,8 @@ def arrows(lines: list[str]) -> list[tuple[str, str, str]]:
         assert stem is not None
         ends = columns[start + stem.start() - 1], columns[start + stem.end()]
         sender, receiver = ends if stem[0].endswith(">") else ends[::-1]
-        told.append((sender, receiver, name))
-    return told
+        reported.append((sender, receiver, name))
+    return reported
 
 
 def test_arrows_go_from_sender_to_receiver() -> None:
@@ -96,8 +96,8 @@ def test_a_changed_heartbeat_is_shown(tmp_path: Path) -> None:
     file = tmp_path / "heartbeats.pcap"
     file.write_bytes(pcap(*script.packets()))
     lines = run("ladder", "--port", "9001", str(file)).lines[1:]
-    said = [re.sub(r".*\| ", "", line).replace(", commit 0", "") for line in lines]
-    assert said == [
+    output = [re.sub(r".*\| ", "", line).replace(", commit 0", "") for line in lines]
+    assert output == [
         "AppendEntries term 2, prev 1/2",
         "AppendEntriesResult term 2, ok, last 1",
         "... 2 heartbeats and responses",
@@ -166,11 +166,11 @@ def test_mermaid_has_the_same_messages() -> None:
     assert done.lines[0] == "sequenceDiagram"
     assert all(STATEMENT.fullmatch(line) for line in done.lines)
     participants = dict(re.findall(r"participant (S\d+) as (\S+)", done.out))
-    told = [
+    reported = [
         (participants[sender], participants[receiver], name)
         for sender, receiver, name in re.findall(r"(S\d+)--?>>(S\d+): (\w+)", done.out)
     ]
-    assert told == arrows(run("ladder", *ELECTION, *VOTES, FILE).lines)
+    assert reported == arrows(run("ladder", *ELECTION, *VOTES, FILE).lines)
     assert "02:47:06.036442, frame 61" in done.out
 
 

@@ -22,7 +22,7 @@ def ids_with_twins(value: Any, ids: set[int]) -> Iterator[tuple[str, Any, Any]]:
     if isinstance(value, dict):
         for key, item in value.items():
             items = item if isinstance(item, list) else [item]
-            if any(isinstance(one, int) and one in ids for one in items):
+            if any(isinstance(item, int) and item in ids for item in items):
                 yield key, item, value.get(f"{key}_str")
     for item in value.values() if isinstance(value, dict) else value if isinstance(value, list) else ():
         yield from ids_with_twins(item, ids)

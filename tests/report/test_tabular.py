@@ -118,7 +118,10 @@ def test_an_unknown_table_is_rejected_with_the_valid_names() -> None:
 def test_csv_has_a_row_for_each_line_of_json(command: str, key: str) -> None:
     options = ("--tz", "+01:00", "--server", "2", FILE.name)
     rows = list(csv.DictReader(run(command, "--csv", *options).lines))
-    expected = [(one[key], one["time"], str(one.get("term") or "")) for one in run(command, "--json", *options).records]
+    expected = [
+        (record[key], record["time"], str(record.get("term") or ""))
+        for record in run(command, "--json", *options).records
+    ]
     assert [(row[key], row["time"], row["term"]) for row in rows] == expected
     assert len(rows) > 10
 

@@ -69,10 +69,10 @@ def words(line: str) -> list[str]:
 
 def test_findings_come_first_with_advice_and_frames() -> None:
     lines = text(findings=(FINDING, FINDING._replace(severity="note", evidence=(), text="Short.")))
-    told = " ".join(line.strip() for line in section(lines, "Findings"))
+    printed = " ".join(line.strip() for line in section(lines, "Findings"))
     assert lines[1:3] == ["", "Findings"]  # after the status line
-    assert told.startswith("problem  Server 2 was silent for 3.2 s, after which 1 and 3 elected")
-    assert "at that time. at 00:00:01.000, frames 11, 12, 13, 14, 15, 16 and 2 more note     Short. Look at" in told
+    assert printed.startswith("problem  Server 2 was silent for 3.2 s, after which 1 and 3 elected")
+    assert "at that time. at 00:00:01.000, frames 11, 12, 13, 14, 15, 16 and 2 more note     Short. Look at" in printed
     assert lines.index("a.pcap: 100 packets, 4.88 KiB") > len(section(lines, "Findings"))
 
 
@@ -133,9 +133,9 @@ def test_servers_are_named_by_user_name_id_or_host() -> None:
     long = 3297041220608546238
     names = ServerNames({"1": "db-1", "10.0.0.3": "db-3"})
     names.learn([(long, ["10.0.0.2:9000"]), (1, ["10.0.0.1:9000"]), (3, ["10.0.0.3:9000"]), (4, ["10.0.0.4:9000"])])
-    assert [names.short(one) for one in (long, 1, 3, 4)] == ["10.0.0.2", "db-1", "db-3", "4"]
-    said = f"Server {long} lost 3 of 4 votes in 1 s; servers 1, 3 and 4 led on."
-    assert names.shortened(said, (long, 1, 3, 4)) == (
+    assert [names.short(item) for item in (long, 1, 3, 4)] == ["10.0.0.2", "db-1", "db-3", "4"]
+    described = f"Server {long} lost 3 of 4 votes in 1 s; servers 1, 3 and 4 led on."
+    assert names.shortened(described, (long, 1, 3, 4)) == (
         "Server 10.0.0.2 lost 3 of 4 votes in 1 s; servers db-1, db-3 and 4 led on."
     )
 
@@ -281,9 +281,9 @@ def test_heartbeat_intervals_match_tshark() -> None:
     shown = words(row)
     assert int(shown[3]) == len(times)
     assert shown[6::2] == ["ms"] * 4
-    for said, share in zip(shown[5:11:2], (50, 95, 99), strict=True):
+    for described, share in zip(shown[5:11:2], (50, 95, 99), strict=True):
         nearest = waits[-(-share * len(waits) // 100) - 1]
-        assert float(said) == pytest.approx(1000 * nearest, rel=0.02)
+        assert float(described) == pytest.approx(1000 * nearest, rel=0.02)
     assert float(shown[11]) == pytest.approx(1000 * waits[-1], rel=0.005)
 
 

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
     from raft_dissect.cluster.facts import ClusterFacts, ServerName
 
 
-class Told(NamedTuple):
+class Summary(NamedTuple):
     """The facts of a report, reduced to the fields that identify them."""
 
     leaders: set[object]
@@ -48,16 +48,22 @@ class _Names:
         return self._ids[name] if isinstance(name, str) else name
 
 
-def told(facts: ClusterFacts, names: _Names) -> Told:
+def summary(facts: ClusterFacts, names: _Names) -> Summary:
     named = names.id
-    return Told(
-        {(one.term, named(one.leader)) for one in facts.leaders},
-        {(named(one.server), one.new) for one in facts.term_changes},
-        {(one.term, named(one.candidate), one.pre_vote) for one in facts.elections},
-        {(one.kind, named(one.by), named(one.of), one.term, one.place.time_ns) for one in facts.rejections},
-        {(named(one.leader), named(one.follower), one.last_index) for one in facts.snapshots},
-        {(named(one.leader), named(one.target), one.place.time_ns) for one in facts.transfers},
-        {(named(one.follower), named(one.leader), one.first_index) for one in facts.truncations},
+    return Summary(
+        {(leadership.term, named(leadership.leader)) for leadership in facts.leaders},
+        {(named(change.server), change.new) for change in facts.term_changes},
+        {(election.term, named(election.candidate), election.pre_vote) for election in facts.elections},
+        {
+            (rejection.kind, named(rejection.by), named(rejection.of), rejection.term, rejection.place.time_ns)
+            for rejection in facts.rejections
+        },
+        {(named(snapshot.leader), named(snapshot.follower), snapshot.last_index) for snapshot in facts.snapshots},
+        {(named(transfer.leader), named(transfer.target), transfer.place.time_ns) for transfer in facts.transfers},
+        {
+            (named(truncation.follower), named(truncation.leader), truncation.first_index)
+            for truncation in facts.truncations
+        },
     )
 
 
@@ -65,11 +71,11 @@ def restarts(facts: ClusterFacts, names: _Names) -> list[tuple[ServerName, int]]
     return [(names.id(server.name), place.time_ns) for server in facts.servers for place in server.restarts]
 
 
-def assert_no_more_is_told(part: Sequence[ClusterFacts], whole: ClusterFacts) -> None:
+def assert_nothing_extra_is_reported(part: Sequence[ClusterFacts], whole: ClusterFacts) -> None:
     names = _Names(whole)
-    known = told(whole, names)
+    known = summary(whole, names)
     for cluster in part:
-        for found, all_of_them in zip(told(cluster, names), known, strict=True):
+        for found, all_of_them in zip(summary(cluster, names), known, strict=True):
             assert found <= all_of_them
         for server, time_ns in restarts(cluster, names):  # the first packet of a server may be missing
             assert any(name == server and 0 <= time_ns - first < SECOND for name, first in restarts(whole, names))
@@ -79,4 +85,4 @@ def assert_no_more_is_told(part: Sequence[ClusterFacts], whole: ClusterFacts) ->
 @pytest.mark.parametrize("parts", [from_the_middle_on, until_the_middle, of_one_direction, thinned])
 def test_a_part_of_a_capture_reports_nothing_that_the_whole_does_not(capture: str, parts: Parts) -> None:
     for part in parts_of(capture, parts):
-        assert_no_more_is_told(part, whole_of(capture))
+        assert_nothing_extra_is_reported(part, whole_of(capture))

@@ -210,10 +210,10 @@ def test_elections_are_those_that_candidates_logged(run: Run) -> None:
         (election.candidate, voter, election.term) for election in run.facts.elections for voter in election.granted
     }
     logged = {(r["peer"], r["server"], r["term"]) for r in run.logged("vote_results_sent") if r["granted"]}
-    heard = {(r["server"], r["peer"], r["term"]) for r in run.logged("vote_results_received") if r["granted"]}
+    got = {(r["server"], r["peer"], r["term"]) for r in run.logged("vote_results_received") if r["granted"]}
     assert granted <= logged
     # A finished round may have been forgotten, but every real vote that was granted had been requested.
-    assert {key for key in heard if (key[2], key[0]) in run.leaders} <= granted
+    assert {key for key in got if (key[2], key[0]) in run.leaders} <= granted
 
 
 def test_elections_are_won_by_the_leaders_that_servers_logged(run: Run) -> None:
@@ -427,7 +427,7 @@ def test_truncations_are_those_that_servers_logged(run: Run) -> None:
     """Except for releases that also truncate their log where it does not conflict."""
     if "canon-0.1" in run.name and "+" not in run.name:
         logged = Counter((record["node"], record["index"]) for record in run.truth.get("truncates", []))
-        assert Counter((one.follower, one.first_index) for one in run.facts.truncations) == logged
+        assert Counter((truncation.follower, truncation.first_index) for truncation in run.facts.truncations) == logged
 
 
 def test_catch_ups_have_no_more_rejections_than_servers_logged(run: Run) -> None:
@@ -443,21 +443,26 @@ def test_commits_of_a_single_leader_match_its_messages() -> None:
     """Recomputed from all messages of a capture with one leader: the first message that proves each commit."""
     run = load("s6-canon-0.18.1.pcap")
     seen: dict[int, int] = {}
-    said: dict[int, int] = {}
-    told = 0
+    summary: dict[int, int] = {}
+    reported = 0
     for message in run.messages:
         if message.name == "AppendEntries":
             fields = message.fields
             for number, entry in enumerate(message.entries, fields["prev_log_index"] + 1):
                 if entry.type == table.CHANGE:
                     seen.setdefault(number, message.place.frame)
-            told = max(told, fields["leader_commit"])
+            reported = max(reported, fields["leader_commit"])
             for index in seen:
-                if index <= told:
-                    said.setdefault(index, message.place.frame)
-    found = {one.conf_index: one.decided_at and one.decided_at.frame for one in run.facts.configurations}
-    assert found == {index: said.get(index) for index in seen}
-    assert [one.committed for one in run.facts.configurations] == [True] * 10 + [None]  # the last one at the end
+                if index <= reported:
+                    summary.setdefault(index, message.place.frame)
+    found = {
+        configuration.conf_index: configuration.decided_at and configuration.decided_at.frame
+        for configuration in run.facts.configurations
+    }
+    assert found == {index: summary.get(index) for index in seen}
+    assert [configuration.committed for configuration in run.facts.configurations] == [True] * 10 + [
+        None
+    ]  # the last one at the end
 
 
 # Order and time
@@ -743,7 +748,7 @@ def test_clean_capture_has_no_diagnostics(run: Run) -> None:
 def test_another_capture_of_the_same_traffic_gives_the_same_report(files: tuple[str, ...]) -> None:
     main, other = load(f"{run_of(files[0])}.pcap").facts, load(*files).facts
 
-    def said(facts: ClusterFacts) -> list[object]:
+    def summary(facts: ClusterFacts) -> list[object]:
         return [
             [(server.name, server.addresses, server.family, server.releases) for server in facts.servers],
             [(leadership.term, leadership.leader, leadership.ended_by) for leadership in facts.leaders],
@@ -754,7 +759,7 @@ def test_another_capture_of_the_same_traffic_gives_the_same_report(files: tuple[
             {(traffic.sender, traffic.receiver, traffic.bytes): traffic.messages for traffic in facts.traffic},
         ]
 
-    assert said(other) == said(main)
+    assert summary(other) == summary(main)
 
 
 @pytest.mark.parametrize("files", PARTIAL_FILES.values(), ids=PARTIAL_FILES)

@@ -251,7 +251,7 @@ def keep(seed: int, seen: Watched, story: Story, live: Live, found: Iterable[str
     """Keep the files that are needed to investigate a difference, and print their location."""
     folder = Path(tempfile.mkdtemp(prefix=f"raft-soak-{seed}-"))
     shutil.copy(seen.file, folder)
-    (folder / "told.json").write_text("".join(f"{told.text}\n" for told in live.told))
+    (folder / "told.json").write_text("".join(f"{line.text}\n" for line in live.printed))
     (folder / "steps.json").write_text(json.dumps(story.steps, indent=1))
     (folder / "late.json").write_text(json.dumps(seen.too_late, indent=1))
     (folder / "hosts.json").write_text(json.dumps(seen.hosts))

@@ -84,7 +84,7 @@ def rest(cluster: Cluster) -> Rest | None:
     if before != now:
         return None
     term, leader = max(((term, id_) for id_, (term, state, _) in now.items() if state == "leader"), default=(0, None))
-    return Rest(time_ns, leader, sorted(id_ for id_, one in now.items() if leader and one[::2] == (term, leader)))
+    return Rest(time_ns, leader, sorted(id_ for id_, item in now.items() if leader and item[::2] == (term, leader)))
 
 
 def number(name: int | str) -> int:
@@ -92,36 +92,36 @@ def number(name: int | str) -> int:
     return int(str(name).partition(":")[0].rpartition(".")[2])
 
 
-def is_right(truth: Rest, said: dict[str, Any], around: set[int], *, is_whole: bool) -> bool:
+def is_right(truth: Rest, output: dict[str, Any], around: set[int], *, is_whole: bool) -> bool:
     """Whether `health` is correct. For a partial capture it may know less.
 
     `around` are the servers that send or receive any packet.
     """
-    leader = None if said["leader"] is None else number(said["leader"])
-    up = [number(name) for name in said["up"] or ()]
+    leader = None if output["leader"] is None else number(output["leader"])
+    up = [number(name) for name in output["up"] or ()]
     if truth.leader is None:
-        return leader is None and said["state"] in ("no_leader", "unknown")
+        return leader is None and output["state"] in ("no_leader", "unknown")
     if is_whole:
         return (leader, up) == (truth.leader, truth.up)
-    if said["state"] == "healthy" and not around <= set(truth.up):
+    if output["state"] == "healthy" and not around <= set(truth.up):
         return False
-    return said["state"] != "no_leader" and leader in (None, truth.leader) and set(up) <= set(truth.up)
+    return output["state"] != "no_leader" and leader in (None, truth.leader) and set(up) <= set(truth.up)
 
 
 def wrong(packets: Sequence[Packet], truth: Rest, since_ns: int, folder: Path) -> str:
     """Return the output of `health` for the packets from `since_ns` to the quiet point, if it is wrong."""
-    part = [one for one in packets if since_ns <= one.time_ns <= truth.time_ns]
+    part = [packet for packet in packets if since_ns <= packet.time_ns <= truth.time_ns]
     if not part:
         return ""
-    around = {host[3] for one in part for host in (one.data[26:30], one.data[30:34]) if host[:3] == _NETWORK}
-    (said,) = run("health", "--json", str(write(folder / "part.pcap", part))).records
-    if "clusters" in said and since_ns:
+    around = {host[3] for item in part for host in (item.data[26:30], item.data[30:34]) if host[:3] == _NETWORK}
+    (output,) = run("health", "--json", str(write(folder / "part.pcap", part))).records
+    if "clusters" in output and since_ns:
         return ""  # servers that exchange nothing in this time look like several clusters
-    if "clusters" not in said and is_right(truth, said, around, is_whole=not since_ns):
+    if "clusters" not in output and is_right(truth, output, around, is_whole=not since_ns):
         return ""
     kept = Path(tempfile.mkdtemp(prefix="raft-health-")) / "part.pcap"
     shutil.copy(folder / "part.pcap", kept)
-    return f"{truth}\n  said: {said}\n  kept in {kept}"
+    return f"{truth}\n  said: {output}\n  kept in {kept}"
 
 
 def play(seed: int) -> bool:
@@ -145,10 +145,10 @@ def play(seed: int) -> bool:
         with open_capture([str(file)]) as capture:
             packets = [item for item in capture if isinstance(item, Packet)]
         found = []
-        for truth in (one for one in rests if one is not None):
+        for truth in (item for item in rests if item is not None):
             late_ns = truth.time_ns - chances.choice((4, 8)) * SECOND
             found += [wrong(packets, truth, since_ns, cluster.folder) for since_ns in (0, late_ns)]
-    found = [one for one in found if one]
+    found = [item for item in found if item]
     print(f"seed {seed}: {len(rests)} rests, {len(found)} wrong", flush=True)
     if found:
         print(*found, "What happened:", *steps, sep="\n", flush=True)

@@ -352,8 +352,8 @@ def test_an_abandoned_attempt_is_reported_after_two_missed_retransmissions(
     under_test = Engine([9001])
     connection = Connection()
     for number, second in enumerate(times, 1):
-        told = under_test.feed(Packet(connection.syn(), START + second * 1000 * MILLISECOND, 1, 54, number))
-        assert [(one.kind, one.attempts) for one in told] == [("asking", number)] * (second > 4)
+        emitted = under_test.feed(Packet(connection.syn(), START + second * 1000 * MILLISECOND, 1, 54, number))
+        assert [(event.kind, event.attempts) for event in emitted] == [("asking", number)] * (second > 4)
     assert not under_test.pass_time(START + (second_next * 1000 + 500) * MILLISECOND)
     (event,) = under_test.pass_time(START + (second_next + 3) * 1000 * MILLISECOND)
     assert isinstance(event, TransportEvent)

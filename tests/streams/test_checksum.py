@@ -173,7 +173,7 @@ def test_an_implausible_message_stays_if_no_other_copy_comes() -> None:
     frames[third] = with_byte(frames[third], *NONSENSE["type"])
     result = captures.run(capture(frames))
     assert len(result.messages) == 5
-    assert [one.kind for one in result.diagnostics] == ["malformed", "resync"]
+    assert [diagnostic.kind for diagnostic in result.diagnostics] == ["malformed", "resync"]
 
 
 def test_garbage_after_the_first_messages_yields_no_message() -> None:

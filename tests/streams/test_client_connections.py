@@ -12,7 +12,7 @@ from raft_dissect.values import Packet
 from raft_dissect.values.clients import ClientClosed, ClientExchange, ClientGap
 from raft_dissect.wire.client_codec import Value, encode_request, encode_response
 from raft_dissect.wire.table import HTTP_UPGRADE_RESPONSE
-from tests.support.build.clients import DONE, LXD, MORE, Talk, heard, names, told
+from tests.support.build.clients import DONE, LXD, MORE, Dialogue, client_events, names, summarized
 from tests.support.build.growth import steps
 from tests.support.build.packets import SECOND, capture
 from tests.support.captures import run
@@ -34,8 +34,8 @@ QUERY = encode_request("QUERY_SQL", {"database": 0, "sql": "SELECT n FROM t"})
 
 
 def test_each_request_has_its_response() -> None:
-    talk = Talk().send(LEADER).answer(SERVER).execute("INSERT INTO t VALUES (1)")
-    events = heard(talk.packets())
+    dialogue = Dialogue().send(LEADER).answer(SERVER).execute("INSERT INTO t VALUES (1)")
+    events = client_events(dialogue.packets())
     assert names(events) == [("LEADER", "SERVER"), ("EXEC_SQL", "RESULT")]
     assert isinstance(events[-1], ClientClosed)
     assert events[-1].reason == "capture_end"
@@ -45,17 +45,17 @@ def test_the_first_request_keeps_its_place() -> None:
     """CLIENT first looks like a Raft handshake, so it is identified only after its response."""
     client = encode_request("CLIENT", {"id": 1})
     welcome = encode_response("WELCOME", {"heartbeat_timeout": 15000})
-    events = heard(Talk().send(client).answer(welcome).send(LEADER).answer(SERVER).packets())
+    events = client_events(Dialogue().send(client).answer(welcome).send(LEADER).answer(SERVER).packets())
     assert names(events) == [("CLIENT", "WELCOME"), ("LEADER", "SERVER")]
 
 
 @pytest.mark.parametrize("sizes", [(1,), (7, 8), (8, 1448), (9,), (13, 1, 40)])
 def test_segments_may_end_anywhere(sizes: Sequence[int]) -> None:
-    talk = Talk(opened=False)
-    talk.frames = talk.connection.opening()
-    talk.send((1).to_bytes(8, "little") + LEADER, sizes)
-    talk.answer(SERVER, sizes[0]).send(QUERY, sizes).answer(rows(1, 2), sizes[-1])
-    (leader, query, _) = heard(talk.packets())
+    dialogue = Dialogue(opened=False)
+    dialogue.frames = dialogue.connection.opening()
+    dialogue.send((1).to_bytes(8, "little") + LEADER, sizes)
+    dialogue.answer(SERVER, sizes[0]).send(QUERY, sizes).answer(rows(1, 2), sizes[-1])
+    (leader, query, _) = client_events(dialogue.packets())
     assert names([leader, query]) == [("LEADER", "SERVER"), ("QUERY_SQL", "ROWS")]
     assert isinstance(query, ClientExchange)
     assert query.response is not None
@@ -63,14 +63,16 @@ def test_segments_may_end_anywhere(sizes: Sequence[int]) -> None:
 
 
 def test_rows_may_come_in_several_responses() -> None:
-    events = heard(Talk().send(QUERY).answer(rows(1, end=MORE) + rows(2, end=MORE)).answer(rows(3)).packets())
+    events = client_events(
+        Dialogue().send(QUERY).answer(rows(1, end=MORE) + rows(2, end=MORE)).answer(rows(3)).packets()
+    )
     assert [event.is_last for event in events if isinstance(event, ClientExchange)] == [False, False, True]
 
 
 def test_an_interrupted_query_is_answered_like_its_interrupt() -> None:
     interrupt = encode_request("INTERRUPT", {"database": 0})
-    talk = Talk().send(QUERY).answer(rows(1, end=MORE)).send(interrupt).answer(rows(2, end=MORE)).answer(EMPTY)
-    events = heard(talk.execute("BEGIN").packets())
+    dialogue = Dialogue().send(QUERY).answer(rows(1, end=MORE)).send(interrupt).answer(rows(2, end=MORE)).answer(EMPTY)
+    events = client_events(dialogue.execute("BEGIN").packets())
     assert names(events) == [
         ("QUERY_SQL", "ROWS"),
         ("QUERY_SQL", "ROWS"),
@@ -82,63 +84,63 @@ def test_an_interrupted_query_is_answered_like_its_interrupt() -> None:
 
 def test_a_connection_that_began_before_the_capture_is_synchronized() -> None:
     """Wherever the capture starts, exactly those exchanges are found whose request and response are both in it."""
-    talk = Talk(opened=False)
+    dialogue = Dialogue(opened=False)
     exchanges = []
     for number in range(6):
-        begun = len(talk.frames)
+        begun = len(dialogue.frames)
         sql = f"UPDATE t SET v = {number}"
-        talk.send(encode_request("EXEC_SQL", {"database": 0, "sql": sql}), (8, 1448))
-        talk.answer(encode_response("RESULT", {"last_insert_id": 3, "rows_affected": 1}))
+        dialogue.send(encode_request("EXEC_SQL", {"database": 0, "sql": sql}), (8, 1448))
+        dialogue.answer(encode_response("RESULT", {"last_insert_id": 3, "rows_affected": 1}))
         exchanges.append((begun, sql))
-    packets = talk.packets()
+    packets = dialogue.packets()
     for begin in range(len(packets)):
-        found = [e.request.fields["sql"] for e in heard(packets[begin:]) if isinstance(e, ClientExchange)]
+        found = [e.request.fields["sql"] for e in client_events(packets[begin:]) if isinstance(e, ClientExchange)]
         assert found == [sql for begun, sql in exchanges if begun >= begin], f"from frame {begin + 1}"
 
 
 def test_statement_ids_do_not_swap_client_and_server() -> None:
     """STMT followed by QUERY without values has the shape of EXEC followed by RESULT in the opposite direction."""
-    talk = Talk(opened=False)
-    talk.answer(encode_response("STMT", {"database": 0, "statement": 1, "n_parameters": 0}))
+    dialogue = Dialogue(opened=False)
+    dialogue.answer(encode_response("STMT", {"database": 0, "statement": 1, "n_parameters": 0}))
     query = encode_request("QUERY", {"database": 0, "statement": 1, "parameters": ()})
-    talk.send(query).answer(rows(1)).send(query).answer(rows(2))
-    events = heard(talk.packets())
+    dialogue.send(query).answer(rows(1)).send(query).answer(rows(2))
+    events = client_events(dialogue.packets())
     assert names(events) == [("QUERY", "ROWS"), ("QUERY", "ROWS")]
 
 
 def test_a_lost_packet_costs_only_its_own_exchange() -> None:
     """Each packet in turn is omitted but acknowledged. No exchange is wrong, and all others are present."""
-    talk = Talk()
+    dialogue = Dialogue()
     for number in range(5):
-        talk.execute(f"INSERT INTO t VALUES ({number})", changed=number)
-    whole = told(heard(talk.packets()))
+        dialogue.execute(f"INSERT INTO t VALUES ({number})", changed=number)
+    whole = summarized(client_events(dialogue.packets()))
     assert len(whole) == 5
-    for lost in range(4, len(talk.frames)):
-        packets = capture([frame for number, frame in enumerate(talk.frames) if number != lost], step_ns=SECOND)
-        events = heard(packets)
-        found = {request: response for _, request, _, _, *response in told(events)}
+    for lost in range(4, len(dialogue.frames)):
+        packets = capture([frame for number, frame in enumerate(dialogue.frames) if number != lost], step_ns=SECOND)
+        events = client_events(packets)
+        found = {request: response for _, request, _, _, *response in summarized(events)}
         right = {request: response for _, request, _, _, *response in whole}
         assert len([request for request, response in found.items() if response]) >= 4, f"without frame {lost + 1}"
         for request, response in found.items():
             assert request in right
             assert not response or response[:2] == right[request][:2]
-        if lost < len(talk.frames) - 2:  # no packet of the same stream follows the last ones
+        if lost < len(dialogue.frames) - 2:  # no packet of the same stream follows the last ones
             assert any(isinstance(event, ClientGap) for event in events)
 
 
 def test_a_short_snaplen_leaves_the_beginning_of_statements() -> None:
-    talk = Talk().execute("SELECT 1").execute("UPDATE t SET v = 'something long' WHERE id = 5")
-    packets = [p._replace(data=p.data[:90]) for p in talk.packets()]
-    exchanges = [event for event in heard(packets) if isinstance(event, ClientExchange)]
-    assert [one.request.fields.get("sql") for one in exchanges] == ["SELECT 1", "UPDATE t SET v = 'so"]
-    assert [one.request.missing > 0 for one in exchanges] == [False, True]
+    dialogue = Dialogue().execute("SELECT 1").execute("UPDATE t SET v = 'something long' WHERE id = 5")
+    packets = [p._replace(data=p.data[:90]) for p in dialogue.packets()]
+    exchanges = [event for event in client_events(packets) if isinstance(event, ClientExchange)]
+    assert [exchange.request.fields.get("sql") for exchange in exchanges] == ["SELECT 1", "UPDATE t SET v = 'so"]
+    assert [exchange.request.missing > 0 for exchange in exchanges] == [False, True]
 
 
 def test_raft_and_other_traffic_yields_no_client_events() -> None:
     for file in ("s1-canon-0.9.0.pcap", "s1-mid-cowsql-0.22.1.mid.pcap", "noise-canon-0.18.1.pcap"):
         with open_capture([str(PCAPS / file)]) as opened:
             packets = [item for item in opened if isinstance(item, Packet)]
-        assert [name for name in names(heard(packets)) if name[0] not in ("LEADER", "CLIENT")] == []
+        assert [name for name in names(client_events(packets)) if name[0] not in ("LEADER", "CLIENT")] == []
 
 
 def test_parsing_clients_does_not_affect_raft() -> None:
@@ -159,36 +161,38 @@ def test_hostile_bytes_of_a_client_do_no_harm() -> None:
             data = bytearray(packets[place].data)
             data[random.randrange(54, len(data)) if len(data) > 54 else 0] = random.randrange(256)
             changed[place] = packets[place]._replace(data=bytes(data))
-        heard(changed)
+        client_events(changed)
 
 
 @pytest.mark.parametrize("sizes", [(1448,), (8, 1448)])
 def test_a_report_knows_a_client_whose_connection_began_before(sizes: Sequence[int]) -> None:
     """A report does not parse clients. Go sends header and body separately."""
-    talk = Talk(opened=False).send(
+    dialogue = Dialogue(opened=False).send(
         encode_request("EXEC_SQL", {"database": 0, "sql": "INSERT INTO t VALUES (1)"}), sizes
     )
-    packets = talk.answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": 1})).packets()
+    packets = dialogue.answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": 1})).packets()
     assert run(packets).statistics.streams == {"dqlite_client": 1}
 
 
 def test_a_client_may_come_through_an_http_upgrade() -> None:
     """As in LXD, where a program takes the connection over from HTTP."""
-    talk = Talk(opened=False)
-    talk.frames = talk.connection.opening()
-    talk.send(b"GET /internal/database HTTP/1.1\r\nHost: a\r\nUpgrade: dqlite\r\n\r\n").answer(HTTP_UPGRADE_RESPONSE)
-    talk.send((1).to_bytes(8, "little")).send(LEADER).answer(SERVER).execute("BEGIN")
-    assert names(heard(talk.packets())) == [("LEADER", "SERVER"), ("EXEC_SQL", "RESULT")]
+    dialogue = Dialogue(opened=False)
+    dialogue.frames = dialogue.connection.opening()
+    dialogue.send(b"GET /internal/database HTTP/1.1\r\nHost: a\r\nUpgrade: dqlite\r\n\r\n").answer(
+        HTTP_UPGRADE_RESPONSE
+    )
+    dialogue.send((1).to_bytes(8, "little")).send(LEADER).answer(SERVER).execute("BEGIN")
+    assert names(client_events(dialogue.packets())) == [("LEADER", "SERVER"), ("EXEC_SQL", "RESULT")]
 
 
 def test_messages_that_identify_no_client_take_linear_time() -> None:
     """Both sides send responses, so the connection is never recognized, and its messages stay queued."""
 
     def work(count: int) -> int:
-        talk = Talk(opened=False)
+        dialogue = Dialogue(opened=False)
         for _ in range(count):
-            talk.send(SERVER).answer(SERVER)
-        packets = talk.packets()
-        return steps(lambda: heard(packets))
+            dialogue.send(SERVER).answer(SERVER)
+        packets = dialogue.packets()
+        return steps(lambda: client_events(packets))
 
     assert work(400) < 4.3 * work(100)

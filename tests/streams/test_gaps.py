@@ -469,16 +469,16 @@ def test_a_gap_has_its_frames_and_its_cost(where: str) -> None:
 def test_a_gap_has_a_description() -> None:
     fields = APPEND.fields
     message = f"AppendEntries of term {fields['term']} with entries after index {fields['prev_log_index']}"
-    said = {where: run(without(FIVE, COSTS[where][:2])).of_kind("gap")[0].detail for where in COSTS}
+    output = {where: run(without(FIVE, COSTS[where][:2])).of_kind("gap")[0].detail for where in COSTS}
     frames = "missing between frames 4 and 5, "
-    assert said["in a payload"] == f"{frames}inside {message}: it is partial, and no other message is lost"
+    assert output["in a payload"] == f"{frames}inside {message}: it is partial, and no other message is lost"
     passed = THIRD.end - THIRD.start - 8
-    assert said["over a payload's end"] == (
+    assert output["over a payload's end"] == (
         f"{frames}messages may be lost, starting inside {message}: "
         f"{passed} bytes after the gap were skipped to reach the next one"
     )
-    assert said["a whole message"] == f"{frames}messages may be lost: the next one starts right after the gap"
-    assert said["in the handshake"] == f"{frames}inside the handshake: no message is lost"
+    assert output["a whole message"] == f"{frames}messages may be lost: the next one starts right after the gap"
+    assert output["in the handshake"] == f"{frames}inside the handshake: no message is lost"
 
 
 def test_each_of_several_gaps_has_its_own_frames_and_bytes() -> None:

@@ -10,7 +10,7 @@ import pytest
 from raft_dissect import Dissection
 from raft_dissect.values import Endpoint, Member, MemberList
 from tests.support import captures
-from tests.support.build.clients import Talk
+from tests.support.build.clients import Dialogue
 from tests.support.build.packets import SERVER, Address, Connection, capture
 from tests.support.drive.command import run
 from tests.support.paths import TEST_DATA
@@ -52,24 +52,24 @@ def lists(packets: Sequence[Packet]) -> list[MemberList]:
 @pytest.mark.parametrize("opened", [True, False])
 @pytest.mark.parametrize("statements", [0, 3])
 def test_response_gives_members_place_and_responder(opened: bool, statements: int) -> None:
-    talk = Talk(opened=opened)
+    dialogue = Dialogue(opened=opened)
     for _ in range(statements):
-        talk.execute("DELETE FROM t")
-    (found,) = lists(talk.send(REQUEST).answer(response()).packets())
+        dialogue.execute("DELETE FROM t")
+    (found,) = lists(dialogue.send(REQUEST).answer(response()).packets())
     assert found.members == MEMBERS
     assert found.place is not None
-    assert found.place.frame == len(talk.frames)
+    assert found.place.frame == len(dialogue.frames)
     assert found.responder == Endpoint(SERVER.host, SERVER.port)
 
 
 def test_old_format_has_no_roles() -> None:
-    (found,) = lists(Talk().send(REQUEST).answer(response(roles=False)).packets())
+    (found,) = lists(Dialogue().send(REQUEST).answer(response(roles=False)).packets())
     assert found.members == tuple(member._replace(role=None) for member in MEMBERS)
 
 
-def large_cluster() -> Talk:
+def large_cluster() -> Dialogue:
     servers = [(number, f"10.0.0.{number}:8443", 2) for number in range(1, 101)]
-    return Talk().execute("DELETE FROM t").send(REQUEST).answer(response(servers))
+    return Dialogue().execute("DELETE FROM t").send(REQUEST).answer(response(servers))
 
 
 @pytest.mark.parametrize("copies", [1, 2])
@@ -79,32 +79,32 @@ def test_list_of_a_large_cluster_spans_segments(copies: int) -> None:
 
 
 def test_list_with_a_missing_segment_is_dropped() -> None:
-    talk = large_cluster()
-    del talk.frames[-2]
-    assert lists(talk.packets()) == []
+    dialogue = large_cluster()
+    del dialogue.frames[-2]
+    assert lists(dialogue.packets()) == []
 
 
 def test_unchanged_list_is_repeated_every_ten_seconds() -> None:
-    talk = Talk()
+    dialogue = Dialogue()
     for _ in range(11):
-        talk.send(REQUEST).answer(response())
-    found = lists(capture(talk.frames, step_ns=SECOND))
-    assert [one.place.frame for one in found if one.place] == [6, 16, 26]
+        dialogue.send(REQUEST).answer(response())
+    found = lists(capture(dialogue.frames, step_ns=SECOND))
+    assert [item.place.frame for item in found if item.place] == [6, 16, 26]
 
 
 def test_every_change_is_emitted_but_not_a_retransmitted_old_list() -> None:
-    talk = Talk().send(REQUEST).answer(response())
-    first = talk.frames[-1]
-    talk.send(REQUEST).answer(response(SERVERS[:2]))
-    talk.frames.append(first)
-    talk.send(REQUEST).answer(response(SERVERS[:2])).send(REQUEST).answer(response())
-    assert [len(one.members) for one in lists(talk.packets())] == [3, 2, 3]
+    dialogue = Dialogue().send(REQUEST).answer(response())
+    first = dialogue.frames[-1]
+    dialogue.send(REQUEST).answer(response(SERVERS[:2]))
+    dialogue.frames.append(first)
+    dialogue.send(REQUEST).answer(response(SERVERS[:2])).send(REQUEST).answer(response())
+    assert [len(member_list.members) for member_list in lists(dialogue.packets())] == [3, 2, 3]
 
 
 def test_each_responder_has_its_own_list() -> None:
-    talks = [Talk(connection=Connection(server=Address(host, 9000))) for host in ("10.0.0.1", "10.0.0.3")]
-    frames = [frame for talk in talks for frame in talk.send(REQUEST).answer(response()).frames]
-    assert [str(one.responder) for one in lists(capture(frames))] == ["10.0.0.1:9000", "10.0.0.3:9000"]
+    talks = [Dialogue(connection=Connection(server=Address(host, 9000))) for host in ("10.0.0.1", "10.0.0.3")]
+    frames = [frame for dialogue in talks for frame in dialogue.send(REQUEST).answer(response()).frames]
+    assert [str(member_list.responder) for member_list in lists(capture(frames))] == ["10.0.0.1:9000", "10.0.0.3:9000"]
 
 
 @pytest.mark.parametrize(
@@ -121,11 +121,11 @@ def test_each_responder_has_its_own_list() -> None:
     ],
 )
 def test_similar_bytes_are_no_list(data: bytes) -> None:
-    assert lists(Talk(opened=False).execute("DELETE FROM t").send(REQUEST).answer(data).packets()) == []
+    assert lists(Dialogue(opened=False).execute("DELETE FROM t").send(REQUEST).answer(data).packets()) == []
 
 
 def test_a_client_sends_no_list() -> None:
-    assert lists(Talk().execute("DELETE FROM t").send(response()).packets()) == []
+    assert lists(Dialogue().execute("DELETE FROM t").send(response()).packets()) == []
 
 
 def test_real_go_dqlite_cluster() -> None:

@@ -56,10 +56,10 @@ def notices(packets: Iterable[Packet]) -> list[HostNotice]:
     return [event for event in captures.run(packets).events if isinstance(event, HostNotice)]
 
 
-def told(frames: Sequence[bytes], step_ns: int = SECOND) -> list[tuple[object, ...]]:
+def emitted(frames: Sequence[bytes], step_ns: int = SECOND) -> list[tuple[object, ...]]:
     """Kind, target, requester, first and last frame, and number of requests."""
     found = notices(capture(frames, step_ns=step_ns))
-    return [(one.kind, one.host, one.asker, one.place.frame, one.last.frame, one.times) for one in found]
+    return [(item.kind, item.host, item.asker, item.place.frame, item.last.frame, item.times) for item in found]
 
 
 @pytest.mark.parametrize(
@@ -69,7 +69,7 @@ def told(frames: Sequence[bytes], step_ns: int = SECOND) -> list[tuple[object, .
 )
 def test_three_unanswered_requests_mean_unresolved(request_: bytes, asker: str, host: str) -> None:
     """Linux sends three requests a second apart before it gives up, and starts again with the next packet."""
-    assert told([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
+    assert emitted([request_] * 4) == [("unresolved", host, asker, 1, 3, 3), ("unresolved", host, asker, 1, 4, 4)]
 
 
 def test_unresolved_is_detected_in_a_cooked_capture() -> None:
@@ -85,21 +85,21 @@ def test_unresolved_is_detected_in_a_cooked_capture() -> None:
     ids=["arp", "announced", "ipv6"],
 )
 def test_a_host_that_replies_or_announces_itself_is_resolved(request_: bytes, answer: bytes) -> None:
-    assert told([request_, request_, answer, request_, request_]) == []
+    assert emitted([request_, request_, answer, request_, request_]) == []
 
 
 def test_requests_minutes_apart_are_not_a_series() -> None:
     """Replies are unicast, so other hosts see only the requests."""
-    assert told([ASKED] * 5, step_ns=60 * SECOND) == []
+    assert emitted([ASKED] * 5, step_ns=60 * SECOND) == []
 
 
 def test_a_request_captured_on_each_port_of_a_bridge_counts_once() -> None:
-    assert told([ASKED, ASKED, ASKED, ASKED, ANSWERED], step_ns=MILLISECOND // 100) == []
+    assert emitted([ASKED, ASKED, ASKED, ASKED, ANSWERED], step_ns=MILLISECOND // 100) == []
 
 
 def test_duplicate_address_probes_are_ignored() -> None:
     """Probes have no sender yet (RFC 5227 and 4862)."""
-    assert told([arp(1, "0.0.0.0", TWO)] * 4) == told([neighbour(135, "::", TWO_6)] * 4) == []
+    assert emitted([arp(1, "0.0.0.0", TWO)] * 4) == emitted([neighbour(135, "::", TWO_6)] * 4) == []
 
 
 @pytest.mark.parametrize(
@@ -128,7 +128,7 @@ def test_an_icmp_error_names_its_connection(frame: bytes, kind: str, mtu: int | 
 
 def test_other_icmp_is_ignored() -> None:
     udp = ipv4(ONE, TWO, bytes(8), protocol=17)
-    assert told([icmp(8, 0, syn(ONE, TWO)), icmp(11, 0, syn(ONE, TWO)), icmp(3, 1, udp)]) == []
+    assert emitted([icmp(8, 0, syn(ONE, TWO)), icmp(11, 0, syn(ONE, TWO)), icmp(3, 1, udp)]) == []
 
 
 @pytest.mark.parametrize(

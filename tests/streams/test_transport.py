@@ -93,12 +93,12 @@ def frames(path: Path, condition: str) -> list[int]:
     return [segment.frame for segment in tshark(path, condition)]
 
 
-def told(result: Result, kind: TransportEventKind) -> list[TransportEvent]:
+def events_of_kind(result: Result, kind: TransportEventKind) -> list[TransportEvent]:
     return [event for event in result.events if isinstance(event, TransportEvent) and event.kind == kind]
 
 
 def frames_of(result: Result, kind: TransportEventKind) -> list[int]:
-    return [event.place.frame for event in told(result, kind)]
+    return [event.place.frame for event in events_of_kind(result, kind)]
 
 
 def streams(events: Iterable[Event]) -> list[Stream]:
@@ -151,7 +151,7 @@ def test_a_capture_of_several_points_counts_each_packet_once() -> None:
         return {(s.source, s.destination): s.segments for s in streams(result.events)}
 
     merged, whole = captures.run_file(*POINTS), captures.run_file(WHOLE)
-    assert told(merged, "retransmission") == []
+    assert events_of_kind(merged, "retransmission") == []
     assert sent(merged) == sent(whole)
 
 
@@ -247,7 +247,7 @@ def test_zero_windows_match_tshark_and_probes_are_not_retransmissions(tmp_path: 
     path.write_bytes(capture_files.pcap(*packets))
     result = captures.run(packets)
     assert frames_of(result, "zero_window") == frames(path, "tcp.analysis.zero_window") == [8, 10, 12]
-    assert {event.stream.source.port for event in told(result, "zero_window")} == {CLIENT.port}
+    assert {event.stream.source.port for event in events_of_kind(result, "zero_window")} == {CLIENT.port}
     assert frames_of(result, "retransmission") == []
     assert streams(result.events)[0].segments == 4
 
@@ -273,7 +273,7 @@ def test_a_receiver_that_stays_blocked_is_reported(taken: tuple[int, ...], found
     connection = Connection()
     closed = [numbered(windowed(connection.ack(size), 0), 100 + number) for number, size in enumerate(taken)]
     report = analyze(capture([*opened(connection), *closed], step_ns=300 * MILLISECOND))
-    assert [one.text for one in report.findings if one.kind == "zero_window"] == found
+    assert [finding.text for finding in report.findings if finding.kind == "zero_window"] == found
 
 
 # --- How connections begin and end ---
@@ -301,7 +301,7 @@ def test_opens_refusals_closes_and_resets_match_tshark(file: str) -> None:
         (reset if end.flags & 4 else closed).append((stream, end.frame, end.frame))
 
     def found(kind: TransportEventKind) -> list[tuple[int, int, int]]:
-        return sorted((e.stream.number // 2, e.place.frame, e.last.frame) for e in told(result, kind))
+        return sorted((e.stream.number // 2, e.place.frame, e.last.frame) for e in events_of_kind(result, kind))
 
     raft = {s.number // 2: s.opening for s in streams(result.events)}
     assert refused or "upgrade" in file
@@ -364,7 +364,7 @@ def test_a_syn_unanswered_for_a_second_is_reported_at_the_end() -> None:
             capture([numbered(syn, 5), numbered(syn, 6), numbered(syn, 7), other.syn(), b""]), times, strict=True
         )
     ]
-    (event,) = told(captures.run(packets), "unanswered")
+    (event,) = events_of_kind(captures.run(packets), "unanswered")
     assert (event.stream.source.port, event.place.frame, event.last.frame, event.attempts) == (CLIENT.port, 1, 3, 3)
 
 
@@ -380,7 +380,7 @@ def test_an_attempt_with_an_uncaptured_retransmission_has_not_failed() -> None:
         )
     ]
     result = captures.run(packets)
-    assert told(result, "unanswered") == []
+    assert events_of_kind(result, "unanswered") == []
     assert all(stream.opening is not None and stream.opening.attempts == 3 for stream in streams(result.events))
 
 
@@ -391,7 +391,7 @@ def test_later_packets_prove_an_uncaptured_syn_ack() -> None:
     (stream,) = streams(result.events)
     assert stream.opening is not None
     assert stream.opening.answered.frame == 2
-    assert told(result, "unanswered") == []
+    assert events_of_kind(result, "unanswered") == []
 
 
 def test_a_midway_capture_shows_no_failed_attempts() -> None:
@@ -399,8 +399,10 @@ def test_a_midway_capture_shows_no_failed_attempts() -> None:
     begun = [stream for stream in streams(result.events) if stream.handshake is None]
     assert begun
     assert [stream.opening for stream in begun] == [None] * len(begun)
-    assert {event.stream.number for event in told(result, "refused")}.isdisjoint(stream.number for stream in begun)
-    assert told(result, "unanswered") == []
+    assert {event.stream.number for event in events_of_kind(result, "refused")}.isdisjoint(
+        stream.number for stream in begun
+    )
+    assert events_of_kind(result, "unanswered") == []
 
 
 def test_events_of_other_protocols_are_not_reported() -> None:
@@ -421,9 +423,11 @@ def test_each_retransmission_is_reported_until_the_segment_is_acknowledged() -> 
     before = [(0, frame) for frame in opened(connection)]
     again = [(ms, numbered(segment, 13 + times)) for times, ms in enumerate((10, 210, 610, 1410, 3010))]
     result = captures.run(sent_at(*before, *again, (3011, connection.ack(400))))
-    told_of = [(e.place.frame, e.last.frame, e.attempts, e.size, e.heard_ns) for e in told(result, "unacknowledged")]
-    assert told_of == [(8, 11, 4, 100, START), (8, 12, 5, 100, START)]
-    (acknowledged,) = told(result, "acknowledged")
+    reported = [
+        (e.place.frame, e.last.frame, e.attempts, e.size, e.heard_ns) for e in events_of_kind(result, "unacknowledged")
+    ]
+    assert reported == [(8, 11, 4, 100, START), (8, 12, 5, 100, START)]
+    (acknowledged,) = events_of_kind(result, "acknowledged")
     assert (acknowledged.stream.source.port, acknowledged.place.frame, acknowledged.last.frame) == (CLIENT.port, 8, 13)
 
 
@@ -434,7 +438,7 @@ def test_a_segment_acknowledged_within_a_second_is_only_a_retransmission() -> No
     again = [(ms, numbered(segment, 13 + times)) for times, ms in enumerate((10, 210, 610))]
     result = captures.run(sent_at(*before, *again, (611, connection.ack(400)), (5000, connection.ack(400))))
     assert frames_of(result, "retransmission") == [9, 10]
-    assert told(result, "unacknowledged") == told(result, "acknowledged") == []
+    assert events_of_kind(result, "unacknowledged") == events_of_kind(result, "acknowledged") == []
 
 
 def test_retransmitting_acknowledged_data_shows_lost_acks() -> None:
@@ -445,7 +449,7 @@ def test_retransmitting_acknowledged_data_shows_lost_acks() -> None:
     for times, ms in enumerate((10, 210, 610, 1410, 3010)):
         timed += [(ms, numbered(segment, 13 + times)), (ms + 1, connection.ack(400))]
     result = captures.run(sent_at(*timed))
-    assert told(result, "unacknowledged") == told(result, "acknowledged") == []
+    assert events_of_kind(result, "unacknowledged") == events_of_kind(result, "acknowledged") == []
     assert frames_of(result, "unheard") == [14]
 
 

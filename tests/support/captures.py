@@ -89,7 +89,7 @@ def run(source: Iterable[Packet], ports: Iterable[int] | None = None, **options:
     in_blocks = run_blocks(packets, ports, **options)
     engine = _engine(ports, **options)
     events = [event for packet in packets for event in engine.feed(packet)] + list(engine.close())
-    assert list(map(told, in_blocks.events)) == list(map(told, events))
+    assert list(map(comparable, in_blocks.events)) == list(map(comparable, events))
     assert carried(in_blocks.events) == carried(events)
     assert observed(in_blocks.observations) == observed(engine.observations)
     for name in Statistics.__slots__:
@@ -142,13 +142,13 @@ def block(packets: Sequence[Packet]) -> PacketBlock:
     return PacketBlock(columns, 0, len(packets), data, first.link_type, first.frame, first.file)
 
 
-def told(event: Event) -> tuple[object, ...]:
+def comparable(event: Event) -> tuple[object, ...]:
     """All fields of an event, for comparison."""
     if isinstance(event, Message):
         return event.stream.number, *content(event), event.first, event.place, event.layout
     if isinstance(event, Diagnostic):
         stream = None if event.stream is None else event.stream.number
-        inner = None if event.message is None else told(event.message)
+        inner = None if event.message is None else comparable(event.message)
         return (*event[:2], stream, *event[3:6], inner, event.gap)
     if isinstance(event, (HostNotice, MemberList, ProcessEvent)):
         return event

@@ -51,7 +51,7 @@ ASKED: list[tuple[str, dict[str, Any], int]] = [
 
 
 def test_every_request_gets_the_response_in_the_table() -> None:
-    told = {}
+    reported = {}
     with DqliteCluster() as cluster:
         leader = cluster.start(2)
         with cluster.network.socket(0, socket.AF_INET, socket.SOCK_STREAM) as connection:
@@ -62,13 +62,13 @@ def test_every_request_gets_the_response_in_the_table() -> None:
                 connection.sendall(encode_request(name, fields, schema=schema))
                 type_, answer = _answer(connection)
                 assert NAMES[type_] == ANSWERS[name], (name, answer)
-                told[(name, *fields.values())] = answer
+                reported[(name, *fields.values())] = answer
     assert {name for name, _, _ in ASKED} == set(ANSWERS)
-    assert told["QUERY_SQL", 0, ASKED[5][1]["sql"]]["rows"] == (
+    assert reported["QUERY_SQL", 0, ASKED[5][1]["sql"]]["rows"] == (
         (Value(1, 7), Value(3, "a"), Value(2, 1.5), Value(4, b"\0"), Value(5, None)),
     )
-    assert told["DESCRIBE", 0] == {"failure_domain": 0, "weight": 0}
-    assert [server["id"] for server in told["CLUSTER", 1]["servers"]] == [1, 2]
+    assert reported["DESCRIBE", 0] == {"failure_domain": 0, "weight": 0}
+    assert [server["id"] for server in reported["CLUSTER", 1]["servers"]] == [1, 2]
 
 
 def _answer(connection: socket.socket) -> tuple[int, dict[str, Any]]:
@@ -112,5 +112,5 @@ def test_a_real_lock_has_its_holder_and_real_writes_have_their_phases(tmp_path: 
     assert refused.locked_by.sql == "INSERT INTO t VALUES (?)"
     written = [statement for statement in found if statement.write is not None]
     assert len(written) == 23  # the table, the inserts, the transaction, the update
-    assert all(sum(one.waits) == pytest.approx(one.seconds) for one in written if one.waits is not None)
-    assert sum(one.waits is not None for one in written) == 23
+    assert all(sum(item.waits) == pytest.approx(item.seconds) for item in written if item.waits is not None)
+    assert sum(item.waits is not None for item in written) == 23

@@ -18,14 +18,14 @@ from tests.support.drive.live_process import Live
 from tests.support.effort import thorough
 from tests.support.rig import Cluster, needs_clusters
 from tests.support.rig.live_truth import (
-    assert_connections_told_as_captured,
-    assert_told_as_logged,
+    assert_connections_match_capture,
+    assert_events_match_logs,
     events,
     is_committed,
     of,
     proven_by_packet,
 )
-from tests.support.rig.live_watching import Watched, shared_folder, wait_until_told, watched
+from tests.support.rig.live_watching import Watched, shared_folder, wait_for_late_events, watched
 from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -106,11 +106,11 @@ def lively(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Lively]:
             index = cluster.state(leader)["configuration_index"]
             live.wait_for("the commit of the last change", lambda lines: is_committed(lines, index))
             samples = wait_for("the same in the metrics", lambda: complete(scraped(network), live.lines, cluster))
-            wait_until_told(cluster, live)
+            wait_for_late_events(cluster, live)
             seen = watched(cluster, live, file)
             text.end(signal.SIGHUP)
         assert text.code == 0
-        yield Lively(seen, status, [line.text for line in text.told], text_file, samples)
+        yield Lively(seen, status, [line.text for line in text.printed], text_file, samples)
 
 
 def followers(lines: list[Line], event: str) -> set[int]:
@@ -124,13 +124,13 @@ def complete(samples: Samples, lines: list[Line], cluster: Cluster) -> Samples |
         return None
     if value(samples, "raft_dissect_cluster_term") != cluster.state(leader)["term"]:
         return None
-    told = Counter(line["event"] for line in events(lines))
-    counted = Counter({kind: value(samples, "raft_dissect_events_total", kind=kind) for kind in told})
-    return samples if told <= counted else None
+    reported = Counter(line["event"] for line in events(lines))
+    counted = Counter({kind: value(samples, "raft_dissect_events_total", kind=kind) for kind in reported})
+    return samples if reported <= counted else None
 
 
 def test_live_reports_what_servers_logged_and_nothing_else(lively: Lively) -> None:
-    assert_told_as_logged(lively.seen.lines, lively.seen.logs, lively.seen.hosts)
+    assert_events_match_logs(lively.seen.lines, lively.seen.logs, lively.seen.hosts)
     assert (lively.seen.code, lively.seen.errors) == (0, "")
 
 
@@ -140,24 +140,24 @@ def test_what_a_packet_proves_is_reported_within_a_second(lively: Lively) -> Non
 
 
 def test_connection_events_match_tcp(lively: Lively) -> None:
-    assert_connections_told_as_captured(lively.seen.lines, lively.seen.file, lively.seen.hosts)
+    assert_connections_match_capture(lively.seen.lines, lively.seen.file, lively.seen.hosts)
 
 
 def test_the_written_file_gives_the_same_events(lively: Lively) -> None:
     """Except for events that only the time after the last packet proves."""
-    records, told = run("events", "--json", str(lively.seen.file)).records, events(lively.seen.lines)
-    assert records == told[: len(records)]
-    assert not any(map(proven_by_packet, told[len(records) :]))
+    records, reported = run("events", "--json", str(lively.seen.file)).records, events(lively.seen.lines)
+    assert records == reported[: len(records)]
+    assert not any(map(proven_by_packet, reported[len(records) :]))
 
 
 def test_text_output_has_the_same_events(lively: Lively) -> None:
     """Besides what `events` prints, it has audit findings, lateness notices on a busy host, and the summary."""
     printed = run("events", str(lively.text_file)).lines
-    told = lively.text[: lively.text.index("")]
-    assert [line for line in told if line in printed] == printed
-    others = [line for line in told[: told.index(printed[-1])] if line not in printed]
+    reported = lively.text[: lively.text.index("")]
+    assert [line for line in reported if line in printed] == printed
+    others = [line for line in reported[: reported.index(printed[-1])] if line not in printed]
     assert not [line for line in others if not line.startswith("  ") and "  the analysis " not in line]
-    summary = " ".join(lively.text[len(told) + 1 :])
+    summary = " ".join(lively.text[len(reported) + 1 :])
     assert summary.startswith(run("health", str(lively.text_file)).out.partition(":")[0])
     assert " packets with " in summary
 

@@ -18,8 +18,8 @@ from tests.support.drive.live_process import STOP_SECONDS, Live
 from tests.support.drive.written import read, statistics
 from tests.support.effort import thorough
 from tests.support.rig import Cluster, needs_clusters
-from tests.support.rig.live_truth import SECOND, Truth, assert_told_as_logged, events, of
-from tests.support.rig.live_watching import shared_folder, wait_until_told, watched
+from tests.support.rig.live_truth import SECOND, Truth, assert_events_match_logs, events, of
+from tests.support.rig.live_watching import shared_folder, wait_for_late_events, watched
 from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -132,7 +132,7 @@ def test_lost_and_reordered_packets_cause_no_events() -> None:
             assert sum(network.switch.statistics(*way)["lost"] for way in ways) > 0
             seen = watched(cluster, live, file)
         assert (seen.code, seen.errors) == (0, "")
-        assert_told_as_logged(seen.lines, seen.logs, seen.hosts)
+        assert_events_match_logs(seen.lines, seen.logs, seen.hosts)
         assert not seen.too_late
         assert run("events", "--json", str(file)).records == events(seen.lines)
 
@@ -154,14 +154,14 @@ def test_kernel_drops_are_reported_and_cause_no_events_or_findings() -> None:
             cluster.wait_until_applied()
             cluster.kill(leader)
             cluster.wait_for_leader()
-            wait_until_told(cluster, live)
+            wait_for_late_events(cluster, live)
             seen = watched(cluster, live, file)
         assert live.code == 0
         dropped = [line for line in of(live.lines, "diagnostic") if line["diagnostic"] == "dropped"]
         assert sum(line["size"] for line in dropped) == live.lines[-1]["sources"][0]["dropped"] > 0
-        assert_told_as_logged(seen.lines, seen.logs, seen.hosts, complete=False)
-        told = {(line["term"], line["leader"]) for line in of(seen.lines, "leader")}
-        assert told == Truth(seen.logs).leaders
+        assert_events_match_logs(seen.lines, seen.logs, seen.hosts, complete=False)
+        reported = {(line["term"], line["leader"]) for line in of(seen.lines, "leader")}
+        assert reported == Truth(seen.logs).leaders
 
 
 def test_the_files_of_a_rotation_give_the_same_events() -> None:
@@ -177,9 +177,9 @@ def test_the_files_of_a_rotation_give_the_same_events() -> None:
         assert (live.code, live.errors) == (0, "")
         files = sorted(folder.iterdir())
         assert sum(map(packets_in, files)) == live.lines[-1]["packets"]
-        told = run("events", "--json", *map(str, files)).records
+        reported = run("events", "--json", *map(str, files)).records
         # Frames are numbered in each file.
-        assert [without_places(line) for line in told] == [without_places(line) for line in events(live.lines)]
+        assert [without_places(line) for line in reported] == [without_places(line) for line in events(live.lines)]
 
 
 def without_places(line: Line) -> Line:

@@ -21,14 +21,14 @@ def test_script_that_restarts_a_member_waits_until_it_is_back() -> None:
             return subprocess.Popen(command, stdout=subprocess.PIPE, text=True, env=environment())
 
         with health("--wait", "60") as waiting, health() as asking:
-            said, _ = asking.communicate()
+            output, _ = asking.communicate()
             assert asking.returncode == 10
-            assert f"degraded: server 10.77.0.{leader} is leader" in said
+            assert f"degraded: server 10.77.0.{leader} is leader" in output
             assert (
-                f"2/3 servers up; one more failure loses quorum; server 10.77.0.{restarted} is down: start it" in said
+                f"2/3 servers up; one more failure loses quorum; server 10.77.0.{restarted} is down: start it" in output
             )
             assert waiting.poll() is None
             cluster.restart(restarted)
-            said, _ = waiting.communicate()
+            output, _ = waiting.communicate()
             assert waiting.returncode == 0
-            assert "3/3 servers up; can tolerate 1 failure" in said
+            assert "3/3 servers up; can tolerate 1 failure" in output

@@ -9,8 +9,8 @@ from tests.support.drive.command import run
 from tests.support.drive.live_process import Live
 from tests.support.effort import thorough
 from tests.support.rig import Cluster, DqliteCluster, needs_clusters
-from tests.support.rig.live_truth import SECOND, assert_told_as_logged, events, of
-from tests.support.rig.live_watching import assert_well_told, shared_folder, wait_until_told, watched
+from tests.support.rig.live_truth import SECOND, assert_events_match_logs, events, of
+from tests.support.rig.live_watching import assert_reported_correctly, shared_folder, wait_for_late_events, watched
 from tests.support.rig.waiting import wait_for
 
 if TYPE_CHECKING:
@@ -40,9 +40,9 @@ def test_dqlite_nodes_with_a_snapshot_and_a_transfer() -> None:
             wait_for("the new leader", lambda: cluster.leader() == 2)
             cluster.execute("DELETE FROM numbers")
             cluster.wait_until_applied()
-            wait_until_told(cluster, live)
+            wait_for_late_events(cluster, live)
             seen = watched(cluster, live, file)
-        assert_well_told(seen)
+        assert_reported_correctly(seen)
     assert of(seen.lines, "snapshot_ended")
     assert [line["outcome"] for line in of(seen.lines, "transfer_ended")] == ["done"]
 
@@ -61,9 +61,9 @@ def test_pre_votes_over_ipv6_on_all_ports_of_the_bridge() -> None:
             cluster.wait_for_leader()
             cluster.restart(leader)
             cluster.wait_until_applied()
-            wait_until_told(cluster, live)
+            wait_for_late_events(cluster, live)
             seen = watched(cluster, live, file)
-        assert_well_told(seen)
+        assert_reported_correctly(seen)
     assert any(line["pre_vote"] for line in of(seen.lines, "election_begun"))
     summary = seen.lines[-1]
     assert count(seen, "received", summary["time_ns"]) <= sum(summary["messages"].values())
@@ -98,10 +98,10 @@ def test_servers_on_one_host_are_distinguished() -> None:
             cluster.kill(leader)
             cluster.wait_for_leader()
             cluster.apply(1)
-            wait_until_told(cluster, live)
+            wait_for_late_events(cluster, live)
             seen = watched(cluster, live, file)
         assert (seen.code, seen.errors) == (0, "")
-        assert_told_as_logged(seen.lines, seen.logs, {id_: [cluster.address(id_)] for id_ in seen.logs})
+        assert_events_match_logs(seen.lines, seen.logs, {id_: [cluster.address(id_)] for id_ in seen.logs})
         assert not seen.too_late
         assert run("events", "--json", str(file)).records == events(seen.lines)
     summary = seen.lines[-1]
@@ -128,9 +128,9 @@ def test_live_that_starts_beside_a_running_cluster() -> None:
             cluster.load_off()
             cluster.restart(first)
             cluster.wait_until_applied()
-            wait_until_told(cluster, live)
+            wait_for_late_events(cluster, live)
             seen = watched(cluster, live, file, 2 * SECOND)
-        assert_well_told(seen, since_ns)
+        assert_reported_correctly(seen, since_ns)
     hosts = {cluster.network.ip(id_) for id_ in (1, 2, 3)}
     assert {(line["id"], line["name"]) for line in of(met, "server")} == {(None, host) for host in hosts}
     assert [line["leader"] for line in of(met, "leader")] == [cluster.network.ip(first)]

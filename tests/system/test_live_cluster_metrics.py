@@ -29,11 +29,11 @@ def test_each_servers_state_matches_its_own_and_a_dead_one_is_unknown() -> None:
             live.wait_for("the pre-vote", lambda lines: of(lines, "election_ended"))
             again = {leader: "leader", parted: "follower", other: "follower"}
 
-            def is_told() -> bool:
+            def is_reported() -> bool:
                 """It may request pre-votes once more before its leader reaches it."""
                 return {id_: cluster.state(id_)["state"] for id_ in cluster.servers} == _states(network) == again
 
-            wait_for("a follower again", is_told)
+            wait_for("a follower again", is_reported)
             cluster.kill(leader)
             second = cluster.wait_for_leader()
             last = cluster.apply(50)

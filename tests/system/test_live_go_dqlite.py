@@ -32,7 +32,7 @@ OF_THE_KILL = {
     *("election_begun", "election_ended", "leader", "rejection", "catch_up_begun", "catch_up_ended"),
     *("finding_begun", "finding_ended"),
 }
-Talk = dict[tuple[str, str], list[tuple[int, dict[str, Any]]]]
+Traffic = dict[tuple[str, str], list[tuple[int, dict[str, Any]]]]
 """The messages of each connection, by its endpoints, each with its time in nanoseconds since the epoch."""
 
 
@@ -45,9 +45,9 @@ class Seen(NamedTuple):
     members: set[int]
     kills_ns: list[int]
     """When each process was killed: the first leader, and finally all of them."""
-    clear: Talk
+    clear: Traffic
     """The output of a `live` that started before the cluster."""
-    decrypted: Talk
+    decrypted: Traffic
     clear_sql: list[dict[str, Any]]
     decrypted_sql: list[dict[str, Any]]
 
@@ -80,16 +80,16 @@ def seen() -> Iterator[Seen]:
                 node.kill()
             whole.end()
         keys.write_text("".join((node.folder / "keys").read_text() for node in cluster.servers.values()))
-        decrypted = talk(str(packets), "--tls-keys", str(keys))
+        decrypted = traffic(str(packets), "--tls-keys", str(keys))
         asked = [run("sql", "--json", *a).records for a in ([str(clear)], [str(packets), "--tls-keys", str(keys)])]
-        yield Seen(live.lines, first, cluster.elected(), terms, nodes, kills_ns, talk(str(clear)), decrypted, *asked)
+        yield Seen(live.lines, first, cluster.elected(), terms, nodes, kills_ns, traffic(str(clear)), decrypted, *asked)
 
 
-def talk(*arguments: str) -> Talk:
-    found: Talk = defaultdict(list)
+def traffic(*arguments: str) -> Traffic:
+    found: Traffic = defaultdict(list)
     for message in run("messages", "--json", *arguments).records:
-        said = {key: value for key, value in message.items() if key not in WHERE_IT_WAS_SEEN}
-        found[message["src"], message["dst"]].append((message["time_ns"], said))
+        sent = {key: value for key, value in message.items() if key not in WHERE_IT_WAS_SEEN}
+        found[message["src"], message["dst"]].append((message["time_ns"], sent))
     return found
 
 
@@ -107,19 +107,19 @@ def test_a_running_cluster_is_read_through_the_loss_of_its_leader(seen: Seen) ->
 
 def test_the_messages_match_the_decrypted_packets(seen: Seen) -> None:
     for ends in seen.clear.keys() | seen.decrypted.keys():
-        both = [[said for _, said in talk[ends]] for talk in (seen.clear, seen.decrypted)]
+        both = [[sent for _, sent in traffic[ends]] for traffic in (seen.clear, seen.decrypted)]
         common = min(map(len, both))
         assert both[0][:common] == both[1][:common]
-        for at_ns, said in seen.clear[ends][common:] + seen.decrypted[ends][common:]:
-            assert min(abs(at_ns - kill_ns) for kill_ns in seen.kills_ns) < SECOND, f"not cut off by a kill: {said}"
-    large = [said for messages in seen.clear.values() for _, said in messages if said["payload_length"] > LARGE]
+        for at_ns, sent in seen.clear[ends][common:] + seen.decrypted[ends][common:]:
+            assert min(abs(at_ns - kill_ns) for kill_ns in seen.kills_ns) < SECOND, f"not cut off by a kill: {sent}"
+    large = [sent for messages in seen.clear.values() for _, sent in messages if sent["payload_length"] > LARGE]
     assert len(large) == 2, "one for each follower"
 
 
 def test_client_statements_match_the_decrypted_packets(seen: Seen) -> None:
     """The clients run inside the nodes, and query the leader. Packets to a node's own address cross no network."""
     clear, decrypted = (
-        Counter((one["client"], one["server"], one["statement"], one["outcome"]) for one in asked)
+        Counter((request["client"], request["server"], request["statement"], request["outcome"]) for request in asked)
         for asked in (seen.clear_sql, seen.decrypted_sql)
     )
     assert "INSERT INTO test VALUES (randomblob(?))" in [statement for _, _, statement, _ in clear]

@@ -72,8 +72,10 @@ def test_a_running_cluster_of_lxd_is_read_through_the_loss_of_its_leader_and_res
         asked = run("sql", "--json", str(folder / "clear.pcapng")).records
     assert max(message["payload_length"] for message in written) > LARGE
     assert not any("missing" in message for message in written)
-    assert len({one["client"].partition(":")[0] for one in asked}) == 3, "each member asks the leader, itself included"
-    assert any("INTO config" in (one["statement"] or "") and one["changes"] for one in asked)
+    assert len({request["client"].partition(":")[0] for request in asked}) == 3, (
+        "each member asks the leader, itself included"
+    )
+    assert any("INTO config" in (request["statement"] or "") and request["changes"] for request in asked)
     summary = live.lines[-1]
     assert (live.errors, summary["gaps"], summary["sources"][0]["dropped"]) == ("", 0, 0)
     violated = {found["rule"] for found in summary["findings"] if found["verdict"] == "violation"}

@@ -18,7 +18,7 @@ from tests.support.drive.written import tshark
 from tests.support.rig import networks
 from tests.support.rig.live_watching import shared_folder
 from tests.support.rig.networks import needs_root
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 
 if TYPE_CHECKING:
     from collections.abc import Sequence
@@ -26,7 +26,7 @@ if TYPE_CHECKING:
 
 @needs_root
 def test_the_output_file_is_private_and_names_its_processes() -> None:
-    with networks.new_namespace(), shared_folder() as folder, speakers() as both:
+    with networks.new_namespace(), shared_folder() as folder, process_pair() as both:
         file = folder / "clear.pcapng"
         process_id, name = int(both.connecting), Path(f"/proc/{both.connecting}/comm").read_text()[:-1]
         with live("--process", both.connecting, "--write", str(file)) as process:
@@ -36,11 +36,11 @@ def test_the_output_file_is_private_and_names_its_processes() -> None:
             process.wait(timeout=60)
         status = file.stat()
         messages = run("messages", "--json", str(file)).records
-        told = {(packet.sniffed_on, packet.process_information["proc"]["id"]) for packet in rdpcap(str(file))}
+        reported = {(packet.sniffed_on, packet.process_information["proc"]["id"]) for packet in rdpcap(str(file))}
         shown = tshark(file, "frame.interface_name")
     assert (status.st_uid, status.st_mode & 0o777) == (pwd.getpwnam("nobody").pw_uid, 0o600)
     assert [(each["message"], each["term"]) for each in messages] == [("AppendEntries", 3)]
-    assert told == {(f"{name}[{process_id}]", process_id)}
+    assert reported == {(f"{name}[{process_id}]", process_id)}
     assert {interface for (interface,) in shown} == {f"{name}[{process_id}]"}, "also for who does not know processes"
 
 
@@ -80,7 +80,7 @@ def test_an_unmatched_process_name_is_the_reason_for_an_unknown_state() -> None:
     [((), "has exchanged no TCP data"), ((b"GET / HTTP/1.0\r\n\r\n",), "without TLS"), ((HELLO, HEARTBEAT), None)],
 )
 def test_live_says_why_a_process_may_have_yielded_nothing(traffic: Sequence[bytes], reason: str | None) -> None:
-    with networks.new_namespace(), speakers() as both, live("--process", both.connecting) as process:
+    with networks.new_namespace(), process_pair() as both, live("--process", both.connecting) as process:
         both.say(*traffic)
         process.terminate()
         _, errors = process.communicate(timeout=60)

@@ -283,7 +283,7 @@ def test_plaintext_beside_tls_is_unchanged() -> None:
     for file in (REAL, "noise-canon-0.18.1.pcap"):
         opened = Opened(PCAPS / file, KEYS)
         clear = Opened(PCAPS / file, None)
-        assert list(map(captures.told, opened.events)) == list(map(captures.told, clear.events))
+        assert list(map(captures.comparable, opened.events)) == list(map(captures.comparable, clear.events))
         statistics, expected = opened.dissection.statistics, clear.dissection.statistics
         for name in type(statistics).__slots__:
             assert getattr(statistics, name) == getattr(expected, name)

@@ -50,8 +50,8 @@ def without_one_segment_each(packets: Sequence[Packet]) -> Iterator[Packet]:
 @needs_tshark
 def test_an_undecryptable_leader_is_not_reported_as_silent() -> None:
     (facts,) = analyze(without_one_segment_each(packets()), tls_keys=KEYS).clusters
-    assert [one.cause for one in facts.leader_unknown] == ["unreadable"]
-    assert "heartbeats_absent" not in [one.cause for one in facts.leaderless]
+    assert [period.cause for period in facts.leader_unknown] == ["unreadable"]
+    assert "heartbeats_absent" not in [period.cause for period in facts.leaderless]
 
 
 @needs_tshark
@@ -63,7 +63,7 @@ def test_an_undecryptable_follower_is_not_reported_as_lagging() -> None:
         if packet.frame > 780 and is_sent(packet, LEADER, "10.77.77.1")
     )
     findings = analyze([*packets()[:lost], *packets()[lost + 1 :]], tls_keys=KEYS).findings
-    assert "slow_catch_up" not in [one.kind for one in findings]
+    assert "slow_catch_up" not in [finding.kind for finding in findings]
 
 
 def is_sent(packet: Packet, sender: str, receiver: str) -> bool:

@@ -19,7 +19,7 @@ from raft_dissect.wire.client_codec import encode_request
 from tests.support.build.plaintext import HEADER, HEARTBEAT, HELLO, SQL
 from tests.support.rig import networks
 from tests.support.rig.networks import needs_root
-from tests.support.rig.proxying import speakers
+from tests.support.rig.proxying import process_pair
 
 if TYPE_CHECKING:
     from collections.abc import Collection, Iterator
@@ -51,22 +51,22 @@ def messages(found: Collection[Event]) -> list[Message]:
 
 
 def test_joined_packets_carry_messages_and_measure_the_network() -> None:
-    with speakers() as both, open_both(["lo"], [both.connecting]) as capture:
+    with process_pair() as both, open_both(["lo"], [both.connecting]) as capture:
         both.say(HELLO, HEARTBEAT, HEARTBEAT)
         with suppress(ConnectionRefusedError):
             socket.create_connection(("127.0.0.1", OTHER_PORT))
         both.close()
         found = events(capture)
-    told = messages(found)
-    assert [message.header for message in told] == [HEADER, HEADER]
-    assert {capture.files[message.place.file] for message in told} == {"lo"}
-    assert told[0].stream.round_trips, "the network's, which no process knows"
+    reported = messages(found)
+    assert [message.header for message in reported] == [HEADER, HEADER]
+    assert {capture.files[message.place.file] for message in reported} == {"lo"}
+    assert reported[0].stream.round_trips, "the network's, which no process knows"
     assert sorted(event.kind for event in found if isinstance(event, TransportEvent)) == ["closed", "refused"]
     assert [event.reason for event in found if isinstance(event, StreamClosed)] == ["fin"]
 
 
 def test_a_preexisting_connection_is_matched_to_its_packets() -> None:
-    with speakers() as both:
+    with process_pair() as both:
         both.say(HELLO, HEARTBEAT)
         with open_both(["lo"], [both.accepting]) as capture:
             for _ in range(3):
@@ -81,7 +81,7 @@ def test_a_preexisting_connection_is_matched_to_its_packets() -> None:
 
 def test_rapid_messages_are_matched_to_their_own_packets() -> None:
     """They all have the same length, so many alignments are possible."""
-    with speakers() as both:
+    with process_pair() as both:
         both.say(HELLO, HEARTBEAT)
         with open_both(["lo"], [both.accepting]) as capture:
             for _ in range(8):
@@ -95,7 +95,7 @@ def test_rapid_messages_are_matched_to_their_own_packets() -> None:
 def test_requests_of_a_preexisting_client_stay_separate() -> None:
     """Several requests are needed to identify a client, and they are held until then."""
     statements = [encode_request("EXEC_SQL", {"database": 0, "sql": f"UPDATE t SET v = {v}"}) for v in range(8)]
-    with speakers() as both:
+    with process_pair() as both:
         both.say(SQL)
         with open_both(["lo"], [both.accepting], clients=True) as capture:
             for statement in statements:
@@ -109,10 +109,10 @@ def test_requests_of_a_preexisting_client_stay_separate() -> None:
 
 
 def test_traffic_that_crosses_no_interface_comes_from_the_process_alone() -> None:
-    with speakers() as both, open_both(["lo"], [both.connecting], [OTHER_PORT]) as capture:
+    with process_pair() as both, open_both(["lo"], [both.connecting], [OTHER_PORT]) as capture:
         both.say(HELLO, HEARTBEAT, HEARTBEAT)
         both.close()
-        told = messages(events(capture))
-    assert [message.header for message in told] == [HEADER, HEADER]
-    assert {capture.files[message.place.file] for message in told} == {both.connecting}
-    assert told[0].stream.round_trips is None
+        reported = messages(events(capture))
+    assert [message.header for message in reported] == [HEADER, HEADER]
+    assert {capture.files[message.place.file] for message in reported} == {both.connecting}
+    assert reported[0].stream.round_trips is None

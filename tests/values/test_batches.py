@@ -7,7 +7,7 @@ import pytest
 from raft_dissect import Dissection, messages
 from raft_dissect.values import Diagnostic, Message
 from raft_dissect.values.batches import MessageBatch
-from tests.support.captures import SAMPLE, told
+from tests.support.captures import SAMPLE, comparable
 from tests.support.paths import PCAPS
 
 
@@ -39,15 +39,17 @@ def test_rows_match_their_messages(file: str) -> None:
 def test_events_come_in_the_same_order_from_batches() -> None:
     path = PCAPS / "s7-stall-canon-0.18.1.pcap"
     batches = Dissection(path).batches()
-    assert [told(event) for batch in batches for event in batch] == [told(event) for event in Dissection(path)]
+    assert [comparable(event) for batch in batches for event in batch] == [
+        comparable(event) for event in Dissection(path)
+    ]
 
 
 def test_other_events_keep_their_order_among_the_rows() -> None:
     message = next(iter(messages(PCAPS / "s4-64k-canon-0.18.1.pcap")))
-    said = Diagnostic("limit", message.place, None, None, None, "a bound")
-    batch = MessageBatch.of([message, said, message, said, said])
+    diagnostic = Diagnostic("limit", message.place, None, None, None, "a bound")
+    batch = MessageBatch.of([message, diagnostic, message, diagnostic, diagnostic])
     assert [before for before, _ in batch.others] == [1, 2, 2]
-    assert list(batch) == [message, said, message, said, said]
+    assert list(batch) == [message, diagnostic, message, diagnostic, diagnostic]
     assert len(batch) == 2
 
 

@@ -30,22 +30,25 @@ def set_back(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFa
     """The capture with its clock set midway, and the size of the jump in nanoseconds."""
     by: int = request.param
     path = tmp_path_factory.mktemp("set") / FILE
-    moved = [one._replace(time_ns=one.time_ns + (by if one.frame > STEP else 0)) for one in captures.packets(FILE)]
+    moved = [
+        packet._replace(time_ns=packet.time_ns + (by if packet.frame > STEP else 0))
+        for packet in captures.packets(FILE)
+    ]
     path.write_bytes(pcap(*moved))
     return path, by
 
 
 def test_results_are_shown_in_clock_time(set_back: tuple[Path, int]) -> None:
     path, by = set_back
-    told = run("events", "--json", str(path)).records
+    reported = run("events", "--json", str(path)).records
     expected = run("events", "--json", str(PCAPS / FILE)).records
-    for one in expected:
-        one["time_ns"] += by if one["frame"] > STEP else 0
-    changes = [one for one in told if one["event"] == "diagnostic"]
-    assert [(one["diagnostic"], one["frame"]) for one in changes] == [("clock_set", STEP)]
-    rest = [one for one in told if one["event"] != "diagnostic"]
-    assert [without_times(one) for one in rest] == [without_times(one) for one in expected]
-    assert [one["time_ns"] for one in rest] == [one["time_ns"] for one in expected]
+    for item in expected:
+        item["time_ns"] += by if item["frame"] > STEP else 0
+    changes = [event for event in reported if event["event"] == "diagnostic"]
+    assert [(change["diagnostic"], change["frame"]) for change in changes] == [("clock_set", STEP)]
+    rest = [event for event in reported if event["event"] != "diagnostic"]
+    assert [without_times(item) for item in rest] == [without_times(item) for item in expected]
+    assert [item["time_ns"] for item in rest] == [item["time_ns"] for item in expected]
 
 
 def without_times(record: Any) -> Any:
@@ -59,7 +62,7 @@ def without_times(record: Any) -> Any:
 
 def test_durations_are_unchanged(set_back: tuple[Path, int]) -> None:
     path, _ = set_back
-    reports = (json.loads(run("report", "--json", str(one)).out) for one in (path, PCAPS / FILE))
+    reports = (json.loads(run("report", "--json", str(item)).out) for item in (path, PCAPS / FILE))
     (then,), (before,) = (report["clusters"] for report in reports)
     for key in ("leaders", "leaderless", "snapshots", "elections", "rejections", "term_changes"):
         assert without_times(then[key]) == without_times(before[key]), key
@@ -67,8 +70,10 @@ def test_durations_are_unchanged(set_back: tuple[Path, int]) -> None:
 
 def test_audit_results_are_unchanged(set_back: tuple[Path, int]) -> None:
     path, _ = set_back
-    then, before = (run("audit", "--json", str(one)).records for one in (path, PCAPS / FILE))
-    assert [(one["rule"], one["frame"]) for one in then[:-1]] == [(one["rule"], one["frame"]) for one in before[:-1]]
+    then, before = (run("audit", "--json", str(item)).records for item in (path, PCAPS / FILE))
+    assert [(item["rule"], item["frame"]) for item in then[:-1]] == [
+        (item["rule"], item["frame"]) for item in before[:-1]
+    ]
 
 
 # Clock changes
@@ -79,13 +84,13 @@ def shown(clocks: list[int]) -> tuple[list[int], list[str], list[int]]:
     time = RunningTime()
     items = list(time.run(packet(number, FIRST + clock * SECOND) for number, clock in enumerate(clocks, 1)))
     packets = [item for item in items if isinstance(item, Packet)]
-    said = [
+    output = [
         item.detail.removeprefix("the capture clock was set ") for item in items if isinstance(item, CaptureProblem)
     ]
     return (
-        [(one.time_ns - FIRST) // SECOND for one in packets],
-        said,
-        [(time.clock_ns(one.time_ns) - FIRST) // SECOND for one in packets],
+        [(packet.time_ns - FIRST) // SECOND for packet in packets],
+        output,
+        [(time.clock_ns(packet.time_ns) - FIRST) // SECOND for packet in packets],
     )
 
 
@@ -94,9 +99,9 @@ def test_late_packets_change_nothing() -> None:
 
 
 def test_running_time_continues_when_the_clock_is_set_back_and_forward() -> None:
-    running, said, clocks = shown([100, 101, 1, 2, 103, 104])
+    running, output, clocks = shown([100, 101, 1, 2, 103, 104])
     assert running == [100, 101, 101, 102, 103, 104]
-    assert said == ["back by 100 s", "forward again by 100 s"]
+    assert output == ["back by 100 s", "forward again by 100 s"]
     assert clocks == [100, 101, 1, 2, 103, 104]
 
 

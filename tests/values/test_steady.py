@@ -58,7 +58,7 @@ class Changing(Script):
         super()._send(sender, receiver, data)
 
 
-def talk(script: Script, rounds: int = 40) -> Script:
+def dialogue(script: Script, rounds: int = 40) -> Script:
     """A leader with two followers, which gets a client entry in every third round of heartbeats."""
     last = 8
     script.append(1, 2, 2, (1, last)).append(1, 3, 2, (1, last)).result(2, 1, 2, last).result(3, 1, 2, last)
@@ -111,7 +111,7 @@ def check(script: Script, path: Path) -> int:
 
 @pytest.mark.parametrize("name", fields())
 def test_results_are_the_same_whichever_field_changes(name: str, tmp_path: Path) -> None:
-    check(talk(Changing(*fields()[name]), 40 if EVERY else 18), tmp_path / "changing.pcap")
+    check(dialogue(Changing(*fields()[name]), 40 if EVERY else 18), tmp_path / "changing.pcap")
 
 
 RULE = Rule("OWN-01", "Nothing is left to say", "warning", "A field is 0.", "", "The field.", "", "It is not.")
@@ -147,7 +147,7 @@ def test_a_new_rule_sees_every_field_that_it_does_not_declare_steady(
     """Of 82 results the last 58 are changed, 3 of each dozen to a non-zero capacity."""
     add(rules_about("capacity", declared), monkeypatch)
     path = tmp_path / "changing.pcap"
-    check(talk(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), path)
+    check(dialogue(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), path)
     assert found(path) == 4 * 3 + 3
 
 
@@ -157,7 +157,7 @@ def test_a_new_rule_that_declares_its_own_field_steady_is_detected(
     add(rules_about("capacity", STEADY_FIELDS | {"capacity"}), monkeypatch)
     monkeypatch.setattr(auditor, "GROUPS", auditor.GROUPS[-1:])  # other groups may not declare it steady
     with pytest.raises(AssertionError):
-        check(talk(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), tmp_path / "changing.pcap")
+        check(dialogue(Changing(*fields()["AppendEntriesResult w-0.22.1 capacity at 42"])), tmp_path / "changing.pcap")
 
 
 @pytest.mark.parametrize("size", [4, 8, 16])
@@ -194,7 +194,7 @@ from tests.values import test_steady as tests
 
 tests.add(tests.rules_about("own", tests.STEADY_FIELDS), tests.pytest.MonkeyPatch())
 (name,) = (name for name in tests.fields() if " own " in name)
-script = tests.talk(tests.Changing(*tests.fields()[name]))
+script = tests.dialogue(tests.Changing(*tests.fields()[name]))
 tests.check(script, path)
 print(tests.found(path), "of", 15)
 """

@@ -21,7 +21,7 @@ from raft_dissect.wire.client_rows import rows_in
 from raft_dissect.wire.client_table import REQUESTS
 from raft_dissect.wire.errors import MalformedError
 from tests.support.build.client_messages import BY_NAME, MESSAGES
-from tests.support.build.clients import DONE, KINDS, LXD, said
+from tests.support.build.clients import DONE, KINDS, LXD, stream_messages
 from tests.support.effort import few
 from tests.support.paths import PCAPS
 
@@ -58,7 +58,7 @@ def test_messages_of_real_clients_decode_to_their_last_byte_and_encode_back(
     file: str, port: int, messages: int
 ) -> None:
     count = 0
-    for requests, responses in said(file, port):
+    for requests, responses in stream_messages(file, port):
         for type_, schema, body in requests:
             fields = decode_request(type_, schema, body)
             encoded = encode_request(type_, fields, schema=schema)[8:]

@@ -29,7 +29,7 @@ def test_unreleased_versions_sort_last() -> None:
 def test_ranges_are_formatted_as_text() -> None:
     assert str(Versions(DQLITE, before=NOT_RELEASED)) == "dqlite up to v1.18.6"
     versions = Versions(CANONICAL, "v0.9.22"), Versions(DQLITE), Versions(COWSQL, before="v0.19.0")
-    assert listed([str(one) for one in versions]) == (
+    assert listed([str(version) for version in versions]) == (
         "canonical/raft from v0.9.22, dqlite, and cowsql/raft before v0.19.0"
     )
     assert listed([]) == ""

@@ -322,8 +322,8 @@ def test_http_on_a_port_of_servers_is_left_to_wireshark(tmp_path: Path) -> None:
         connection.reply(0, b"HTTP/1.1 200 OK\r\nContent-Length: 5\r\n\r\nhello", received=len(asked)),
     ]
     path = write(tmp_path / "http.pcap", capture(frames))
-    said = packet_list(path, "-o", f"craft.tcp_ports:{connection.server.port}", "-Y", "http and not craft")
-    assert [line.strip() for line in said] == ["POST /api HTTP/1.1", "HTTP/1.1 200 OK"]
+    summary = packet_list(path, "-o", f"craft.tcp_ports:{connection.server.port}", "-Y", "http and not craft")
+    assert [line.strip() for line in summary] == ["POST /api HTTP/1.1", "HTTP/1.1 200 OK"]
 
 
 # --- What is missing or wrong ---
@@ -345,10 +345,10 @@ def test_messages_are_found_again_after_a_gap(tmp_path: Path) -> None:
     path = write(tmp_path / "thin.pcap", thin)
     shown = dissected(path)
 
-    def said(records: Sequence[dict[str, Any]]) -> Counter[str]:
+    def summary(records: Sequence[dict[str, Any]]) -> Counter[str]:
         return Counter(repr((record["type"], sorted(record["fields"].items()))) for record in records)
 
-    sent, found = said(ours(packets)), said(messages(shown))
+    sent, found = summary(ours(packets)), summary(messages(shown))
     assert not found - sent  # no invented messages
     assert found.total() > sent.total() * 0.9
     assert experts(shown)["craft.gap.note"] > 5

@@ -206,14 +206,14 @@ def test_a_truncated_file_raises_after_its_messages(tmp_path: Path) -> None:
 
 
 @pytest.mark.parametrize(
-    ("options", "said"),
+    ("options", "wording"),
     [
         ({"display_filter": "craft.no_such_field == 1"}, "craft.no_such_field"),
         pytest.param({"override_prefs": {"craft.no_such_preference": "1"}}, "unknown preference", marks=thorough),
     ],
 )
-def test_input_that_tshark_rejects_is_an_error(options: dict[str, Any], said: str) -> None:
-    with pytest.raises(wireshark.TsharkFailedError, match=said) as error:
+def test_input_that_tshark_rejects_is_an_error(options: dict[str, Any], wording: str) -> None:
+    with pytest.raises(wireshark.TsharkFailedError, match=wording) as error:
         count(**options)
     assert message_of(error).startswith("tshark: ")
 

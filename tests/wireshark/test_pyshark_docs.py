@@ -31,9 +31,9 @@ def test_the_examples_print_the_documented_output(monkeypatch: pytest.MonkeyPatc
     monkeypatch.chdir(ROOT)
     monkeypatch.setattr(pyshark_setup, "_prepare", prepared_once)
     test = doctest.DocTestParser().get_doctest("\n".join(SHOWN), {}, "pyshark.md", "pyshark.md", 0)
-    said: list[str] = []
-    results = doctest.DocTestRunner(optionflags=doctest.NORMALIZE_WHITESPACE).run(test, out=said.append)
-    assert results.failed == 0, "".join(said)
+    output: list[str] = []
+    results = doctest.DocTestRunner(optionflags=doctest.NORMALIZE_WHITESPACE).run(test, out=output.append)
+    assert results.failed == 0, "".join(output)
     assert results.attempted == 2
 
 

@@ -33,8 +33,13 @@ def facts(script: Script, *others: Timed) -> ClusterFacts:
 def missing(found: ClusterFacts) -> list[tuple[object, ...]]:
     """Each absence: server, kind, start and end in milliseconds."""
     return [
-        (one.server, one.kind, ms(one.begun.time_ns), None if one.ended is None else ms(one.ended.time_ns))
-        for one in found.absences
+        (
+            absence.server,
+            absence.kind,
+            ms(absence.begun.time_ns),
+            None if absence.ended is None else ms(absence.ended.time_ns),
+        )
+        for absence in found.absences
     ]
 
 
@@ -68,7 +73,7 @@ def replaced(script: Script, id_: int) -> Script:
     """Server 2 is removed at 9 s; a server starts at its address and is made a member."""
     first, second = change(2, {1: VOTER, 3: VOTER}), change(2, {1: VOTER, 3: VOTER, id_: SPARE}, {id_: address(2)})
     script.at(9000).append(1, 3, 2, (1, 1), first).result(3, 1, 2, 2)
-    script.listen(id_, 2).opens_anew()
+    script.listen(id_, 2).with_handshakes()
     for follower in (3, id_):
         script.append(1, follower, 2, (2, 2), second).result(follower, 1, 2, 3)
     for time in range(9100, 12_000, 100):

@@ -17,7 +17,7 @@ from raft_dissect.wire.client_codec import Value, encode_request, encode_respons
 from raft_dissect.wire.dqlite import Command, Database, encode_command, encode_snapshot
 from tests.support.build import canary_sql
 from tests.support.build.capture_files import block, option
-from tests.support.build.clients import DONE, Talk
+from tests.support.build.clients import DONE, Dialogue
 from tests.support.build.databases import FRAMES, PAGE, pages_of
 from tests.support.build.packets import (
     ACK,
@@ -200,7 +200,7 @@ def _other_protocols(secret: Canaries) -> Iterator[bytes]:
     request = f"GET /{secret.text('URL')} HTTP/1.1\r\nCookie: {secret.text('cookie')}\r\n\r\n{secret.text('body')}"
     response = f"HTTP/1.1 403 {secret.text('reason')}\r\nServer: {secret.text('header')}\r\n\r\n{secret.text('page')}"
     yield from (
-        Talk(opened=False, connection=_connection(secret)).send(request.encode()).answer(response.encode()).frames
+        Dialogue(opened=False, connection=_connection(secret)).send(request.encode()).answer(response.encode()).frames
     )
     hello = b"\x01\0\0\x30" + secret.blob("TLS random", 34) + secret.text("server name").encode()
     records = b"\x16\x03\x01\0\x34" + hello + b"\x17\x03\x03\0\x28" + secret.blob("TLS record", 40)
@@ -295,10 +295,10 @@ def _value(value: float | str | bytes) -> Value:
 
 
 def _clients(secret: Canaries, writes: list[canary_sql.Statement], connection: Connection) -> Iterator[bytes]:
-    talk = Talk(connection=connection)
+    dialogue = Dialogue(connection=connection)
 
     def exchange(request: str, asked: dict[str, object], response: str, **answered: object) -> None:
-        talk.send(encode_request(request, asked)).answer(encode_response(response, answered))
+        dialogue.send(encode_request(request, asked)).answer(encode_response(response, answered))
 
     exchange("CLIENT", {"id": secret.integer("client id")}, "WELCOME", heartbeat_timeout=15000)
     exchange("OPEN", {"filename": secret.name("opened"), "flags": 0, "vfs": secret.name("VFS")}, "DB", database=0)
@@ -323,9 +323,9 @@ def _clients(secret: Canaries, writes: list[canary_sql.Statement], connection: C
             exchange("QUERY_SQL", asked, "ROWS", columns=columns, rows=rows, end=DONE)
     for suffix in (b"", b"\1\x63" + bytes(6) + secret.blob("parameter of an unknown type", 8)):
         body = bytes(8) + b"SELECT 1\0" + secret.blob("padding of a text", 7) + suffix
-        talk.send(struct.pack("<IBBH", len(body) // 8, 8, 0, 0) + body)
-        talk.answer(struct.pack("<IBBH", 1, 8, 0, 0) + secret.blob("unused word of a response", 8))
+        dialogue.send(struct.pack("<IBBH", len(body) // 8, 8, 0, 0) + body)
+        dialogue.answer(struct.pack("<IBBH", 1, 8, 0, 0) + secret.blob("unused word of a response", 8))
     # Before dqlite 1.6, the leader's address has no id before it.
     legacy = f"é{secret.name('legacy leader')}:1".encode().ljust(24, b"\0")
-    talk.send(encode_request("LEADER", {})).answer(struct.pack("<IBBH", 3, 1, 0, 0) + legacy)
-    yield from talk.frames
+    dialogue.send(encode_request("LEADER", {})).answer(struct.pack("<IBBH", 3, 1, 0, 0) + legacy)
+    yield from dialogue.frames

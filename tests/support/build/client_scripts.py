@@ -23,10 +23,10 @@ def timed(*frames: tuple[int, bytes]) -> list[Packet]:
     ]
 
 
-def says(ms: int, speaker: Address, listener: Address, *, begun: int = 0, **message: Any) -> list[tuple[int, bytes]]:
+def sends(ms: int, sender: Address, listener: Address, *, begun: int = 0, **message: Any) -> list[tuple[int, bytes]]:
     """A message between servers at `ms`, on a connection that was opened at `begun`."""
-    connection = Connection(Address(speaker.host, 50000 + ms), listener)
-    hello = wire.encode_handshake("raft", int(speaker.host[-1]), f"{speaker.host}:{speaker.port}")
-    said = wire.encode_message(**message)
+    connection = Connection(Address(sender.host, 50000 + ms), listener)
+    hello = wire.encode_handshake("raft", int(sender.host[-1]), f"{sender.host}:{sender.port}")
+    sent = wire.encode_message(**message)
     opening = [(begun, frame) for frame in (*connection.opening(), connection.data(0, hello))]
-    return [*opening, (ms, connection.data(len(hello), said))]
+    return [*opening, (ms, connection.data(len(hello), sent))]

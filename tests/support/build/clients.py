@@ -34,7 +34,7 @@ DONE = 2**64 - 1
 MORE = 0xEEEEEEEEEEEEEEEE
 
 
-class Said(NamedTuple):
+class StreamMessage(NamedTuple):
     """A message as found in a stream."""
 
     type: int
@@ -42,7 +42,7 @@ class Said(NamedTuple):
     body: bytes
 
 
-def said(file: str, port: int) -> list[tuple[list[Said], list[Said]]]:
+def stream_messages(file: str, port: int) -> list[tuple[list[StreamMessage], list[StreamMessage]]]:
     """The requests and responses of each client connection to a port. The capture must be complete and in order."""
     streams: dict[bytes, bytes] = defaultdict(bytes)
     with open_capture([file]) as opened:
@@ -60,16 +60,16 @@ def said(file: str, port: int) -> list[tuple[list[Said], list[Said]]]:
     return found
 
 
-def _messages(data: bytes) -> list[Said]:
+def _messages(data: bytes) -> list[StreamMessage]:
     messages = []
     while data:
         words, type_, schema, _ = struct.unpack_from("<IBBH", data)
-        messages.append(Said(type_, schema, data[8 : 8 + words * 8]))
+        messages.append(StreamMessage(type_, schema, data[8 : 8 + words * 8]))
         data = data[8 + words * 8 :]
     return messages
 
 
-def heard(packets: Iterable[Packet], **options: Any) -> list[ClientEvent]:
+def client_events(packets: Iterable[Packet], **options: Any) -> list[ClientEvent]:
     """The engine's client events, which must be the same for single packets and for one block."""
     packets = list(packets)
     engine, in_block = Engine(clients=True, **options), Engine(clients=True, **options)
@@ -79,27 +79,30 @@ def heard(packets: Iterable[Packet], **options: Any) -> list[ClientEvent]:
     engine.close()
     in_block.close()
     events = engine.take_clients()
-    assert told(in_block.take_clients()) == told(events)
+    assert summarized(in_block.take_clients()) == summarized(events)
     return events
 
 
-def told(events: Iterable[ClientEvent]) -> list[tuple[Any, ...]]:
+def summarized(events: Iterable[ClientEvent]) -> list[tuple[Any, ...]]:
     """Exchanges as plain values: names, bodies, packets."""
     return [
-        (one.request.name, one.request.body, one.request.first, one.is_last)
-        + ((one.response.name, one.response.body, one.response.place) if one.response is not None else ())
-        for one in events
-        if isinstance(one, ClientExchange)
+        (event.request.name, event.request.body, event.request.first, event.is_last)
+        + ((event.response.name, event.response.body, event.response.place) if event.response is not None else ())
+        for event in events
+        if isinstance(event, ClientExchange)
     ]
 
 
 def names(events: Iterable[ClientEvent]) -> list[tuple[str, str | None]]:
     """Each request with the response to it."""
-    exchanges = (one for one in events if isinstance(one, ClientExchange))
-    return [(one.request.name, one.response.name if one.response is not None else None) for one in exchanges]
+    exchanges = (event for event in events if isinstance(event, ClientExchange))
+    return [
+        (exchange.request.name, exchange.response.name if exchange.response is not None else None)
+        for exchange in exchanges
+    ]
 
 
-class Talk:
+class Dialogue:
     """A client and a server that take turns; `frames` are the packets so far."""
 
     def __init__(self, *, opened: bool = True, connection: Connection | None = None) -> None:
@@ -109,14 +112,14 @@ class Talk:
         if opened:
             self.send(struct.pack("<Q", 1))
 
-    def send(self, data: bytes, sizes: Sequence[int] = (1448,)) -> Talk:
+    def send(self, data: bytes, sizes: Sequence[int] = (1448,)) -> Dialogue:
         """The client sends bytes, in segments of these sizes."""
         for packet in self.connection.segments(data, sizes, self._sent):
             self.frames.append(packet)
         self._sent += len(data)
         return self
 
-    def answer(self, data: bytes, size: int = 1448) -> Talk:
+    def answer(self, data: bytes, size: int = 1448) -> Dialogue:
         """The server sends bytes."""
         for start in range(0, len(data), size):
             piece = data[start : start + size]
@@ -124,12 +127,12 @@ class Talk:
             self._received += len(piece)
         return self
 
-    def execute(self, sql: str, changed: int = 1, **fields: Any) -> Talk:
+    def execute(self, sql: str, changed: int = 1, **fields: Any) -> Dialogue:
         """A statement that is executed."""
         self.send(encode_request("EXEC_SQL", {"database": 0, "sql": sql, **fields}))
         return self.answer(encode_response("RESULT", {"last_insert_id": 1, "rows_affected": changed}))
 
-    def fail(self, sql: str, code: int, message: str) -> Talk:
+    def fail(self, sql: str, code: int, message: str) -> Dialogue:
         """A statement that fails."""
         self.send(encode_request("EXEC_SQL", {"database": 0, "sql": sql}))
         return self.answer(encode_response("FAILURE", {"code": code, "message": message}))

@@ -319,9 +319,9 @@ class Transcript:
         ]
         for copy, each in zip(utterances, self.utterances, strict=True):
             copy.captured = each.captured
-        talk = Transcript(list(channels.values()), utterances)
-        talk.others = list(self.others)
-        return talk
+        dialogue = Transcript(list(channels.values()), utterances)
+        dialogue.others = list(self.others)
+        return dialogue
 
     @property
     def messages(self) -> list[Utterance]:
@@ -634,12 +634,12 @@ class _Frame(NamedTuple):
     completes: Utterance | None = None
 
 
-def _written(talk: Transcript) -> Written:
-    said: dict[Channel, list[tuple[int, Utterance]]] = {channel: [] for channel in talk.channels}
-    for rank, utterance in enumerate(sorted(talk.utterances, key=lambda each: each.time_ns)):
-        said[utterance.channel].append((rank, utterance))
-    frames = [frame for channel, ranked in said.items() if ranked for frame in _carried(channel, ranked)]
-    frames += [_Frame(time_ns, len(talk.utterances), data) for time_ns, data in talk.others]
+def _written(dialogue: Transcript) -> Written:
+    sent_items: dict[Channel, list[tuple[int, Utterance]]] = {channel: [] for channel in dialogue.channels}
+    for rank, utterance in enumerate(sorted(dialogue.utterances, key=lambda each: each.time_ns)):
+        sent_items[utterance.channel].append((rank, utterance))
+    frames = [frame for channel, ranked in sent_items.items() if ranked for frame in _carried(channel, ranked)]
+    frames += [_Frame(time_ns, len(dialogue.utterances), data) for time_ns, data in dialogue.others]
     frames.sort(key=lambda frame: frame[:2])
     packets = [
         Packet(frame.data, frame.time_ns, ETHERNET, len(frame.data), number) for number, frame in enumerate(frames, 1)

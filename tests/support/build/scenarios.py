@@ -431,7 +431,7 @@ class _Act(NamedTuple):
     do: Callable[[int], None]
 
 
-class _Said(NamedTuple):
+class _MessageSpec(NamedTuple):
     """The result of an `at` statement: for each of its times, the utterances by receiver."""
 
     rounds: list[list[tuple[int, Utterance]]]
@@ -445,8 +445,8 @@ class _Reader:
         self._releases: dict[int, Release] = {}
         self._midway = False
         self._acts: list[_Act] = []
-        self._numbered: list[_Said] = []
-        self._named: dict[str, _Said] = {}
+        self._numbered: list[_MessageSpec] = []
+        self._named: dict[str, _MessageSpec] = {}
         self._expected: list[tuple[Expectation, Callable[[Written], int | None]]] = []
         self._talk = Transcript()
         self._open: dict[tuple[int, int], Channel] = {}
@@ -492,8 +492,8 @@ class _Reader:
         path = FOLDER / "parts" / f"{statement.word('a name')}.txt"
         if not path.exists():
             raise statement.fail(f"there is no {path.name} in parts")
-        for one in _statements(path.read_text(), f"parts/{path.name}"):
-            self.read(one, included=True)
+        for item in _statements(path.read_text(), f"parts/{path.name}"):
+            self.read(item, included=True)
 
     def _server(self, word: str, statement: _Statement) -> int:
         server = statement.to_number(word, "server")
@@ -511,7 +511,7 @@ class _Reader:
 
     def _read_at(self, statement: _Statement, *, included: bool) -> None:
         times = _times(statement)
-        said = _Said([])
+        spec = _MessageSpec([])
         if statement.skip("silence"):
             self._at(times, lambda time_ns: self._talk.others.append((time_ns, _ARP)))
         elif statement.skip("kill"):
@@ -524,19 +524,19 @@ class _Reader:
             reset = self._pair(statement)
             self._at(times, lambda time_ns: self._end(reset, Ending("rst", time_ns, True), statement))
         else:
-            self._read_message(statement, times, said)
+            self._read_message(statement, times, spec)
         if statement.skip("as"):
             name = statement.word("a name")
             if name in self._named or name.isdigit():
                 raise statement.fail(f"{name!r} cannot be a name: it is a number, or there is one already")
-            self._named[name] = said
+            self._named[name] = spec
         if not included:
-            self._numbered.append(said)
+            self._numbered.append(spec)
 
     def _at(self, times: list[int], do: Callable[[int], None]) -> None:
         self._acts += [_Act(time_ns, do) for time_ns in times]
 
-    def _read_message(self, statement: _Statement, times: list[int], said: _Said) -> None:
+    def _read_message(self, statement: _Statement, times: list[int], spec: _MessageSpec) -> None:
         senders = self._servers(statement)
         statement.demand("->")
         receivers = self._servers(statement)
@@ -553,7 +553,7 @@ class _Reader:
         encoded = {sender: content.encoded(sender, self._releases[sender].layout) for sender in senders}
 
         def say(time_ns: int) -> None:
-            said.rounds.append(
+            spec.rounds.append(
                 [(pair[1], self._talk.say(self._channel(pair, time_ns), encoded[pair[0]], time_ns)) for pair in pairs]
             )
 
@@ -603,8 +603,10 @@ class _Reader:
         number = statement.number("round") if statement.skip("round") else 1
 
         def frame_in(written: Written) -> int:
-            said = self._numbered[int(place) - 1 :][:1] if place.isdigit() else [self._named.get(place, _Said([]))]
-            rounds = said[0].rounds[number - 1 : number] if said and number else []
+            spec = (
+                self._numbered[int(place) - 1 :][:1] if place.isdigit() else [self._named.get(place, _MessageSpec([]))]
+            )
+            rounds = spec[0].rounds[number - 1 : number] if spec and number else []
             for to, utterance in rounds[0] if rounds else []:
                 if receiver in (None, to):
                     return written.frames[utterance]

@@ -155,7 +155,7 @@ class Script:
         self._moved[server] = Address(f"10.0.0.{host}", port)
         return self
 
-    def opens_anew(self) -> Script:
+    def with_handshakes(self) -> Script:
         """From now on, the handshakes of new connections are captured."""
         self._handshakes = True
         return self

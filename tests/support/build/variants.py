@@ -43,7 +43,7 @@ def variants(file: str) -> list[Variant]:
 
 def called(file: str, name: str) -> list[Packet]:
     """The packets of one variant."""
-    return next(one.make() for one in variants(file) if one.name == name)
+    return next(variant.make() for variant in variants(file) if variant.name == name)
 
 
 def cuts(file: str) -> list[Variant]:

@@ -8,7 +8,7 @@ from raft_dissect import wire
 from raft_dissect.wire import table
 from raft_dissect.wire.client_codec import encode_request, encode_response
 from tests.support.build.client_scripts import FOLLOWERS, LEADER
-from tests.support.build.clients import Talk
+from tests.support.build.clients import Dialogue
 from tests.support.build.packets import Address, Connection
 
 if TYPE_CHECKING:
@@ -35,19 +35,19 @@ class Client:
     """One connection; `frames` are its packets so far."""
 
     def __init__(self, address: Address, server: Address = LEADER, *, opened: bool = True) -> None:
-        self._talk = Talk(opened=opened, connection=Connection(address, server))
+        self._dialogue = Dialogue(opened=opened, connection=Connection(address, server))
         self.frames: list[Timed] = []
         self._stamp(0)
 
     def _stamp(self, ms: int) -> None:
-        self.frames += [(ms, frame) for frame in self._talk.frames[len(self.frames) :]]
+        self.frames += [(ms, frame) for frame in self._dialogue.frames[len(self.frames) :]]
 
     def request(self, ms: int, request: bytes, response: bytes | None, took_ms: int = 1) -> Client:
         """Send a request, which may get no response."""
-        self._talk.send(request)
+        self._dialogue.send(request)
         self._stamp(ms)
         if response is not None:
-            self._talk.answer(response)
+            self._dialogue.answer(response)
             self._stamp(ms + took_ms)
         return self
 
@@ -64,7 +64,7 @@ class Client:
         return self.request(ms, request, encode_response("DB", {"database": 0}))
 
     def close(self, ms: int) -> Client:
-        self.frames.append((ms, self._talk.connection.rst(self._talk._sent)))
+        self.frames.append((ms, self._dialogue.connection.rst(self._dialogue._sent)))
         return self
 
 

@@ -53,7 +53,7 @@ def found(capture: Capture, rule: str) -> list[AuditFinding]:
     return [finding for finding in verdicts(capture).findings if finding.rule.id == rule]
 
 
-class Said(NamedTuple):
+class Brief(NamedTuple):
     """A finding: the rule, its verdict and severity, and the frame."""
 
     rule: str
@@ -62,8 +62,8 @@ class Said(NamedTuple):
     frame: int
 
 
-def said(finding: AuditFinding) -> Said:
-    return Said(finding.rule.id, finding.verdict, finding.severity, finding.place.frame)
+def brief(finding: AuditFinding) -> Brief:
+    return Brief(finding.rule.id, finding.verdict, finding.severity, finding.place.frame)
 
 
 def findings(capture: Capture, *rules: str) -> list[AuditFinding]:
@@ -77,19 +77,19 @@ def of_scenario(text: str, *rules: str) -> list[AuditFinding]:
     return findings(scenario(text).packets, *rules)
 
 
-def accusations(found: Verdicts) -> list[Said]:
+def accusations(found: Verdicts) -> list[Brief]:
     """Violations and suspicions."""
-    return [said(finding) for finding in found.findings if finding.verdict != "observation"]
+    return [brief(finding) for finding in found.findings if finding.verdict != "observation"]
 
 
-def accused(talk: Transcript) -> list[Said]:
+def accused(dialogue: Transcript) -> list[Brief]:
     """Violations and suspicions in a transcript."""
-    return accusations(audit(talk.packets()))
+    return accusations(audit(dialogue.packets()))
 
 
-def violation(rule: str, talk: Transcript, utterance: Utterance) -> Said:
+def violation(rule: str, dialogue: Transcript, utterance: Utterance) -> Brief:
     """The expected result if an utterance definitely violates a rule."""
-    return Said(rule, "violation", "error", talk.frame(utterance))
+    return Brief(rule, "violation", "error", dialogue.frame(utterance))
 
 
 def times_held(found: Verdicts, rule: str) -> int:
@@ -119,9 +119,9 @@ def skipped(capture: Capture, rule: str) -> set[Reason]:
     return set(tally(capture, rule).not_evaluated)
 
 
-def only(talk: Transcript, target: Utterance, rule: str, verdict: str = "violation") -> AuditFinding:
+def only(dialogue: Transcript, target: Utterance, rule: str, verdict: str = "violation") -> AuditFinding:
     """The finding of a rule at an utterance. Apart from observations, it must be the only one."""
-    written = talk.written()
+    written = dialogue.written()
     finding = one(written.packets, rule)
     assert (finding.verdict, finding.place.frame) == (verdict, written.frames[target])
     return finding

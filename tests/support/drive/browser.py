@@ -101,5 +101,5 @@ class Browser:
 
     def requests(self) -> list[str]:
         """The network requests for the page and its resources."""
-        said = (json.loads(entry["message"])["message"] for entry in self.driver.get_log("performance"))
-        return [one["params"]["request"]["url"] for one in said if one["method"] == "Network.requestWillBeSent"]
+        output = (json.loads(entry["message"])["message"] for entry in self.driver.get_log("performance"))
+        return [item["params"]["request"]["url"] for item in output if item["method"] == "Network.requestWillBeSent"]

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 SECOND = 1_000_000_000
 
 
-def told(source: Source) -> list[tuple[ClusterEvent, int]]:
+def emitted(source: Source) -> list[tuple[ClusterEvent, int]]:
     """The events of a capture, each with the capture time at which it was emitted."""
     dissection, clusters = Dissection(source), Clusters(Analysis)
     watch = Watch(clusters)
@@ -33,9 +33,9 @@ def told(source: Source) -> list[tuple[ClusterEvent, int]]:
 
 
 def events(source: Source) -> list[ClusterEvent]:
-    return [event for event, _ in told(source)]
+    return [event for event, _ in emitted(source)]
 
 
 @cache
-def told_of(file: str) -> list[tuple[ClusterEvent, int]]:
-    return told(PCAPS / file)
+def emitted_from(file: str) -> list[tuple[ClusterEvent, int]]:
+    return emitted(PCAPS / file)

@@ -25,7 +25,11 @@ def scraped(network: Network) -> Samples:
         connection.request("GET", "/metrics")
         text = connection.getresponse().read().decode()
     families = text_string_to_metric_families(text)
-    return {(one.name, frozenset(one.labels.items())): one.value for family in families for one in family.samples}
+    return {
+        (sample.name, frozenset(sample.labels.items())): sample.value
+        for family in families
+        for sample in family.samples
+    }
 
 
 def value(samples: Samples, name: str, **labels: object) -> float:

@@ -28,7 +28,7 @@ STOP_SECONDS = 60
 """Timeout for its exit on a busy machine. The tests of termination have their own bounds."""
 
 
-class Told(NamedTuple):
+class TimedLine(NamedTuple):
     """A line and its arrival time."""
 
     text: str
@@ -68,7 +68,7 @@ class Live:
         self, network: Network, *arguments: str, host: int = 0, json_lines: bool = True, code: Path = ROOT
     ) -> None:
         """`host` is where it runs, 0 for the hub. `code` is the folder that contains the package."""
-        self.told: list[Told] = []
+        self.printed: list[TimedLine] = []
         self.code: int | None = None
         # If the tests run under nohup, they ignore SIGHUP, and their children would inherit that.
         before = [*network.command(host), "env", "--default-signal=HUP"]
@@ -115,7 +115,7 @@ class Live:
     @property
     def lines(self) -> list[Line]:
         """Its `--json` lines so far."""
-        return [json.loads(told.text) for told in self.told]
+        return [json.loads(line.text) for line in self.printed]
 
     def wait_for(self, what: str, ask: Callable[[list[Line]], Any], timeout: float = TIMEOUT) -> Any:
         """Wait until `ask` returns a true value for its lines."""
@@ -169,7 +169,7 @@ class Live:
         assert self._process.stdout is not None
         with self._process.stdout as stream:
             for line in stream:
-                self.told.append(Told(line.decode().rstrip("\n"), time.time_ns()))
+                self.printed.append(TimedLine(line.decode().rstrip("\n"), time.time_ns()))
 
     def _watch(self) -> None:
         while self._process.poll() is None:

@@ -47,7 +47,7 @@ SETTINGS = Settings(
 _ETHERNET = 1
 
 
-class ToldPacket(Packet):
+class ProcessPacket(Packet):
     """A packet of a process."""
 
     __slots__ = ()
@@ -57,7 +57,7 @@ def items_of(file: Path) -> Iterator[Packet | ProcessEvent | TimePassed]:
     with open_capture([str(file)]) as capture:
         for item in capture.blocks():
             if isinstance(item, PacketBlock):
-                yield from (ToldPacket(*packet) for packet in item) if item.is_from_process else item
+                yield from (ProcessPacket(*packet) for packet in item) if item.is_from_process else item
             elif isinstance(item, (Packet, ProcessEvent, TimePassed)):
                 yield item
 
@@ -84,7 +84,7 @@ class Replayed(Capturing):
                 self.frame += 1
                 columns.captured[0], columns.originals[0] = len(item.data), item.original_length
                 columns.times[0] = item.time_ns
-                columns.interfaces[0] = process if isinstance(item, ToldPacket) else interface
+                columns.interfaces[0] = process if isinstance(item, ProcessPacket) else interface
                 yield PacketBlock(columns, 0, 1, item.data, item.link_type, self.frame, 0)
             elif isinstance(item, (ProcessEvent, TimePassed, CaptureProblem)):
                 yield item

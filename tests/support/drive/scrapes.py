@@ -42,7 +42,9 @@ class Scrape:
         parse = openmetrics if "openmetrics" in self.content_type else prometheus
         self.families = {family.name: family for family in parse(self.text)}
         samples = [sample for family in self.families.values() for sample in family.samples]
-        self.values: dict[Series, float] = {(one.name, frozenset(one.labels.items())): one.value for one in samples}
+        self.values: dict[Series, float] = {
+            (sample.name, frozenset(sample.labels.items())): sample.value for sample in samples
+        }
         assert len(self.values) == len(samples), "no series is given twice"
 
     def get(self, name: str, **labels: str) -> dict[tuple[str, ...], float]:

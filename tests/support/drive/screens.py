@@ -197,8 +197,8 @@ def main(arguments: Sequence[str]) -> int:
         return Loop(Dissection(tap, digest_data=True), [view]).run()
 
     ended = run_screen(view, run, tap.stop)
-    told = "nothing" if ended.last is None else f"{ended.last.packets} packets"
-    print(f"ended with {told}, signal {ended.signal}")
+    printed = "nothing" if ended.last is None else f"{ended.last.packets} packets"
+    print(f"ended with {printed}, signal {ended.signal}")
     return 0
 
 

@@ -61,18 +61,18 @@ class Capture:
             if kind is None:
                 self._catch_up()
         if kind is None:
-            dropped = re.search(r"^([1-9]\d*) packets? dropped by kernel", self._said, re.MULTILINE)
+            dropped = re.search(r"^([1-9]\d*) packets? dropped by kernel", self._output, re.MULTILINE)
             if dropped:
                 raise OSError(f"{self.path}: {dropped[1]} packets were dropped by the kernel")
 
     @property
-    def _said(self) -> str:
+    def _output(self) -> str:
         return self.path.with_suffix(".log").read_text()
 
     def _begun(self, process: subprocess.Popen[bytes]) -> bool:
         if process.poll() is not None:
-            raise OSError(f"tcpdump on {self._interface}: {self._said.strip()}")
-        return "listening on" in self._said
+            raise OSError(f"tcpdump on {self._interface}: {self._output.strip()}")
+        return "listening on" in self._output
 
     def _catch_up(self) -> None:
         """Wait until all captured packets are in the file. tcpdump gets them from the kernel in blocks."""

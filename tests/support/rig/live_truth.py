@@ -55,14 +55,14 @@ def late(live: Live, bound_ns: int = SECOND) -> list[tuple[float, Line]]:
     """
     found = []
     unnamed: set[int] = set()
-    for told, line in zip(live.told, live.lines, strict=True):
+    for printed, line in zip(live.printed, live.lines, strict=True):
         if line["event"] == "server" and line["id"] is None:
             unnamed.add(line["time_ns"])
         elif line["event"] == "server" and line["time_ns"] in unnamed:
             continue
         if line["event"] not in BEYOND_EVENTS and proven_by_packet(line):
-            late_ns = told.came_ns - line["time_ns"]
-            if late_ns > bound_ns + live.allowed_ns(line["time_ns"], told.came_ns):
+            late_ns = printed.came_ns - line["time_ns"]
+            if late_ns > bound_ns + live.allowed_ns(line["time_ns"], printed.came_ns):
                 found.append((late_ns / SECOND, line))
     return found
 
@@ -128,7 +128,7 @@ TERM_PROVING = ("append_entries", "append_entries_result", "install_snapshot", "
 VOTES = ("request_vote", "request_vote_result")
 
 
-def assert_told_as_logged(
+def assert_events_match_logs(
     lines: Sequence[Line],
     logs: Mapping[int, Iterable[Record]],
     hosts: Hosts,
@@ -142,7 +142,7 @@ def assert_told_as_logged(
     the capture, `since_ns` is its start in nanoseconds since the epoch. A capture that is not `complete` may lack any
     event, but must still invent none.
     """
-    told, truth = events(_with_ids(lines, hosts)), Truth(logs, since_ns if complete else NEVER)
+    printed, truth = events(_with_ids(lines, hosts)), Truth(logs, since_ns if complete else NEVER)
     for check in (
         _terms,
         _leaders,
@@ -156,29 +156,29 @@ def assert_told_as_logged(
         _missing,
         _others,
     ):
-        check([line for line in told if line["event"] != "diagnostic"], truth)
-    assert not (complete and of(told, "diagnostic"))
+        check([line for line in printed if line["event"] != "diagnostic"], truth)
+    assert not (complete and of(printed, "diagnostic"))
     # In libraft a single voter leads the term that it finds at start-up, whoever led it before.
     led = Counter(term for term, _ in truth.leaders)
     assert not [line for line in violations(lines) if line["rule"] != "EL-01" or led[line["term"]] < 2]
 
 
-def _with_ids(told: Any, hosts: Hosts) -> Any:
+def _with_ids(printed: Any, hosts: Hosts) -> Any:
     """Replace hosts with ids. Servers are named by host until their ids are known."""
     names = {host: server for server, known in hosts.items() for host in known}
-    if isinstance(told, dict):
-        return {key: value if key == "addresses" else _with_ids(value, hosts) for key, value in told.items()}
-    if isinstance(told, list):
-        return [_with_ids(value, hosts) for value in told]
-    return names.get(told, told) if isinstance(told, str) else told
+    if isinstance(printed, dict):
+        return {key: value if key == "addresses" else _with_ids(value, hosts) for key, value in printed.items()}
+    if isinstance(printed, list):
+        return [_with_ids(value, hosts) for value in printed]
+    return names.get(printed, printed) if isinstance(printed, str) else printed
 
 
-def of(told: Sequence[Line], *kinds: str) -> list[Line]:
-    return [line for line in told if line["event"] in kinds]
+def of(printed: Sequence[Line], *kinds: str) -> list[Line]:
+    return [line for line in printed if line["event"] in kinds]
 
 
 def _assert_placed(
-    told: Iterable[tuple[Key, int]],
+    printed: Iterable[tuple[Key, int]],
     sent: Iterable[tuple[Key, int]],
     received: Iterable[tuple[Key, int]],
     is_midway: bool,
@@ -187,7 +187,7 @@ def _assert_placed(
 
     In a capture that began midway a stream is held back for a second, so another may prove the same event first.
     """
-    times = list(told)
+    times = list(printed)
     first_sent, first_received = _first(sent), _first(received)
     keys = Counter(key for key, _ in times)
     assert max(keys.values(), default=1) == 1, f"told twice: {keys.most_common(1)}"
@@ -205,12 +205,12 @@ def _first(found: Iterable[tuple[Key, int]]) -> dict[Key, int]:
     return first
 
 
-def _terms(told: Sequence[Line], truth: Truth) -> None:
+def _terms(printed: Sequence[Line], truth: Truth) -> None:
     def proven(logged: str) -> list[tuple[Key, int]]:
         found = truth.messages(logged, *TERM_PROVING, *VOTES)
         return [((sender, m["term"]), t) for t, sender, _, m in found if not m.get("pre_vote")]
 
-    changes = of(told, "term_change")
+    changes = of(printed, "term_change")
     _assert_placed(
         [((c["server"], c["new"]), c["time_ns"]) for c in changes], proven("send"), proven("received"), truth.is_midway
     )
@@ -225,19 +225,19 @@ def _terms(told: Sequence[Line], truth: Truth) -> None:
         earlier.add(change["new"])
 
 
-def _leaders(told: Sequence[Line], truth: Truth) -> None:
+def _leaders(printed: Sequence[Line], truth: Truth) -> None:
     def leading(logged: str) -> list[tuple[Key, int]]:
         found = truth.messages(logged, "append_entries", "install_snapshot")
         return [((m["term"], sender), t) for t, sender, _, m in found]
 
-    lines = of(told, "leader")
+    lines = of(printed, "leader")
     _assert_placed(
         [((x["term"], x["leader"]), x["time_ns"]) for x in lines], leading("send"), leading("received"), truth.is_midway
     )
     led = {(x["term"], x["leader"]): x["time_ns"] for x in lines}
     assert led.keys() <= truth.leaders
     silent: set[Key] = set()
-    for line in of(told, "leader_ended", "leader_returned"):
+    for line in of(printed, "leader_ended", "leader_returned"):
         key = line["term"], line["leader"]
         assert key in led
         assert (key in silent) == (line["event"] == "leader_returned") or line["ended_by"] in (
@@ -250,26 +250,26 @@ def _leaders(told: Sequence[Line], truth: Truth) -> None:
             silent.add(key)
             if not proven_by_packet(line):
                 # Everything that it had sent by then may still be in flight.
-                sent, heard = (
+                sent, got = (
                     Counter(
                         to
                         for t, who, to, m in truth.messages(logged, "append_entries")
-                        if (m["term"], who) == key and t < line["time_ns"] + patience
+                        if (m["term"], who) == key and t < line["time_ns"] + tolerance_ns
                     )
-                    for logged, patience in (("send", SECOND // 20), ("received", SECOND))
+                    for logged, tolerance_ns in (("send", SECOND // 20), ("received", SECOND))
                 )
-                assert not heard - sent
+                assert not got - sent
     newest = max(led, default=None)
     assert {key for key in led if key != newest} <= silent, "not said that it leads no more"
 
 
-def _elections(told: Sequence[Line], truth: Truth) -> None:
+def _elections(printed: Sequence[Line], truth: Truth) -> None:
     def asked(logged: str) -> list[tuple[Key, int]]:
         found = truth.messages(logged, "request_vote")
         return [((m["term"], candidate, m["pre_vote"]), t) for t, candidate, _, m in found]
 
     rounds: dict[Key, list[Line]] = {}
-    for line in of(told, "election_begun"):
+    for line in of(printed, "election_begun"):
         rounds.setdefault(_round(line), []).append(line)
     first = [(key, lines[0]["time_ns"]) for key, lines in rounds.items()]
     _assert_placed(first, asked("send"), asked("received"), truth.is_midway)
@@ -278,9 +278,9 @@ def _elections(told: Sequence[Line], truth: Truth) -> None:
             r for _, c, r, m in truth.messages("send", "request_vote") if (m["term"], c, m["pre_vote"]) == key
         )
         assert len(lines) <= max(sent.values())
-    ended = Counter(_round(line) for line in of(told, "election_ended"))
+    ended = Counter(_round(line) for line in of(printed, "election_ended"))
     assert ended == Counter({key: len(lines) for key, lines in rounds.items()})
-    for line in of(told, "election_ended"):
+    for line in of(printed, "election_ended"):
         begun = rounds[_round(line)]
         _assert_counted(line, truth, begun[0]["time_ns"], only_round=len(begun) == 1)
 
@@ -333,18 +333,18 @@ def _assert_counted(line: Line, truth: Truth, begun_ns: int, *, only_round: bool
         assert came <= votes, line
 
 
-def _rejections(told: Sequence[Line], truth: Truth) -> None:
+def _rejections(printed: Sequence[Line], truth: Truth) -> None:
     refused = Counter(
-        (x["kind"], x["by"], x["of"], x["term"], x["rejected"], x["last_log_index"]) for x in of(told, "rejection")
+        (x["kind"], x["by"], x["of"], x["term"], x["rejected"], x["last_log_index"]) for x in of(printed, "rejection")
     )
     sent, received = _refusals(truth, "send"), _refusals(truth, "received")
     assert refused <= sent, f"invented: {refused - sent}"
     assert _of_any_kind(received) <= _of_any_kind(refused), f"missing: {received - refused}"
-    places = {(x["time_ns"], x["by"], x["of"]) for x in of(told, "rejection") if x["kind"] == "append_entries"}
-    for line in of(told, "catch_up_begun"):
+    places = {(x["time_ns"], x["by"], x["of"]) for x in of(printed, "rejection") if x["kind"] == "append_entries"}
+    for line in of(printed, "catch_up_begun"):
         assert (line["time_ns"], line["follower"], line["leader"]) in places
     truncated = {(r["server"], r["from"]) for r in truth.records("truncated")}
-    assert {(x["follower"], x["first_index"]) for x in of(told, "truncation")} <= truncated
+    assert {(x["follower"], x["first_index"]) for x in of(printed, "truncation")} <= truncated
 
 
 def _refusals(truth: Truth, logged: str) -> Counter[Key]:
@@ -372,10 +372,10 @@ def _of_any_kind(refusals: Counter[Key]) -> Counter[Key]:
     return found
 
 
-def _silences(told: Sequence[Line], truth: Truth) -> None:
+def _silences(printed: Sequence[Line], truth: Truth) -> None:
     """A server reported as silent delivered nothing to its leader for two seconds, and returns only when it does."""
     silent: set[int] = set()
-    for line in of(told, "follower_silent", "follower_returned"):
+    for line in of(printed, "follower_silent", "follower_returned"):
         follower, time_ns = line["follower"], line["time_ns"]
         assert (follower in silent) == (line["event"] == "follower_returned"), line
         silent ^= {follower}
@@ -391,13 +391,13 @@ def _silences(told: Sequence[Line], truth: Truth) -> None:
             assert not (sent and received), line
 
 
-def _snapshots(told: Sequence[Line], truth: Truth) -> None:
+def _snapshots(printed: Sequence[Line], truth: Truth) -> None:
     def given(logged: str) -> Counter[Key]:
         found = truth.messages(logged, "install_snapshot")
         return Counter((leader, to, m["term"], m["last_index"], m["bytes"]) for _, leader, to, m in found)
 
     for kind in ("snapshot_begun", "snapshot_sent"):
-        lines = of(told, kind)
+        lines = of(printed, kind)
         counts = Counter((x["leader"], x["follower"], x["term"], x["last_index"], x["bytes"]) for x in lines)
         assert counts <= given("send"), f"invented: {counts - given('send')}"
         assert given("received") <= counts, f"missing: {given('received') - counts}"
@@ -411,22 +411,22 @@ def _snapshots(told: Sequence[Line], truth: Truth) -> None:
             came.add(key)
         elif record["event"] == "snapshot_restored" and key in came:  # as opposed to loaded at start-up
             restored.add(key)
-    ended = of(told, "snapshot_ended")
+    ended = of(printed, "snapshot_ended")
     assert {(x["follower"], x["last_index"]) for x in ended if x["outcome"] == "installed"} == restored
 
 
-def _transfers(told: Sequence[Line], truth: Truth) -> None:
+def _transfers(printed: Sequence[Line], truth: Truth) -> None:
     def asked(logged: str) -> list[tuple[Key, int]]:
         return [((leader, to, m["term"]), t) for t, leader, to, m in truth.messages(logged, "timeout_now")]
 
-    lines = of(told, "transfer_begun")
+    lines = of(printed, "transfer_begun")
     keys = [((x["leader"], x["target"], x["term"]), x["time_ns"]) for x in lines]
     _assert_placed(keys, asked("send"), asked("received"), truth.is_midway)
     done = {key[:2] for key, _ in asked("received") if (key[2] + 1, key[1]) in truth.leaders}
-    assert {(x["leader"], x["target"]) for x in of(told, "transfer_ended") if x["outcome"] == "done"} == done
+    assert {(x["leader"], x["target"]) for x in of(printed, "transfer_ended") if x["outcome"] == "done"} == done
 
 
-def _configurations(told: Sequence[Line], truth: Truth) -> None:
+def _configurations(printed: Sequence[Line], truth: Truth) -> None:
     """A completed change is reported if it was sent to any server, and so is its commit, also in snapshots."""
     known: dict[int, set[Key]] = {}
     needed: set[Key] = set()
@@ -436,27 +436,27 @@ def _configurations(told: Sequence[Line], truth: Truth) -> None:
                 known.setdefault(index, set()).add(_members(record["servers"]))
     for _, _, _, message in truth.messages("received", "install_snapshot"):
         needed.add((message["conf_index"], _members(message["servers"])))
-    lines = {(x["index"], _members(x["servers"])): x for x in of(told, "configuration")}
-    entries = Counter((x["index"], x["term"], _members(x["servers"])) for x in of(told, "configuration"))
+    lines = {(x["index"], _members(x["servers"])): x for x in of(printed, "configuration")}
+    entries = Counter((x["index"], x["term"], _members(x["servers"])) for x in of(printed, "configuration"))
     # Each leader may propose the same change at the same index.
     assert max(entries.values(), default=1) == 1, "told twice"
     assert needed <= lines.keys()
     for index, members in lines:
         assert members in known[index]
-    assert [(x["index"], x["server"], x["old"], x["new"]) for x in of(told, "address_changed")] == _moved(lines)
-    committed = {x["index"]: x["time_ns"] for x in of(told, "configuration_committed")}
+    assert [(x["index"], x["server"], x["old"], x["new"]) for x in of(printed, "address_changed")] == _moved(lines)
+    committed = {x["index"]: x["time_ns"] for x in of(printed, "configuration_committed")}
     appended = [m for _, _, _, m in truth.messages("received", "append_entries")]
     changed = {
         index
         for index in _changed(truth)
         if any(m["prev_log_index"] < index <= m["prev_log_index"] + m["n_entries"] for m in appended)
     }
-    highest_told = max((m["leader_commit"] for m in appended), default=0)
-    assert committed.keys() >= {index for index, _ in needed} | {index for index in changed if index <= highest_told}
+    highest_commit = max((m["leader_commit"] for m in appended), default=0)
+    assert committed.keys() >= {index for index, _ in needed} | {index for index in changed if index <= highest_commit}
     assert {index for index, _ in lines} >= changed
     highest = max((r["index"] for r in truth.records("committed")), default=0)
     assert max(committed, default=0) <= highest
-    for void in of(told, "configuration_rolled_back"):  # overwritten by a later leader's entry
+    for void in of(printed, "configuration_rolled_back"):  # overwritten by a later leader's entry
         assert any(
             m["term"] > void["term"] and m["prev_log_index"] < void["index"] <= m["prev_log_index"] + m["n_entries"]
             for m in appended
@@ -495,13 +495,13 @@ def _members(servers: Iterable[Mapping[str, Any]]) -> Key:
     return tuple(sorted((s["id"], s["address"], s["role"]) for s in servers))
 
 
-def _servers(told: Sequence[Line], truth: Truth) -> None:
+def _servers(printed: Sequence[Line], truth: Truth) -> None:
     types = (*TERM_PROVING, *VOTES)
     sent = [((sender,), t) for t, sender, _, _ in truth.messages("send", *types)]
     received = [((sender,), t) for t, sender, _, _ in truth.messages("received", *types)]
-    learnt = [x for x in of(told, "server") if x["id"] is not None]
+    learnt = [x for x in of(printed, "server") if x["id"] is not None]
     if not truth.since_ns:
-        assert learnt == of(told, "server")
+        assert learnt == of(printed, "server")
     named = [] if truth.is_midway else received  # the id behind a preexisting connection may stay unknown
     _assert_placed([((x["name"],), x["time_ns"]) for x in learnt], sent, named, truth.is_midway)
     addresses = {(r["server"], r["address"]) for r in truth.records("started")}
@@ -512,28 +512,28 @@ def _servers(told: Sequence[Line], truth: Truth) -> None:
     for record in truth.records("started"):
         starts.setdefault(record["server"], []).append(record["t"])
     for server, times in starts.items():
-        restarts = [x["time_ns"] for x in of(told, "restart") if x["server"] == server]
+        restarts = [x["time_ns"] for x in of(printed, "restart") if x["server"] == server]
         runs = [sum(start <= time_ns for start in times) for time_ns in restarts]
         assert runs == sorted(set(runs)), f"server {server} was started at {times}, not anew at {restarts}"
         assert 1 not in runs
 
 
-def _missing(told: Sequence[Line], truth: Truth) -> None:
+def _missing(printed: Sequence[Line], truth: Truth) -> None:
     """A server reported as down or gone delivers no message in that time."""
     missing: dict[int, Line] = {}
     times: list[tuple[Line, int]] = []
-    for line in of(told, "server_missing", "server_back"):
+    for line in of(printed, "server_missing", "server_back"):
         if line["event"] == "server_missing":
             missing[line["server"]] = line
         else:
             times.append((missing.pop(line["server"]), line["time_ns"]))
-    times += [(line, told[-1]["time_ns"]) for line in missing.values()]
+    times += [(line, printed[-1]["time_ns"]) for line in missing.values()]
     for line, until_ns in times:
         if line["kind"] in ("down", "gone"):
-            assert not _heard(truth, line["server"], line["time_ns"] + SECOND, until_ns), line
+            assert not _received(truth, line["server"], line["time_ns"] + SECOND, until_ns), line
 
 
-def _heard(truth: Truth, server: int, first_ns: int, last_ns: int) -> list[Message]:
+def _received(truth: Truth, server: int, first_ns: int, last_ns: int) -> list[Message]:
     """The messages that a server sent between two times, and that others received before the second."""
     sent: dict[int, int] = {}
     for t, sender, receiver, _ in truth.messages("send", *TERM_PROVING, *VOTES):
@@ -541,12 +541,16 @@ def _heard(truth: Truth, server: int, first_ns: int, last_ns: int) -> list[Messa
             sent.setdefault(receiver, t)
     received = truth.messages("received", *TERM_PROVING, *VOTES)
     # Earlier messages may be queued for a lost connection.
-    return [one for one in received if one[1] == server and sent.get(one[2], last_ns) + SECOND < one[0] < last_ns]
+    return [
+        record
+        for record in received
+        if record[1] == server and sent.get(record[2], last_ns) + SECOND < record[0] < last_ns
+    ]
 
 
-def _others(told: Sequence[Line], truth: Truth) -> None:
+def _others(printed: Sequence[Line], truth: Truth) -> None:
     known = {record["server"] for record in truth.records("started")}
-    assert all({line.get("sender"), line.get("receiver")} <= {*known, None} for line in told)
+    assert all({line.get("sender"), line.get("receiver")} <= {*known, None} for line in printed)
 
 
 # Connections, as tshark sees them
@@ -565,7 +569,7 @@ class Segment(NamedTuple):
     length: int
 
 
-def assert_connections_told_as_captured(lines: Sequence[Line], path: Path, hosts: Hosts) -> None:
+def assert_connections_match_capture(lines: Sequence[Line], path: Path, hosts: Hosts) -> None:
     """The reported opens, closes, resets and refusals between servers match the TCP flags."""
     opened: set[Key] = set()
     refused: set[Key] = set()
@@ -591,12 +595,12 @@ def assert_connections_told_as_captured(lines: Sequence[Line], path: Path, hosts
         }
         if kinds:
             ended[key] = kinds
-    told = _with_ids(events(lines), hosts)
-    assert {_connection(x) for x in of(told, "connection_opened")} == opened
-    over = {_connection(x): x["event"] for x in of(told, "connection_closed", "connection_reset")}
+    printed = _with_ids(events(lines), hosts)
+    assert {_connection(x) for x in of(printed, "connection_opened")} == opened
+    over = {_connection(x): x["event"] for x in of(printed, "connection_closed", "connection_reset")}
     assert over.keys() == ended.keys()
     assert all(kind in ended[connection] for connection, kind in over.items())
-    assert {_connection(x)[1:] for x in of(told, "connection_refused")} == refused
+    assert {_connection(x)[1:] for x in of(printed, "connection_refused")} == refused
 
 
 def _connection(line: Line) -> Key:

@@ -15,8 +15,8 @@ from tests.support.drive.command import run
 from tests.support.rig.live_truth import (
     SECOND,
     Truth,
-    assert_connections_told_as_captured,
-    assert_told_as_logged,
+    assert_connections_match_capture,
+    assert_events_match_logs,
     events,
     is_settled,
     late,
@@ -56,7 +56,7 @@ class Watched(NamedTuple):
     hosts: dict[int, list[str]]
 
 
-def wait_until_told(cluster: Rig[Any], live: Live) -> None:
+def wait_for_late_events(cluster: Rig[Any], live: Live) -> None:
     """Wait for the events that silence proves: the end of failed elections, and of former leaderships."""
     term, _ = max(Truth({id_: cluster.log(id_) for id_ in cluster.servers}).leaders)
     live.wait_for("the last leader", lambda lines: any(line["term"] == term for line in of(lines, "leader")))
@@ -74,7 +74,7 @@ def watched(cluster: Rig[Any], live: Live, file: Path, bound_ns: int = SECOND) -
     return Watched(lines, late(live, bound_ns), live.code, live.errors, file, logs, hosts)
 
 
-def assert_well_told(seen: Watched, since_ns: int = 0) -> None:
+def assert_reported_correctly(seen: Watched, since_ns: int = 0) -> None:
     """`live` exited cleanly, promptly reported exactly what the logs and TCP show, and its file gives the same events.
 
     If servers ran before the capture, `since_ns` is its start in nanoseconds since the epoch.
@@ -84,7 +84,7 @@ def assert_well_told(seen: Watched, since_ns: int = 0) -> None:
 
 
 def differences(seen: Watched, since_ns: int = 0) -> list[str]:
-    """The failed checks of `assert_well_told`, each with its location and its values."""
+    """The failed checks of `assert_reported_correctly`, each with its location and its values."""
     found = []
     for check in _CHECKS:
         try:
@@ -100,22 +100,22 @@ def _ended_well(seen: Watched, _: int) -> None:
     assert (seen.code, seen.errors) == (0, "")
 
 
-def _told_as_logged(seen: Watched, since_ns: int) -> None:
-    assert_told_as_logged(seen.lines, seen.logs, seen.hosts, since_ns)
+def _matches_logs(seen: Watched, since_ns: int) -> None:
+    assert_events_match_logs(seen.lines, seen.logs, seen.hosts, since_ns)
 
 
-def _told_as_captured(seen: Watched, _: int) -> None:
-    assert_connections_told_as_captured(seen.lines, seen.file, seen.hosts)
+def _matches_capture(seen: Watched, _: int) -> None:
+    assert_connections_match_capture(seen.lines, seen.file, seen.hosts)
 
 
-def _told_soon(seen: Watched, _: int) -> None:
+def _is_prompt(seen: Watched, _: int) -> None:
     assert not seen.too_late, seen.too_late[0]
 
 
-def _told_as_written(seen: Watched, _: int) -> None:
+def _matches_file(seen: Watched, _: int) -> None:
     assert run("events", "--json", str(seen.file)).records == events(seen.lines)
 
 
-_CHECKS = (_ended_well, _told_as_logged, _told_as_captured, _told_soon, _told_as_written)
+_CHECKS = (_ended_well, _matches_logs, _matches_capture, _is_prompt, _matches_file)
 _SHOWN = 500
 """Maximum characters shown of a value."""

@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 
 _CLONE_NEWNET = 0x40000000
 _LIBC = ctypes.CDLL(None, use_errno=True)
-_PATIENCE = 60
+_TIMEOUT_SECONDS = 60
 """Timeout in seconds for something that must happen."""
 
 needs_root = pytest.mark.skipif(os.geteuid() != 0, reason="only root may make network namespaces and capture")
@@ -43,7 +43,7 @@ def new_namespace() -> Iterator[None]:
 
 
 def ip(arguments: str) -> None:
-    subprocess.run(["ip", *arguments.split()], check=True, timeout=_PATIENCE)
+    subprocess.run(["ip", *arguments.split()], check=True, timeout=_TIMEOUT_SECONDS)
 
 
 def veth(name: str = "v0", peer: str = "v1") -> None:
@@ -101,7 +101,7 @@ class Captured(NamedTuple):
 def capture_until(capture: LiveCapture, enough: Callable[[Captured], bool]) -> Captured:
     """Read a capture until `enough` is true, and then to its end."""
     captured = Captured([], [], [])
-    deadline = time.monotonic() + _PATIENCE
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     for item in capture.blocks():
         take(capture, item, captured)
         if enough(captured):
@@ -129,7 +129,7 @@ def packets_of(capture: LiveCapture, number: int) -> list[Packet]:
 
 
 def wait_for(condition: Callable[[], bool]) -> None:
-    deadline = time.monotonic() + _PATIENCE
+    deadline = time.monotonic() + _TIMEOUT_SECONDS
     while not condition():
         assert time.monotonic() < deadline
         time.sleep(0.01)

@@ -24,7 +24,7 @@ CLOSING = bytes(24)
 _LARGEST = 32768
 
 
-class Speakers:
+class ProcessPair:
     """Both processes."""
 
     def __init__(self, process: subprocess.Popen[str]) -> None:
@@ -48,11 +48,11 @@ class Speakers:
 
 
 @contextmanager
-def speakers() -> Iterator[Speakers]:
+def process_pair() -> Iterator[ProcessPair]:
     pipe = subprocess.PIPE
     with subprocess.Popen([sys.executable, __file__], stdin=pipe, stdout=pipe, text=True) as process:
         try:
-            yield Speakers(process)
+            yield ProcessPair(process)
         finally:
             process.kill()
 

@@ -30,7 +30,7 @@ INSIDE_PORT = 9001
 """Where a relay accepts the connections of its own server."""
 ORIGINAL_DESTINATION = 80
 """SO_ORIGINAL_DST: where a connection went before it was redirected."""
-PATIENCE = 1.0
+TIMEOUT_SECONDS = 1.0
 """Seconds before a server learns that its connection failed, because it would retry immediately."""
 
 
@@ -76,7 +76,7 @@ async def _join(
     try:
         other_reader, other_writer = await asyncio.open_connection(host, port, ssl=tls)
     except OSError:
-        await asyncio.sleep(PATIENCE)
+        await asyncio.sleep(TIMEOUT_SECONDS)
         writer.close()
         return
     ways = [asyncio.create_task(_pass(reader, other_writer)), asyncio.create_task(_pass(other_reader, writer))]

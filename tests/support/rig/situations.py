@@ -59,7 +59,7 @@ class Situation:
         lines = [line for line in self._done if line[0] >= start]
         for id_ in cluster.servers:
             records = cluster.log(id_)
-            lines += [(record["t"], f"{id_}: {text}") for record in records if (text := _told(record))]
+            lines += [(record["t"], f"{id_}: {text}") for record in records if (text := _describe(record))]
             captured = [record for record in records if record["t"] >= start]
             for what, milliseconds in (("commits", _commit_times(captured)), ("stores", _store_times(captured))):
                 if milliseconds:
@@ -74,7 +74,7 @@ def _clock(time_ns: int) -> str:
     return f"{time.strftime('%H:%M:%S', time.gmtime(seconds))}.{rest // 1_000_000:03}"
 
 
-def _told(record: Record) -> str:
+def _describe(record: Record) -> str:
     """The timeline text for a log record, if it belongs there."""
     match record["event"]:
         case "started" | "stopping" | "stopped":

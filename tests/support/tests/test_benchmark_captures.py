@@ -49,8 +49,8 @@ def whole_messages(record: dict[str, Any]) -> int:
 
 
 def test_every_described_message_is_captured(made: dict[str, dict[str, Any]]) -> None:
-    said = {name: record["captured"] for name, record in made.items()}
-    assert {name: whole_messages(record) for name, record in made.items()} == said
+    output = {name: record["captured"] for name, record in made.items()}
+    assert {name: whole_messages(record) for name, record in made.items()} == output
 
 
 @pytest.mark.parametrize(("name", "size"), [("snapshots", 1448 * (2_097_152 // 1448)), ("huge", 1_000_000)])

@@ -49,7 +49,7 @@ WAYS = ["bridge", "link", *(["drop"] if has_iptables() else [])]
 
 
 @pytest.mark.parametrize("way", [*WAYS, "switch"])
-def test_a_partitioned_leader_reaches_nobody(way: str) -> None:
+def test_a_partitioned_leader_reaches_no_peer(way: str) -> None:
     with Cluster(switched=way == "switch") as cluster:
         old = cluster.start(3)
         cluster.apply(5)
@@ -61,8 +61,8 @@ def test_a_partitioned_leader_reaches_nobody(way: str) -> None:
         cluster.servers[new].do("apply 5 64")
         wait_for("the end of its leadership", lambda: cluster.state(old)["state"] != "leader")
         assert cluster.state(old)["commands"] == 5
-        assert not heard(cluster, old, parted + SLACK_NS)
-        assert heard(cluster, new, parted + SLACK_NS) == rest - {new}
+        assert not received(cluster, old, parted + SLACK_NS)
+        assert received(cluster, new, parted + SLACK_NS) == rest - {new}
         cluster.heal()
         cluster.apply(1)
         cluster.wait_until_applied()
@@ -78,12 +78,12 @@ def test_a_partitioned_group_continues_internally() -> None:
         cluster.partition([leader, friend])
         parted = time.time_ns()
         cluster.wait_for_leader(among=rest)
-        wait_for("a word from the leader", lambda: leader in heard(cluster, friend, parted))
-        assert heard(cluster, friend, parted + SLACK_NS) <= {leader}
-        assert heard(cluster, leader, parted + SLACK_NS) <= {friend}
+        wait_for("a word from the leader", lambda: leader in received(cluster, friend, parted))
+        assert received(cluster, friend, parted + SLACK_NS) <= {leader}
+        assert received(cluster, leader, parted + SLACK_NS) <= {friend}
 
 
-def heard(cluster: Cluster, id_: int, since_ns: int) -> set[int]:
+def received(cluster: Cluster, id_: int, since_ns: int) -> set[int]:
     """The servers from which a server received messages after that time."""
     return {record["peer"] for record in cluster.log(id_, "received") if record["t"] > since_ns}
 

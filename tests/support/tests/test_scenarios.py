@@ -20,14 +20,14 @@ if TYPE_CHECKING:
 HEAD = "cluster 1 2 3 release canonical-0.18.1\n"
 
 
-def said(one: Scenario) -> list[Message]:
-    found = list(messages(one.packets, keep_payload=True))
-    assert len(found) == len(one.transcript.messages)
+def sent(loaded: Scenario) -> list[Message]:
+    found = list(messages(loaded.packets, keep_payload=True))
+    assert len(found) == len(loaded.transcript.messages)
     return found
 
 
 def only(text: str) -> Message:
-    (message,) = said(scenario(HEAD + text))
+    (message,) = sent(scenario(HEAD + text))
     return message
 
 
@@ -43,7 +43,7 @@ def between(message: Message) -> tuple[int, int]:
 
 def test_a_vote_goes_to_each_named_server() -> None:
     text = "at 1.5s 1 -> 2,3 RequestVote term=2 last=5/1 disrupt\nat 1501ms 2,3 -> 1 RequestVoteResult term=2 granted"
-    votes = said(scenario(HEAD + text))
+    votes = sent(scenario(HEAD + text))
     assert [between(message) for message in votes] == [(1, 2), (1, 3), (2, 1), (3, 1)]
     assert [message.place.time_ns - START for message in votes] == [1500 * MILLISECOND] * 2 + [1501 * MILLISECOND] * 2
     assert votes[0].fields == {
@@ -92,19 +92,19 @@ def test_results_and_transfers_have_their_fields() -> None:
 def test_messages_and_handshakes_match_the_release() -> None:
     """Header lengths of the wire table: 16-byte vote results before v0.11.3, version byte 2 since cowsql v0.20.0."""
     lines = "at 0ms 1 -> 2 RequestVoteResult term=2 granted\nat 1ms 2 -> 1 RequestVoteResult term=2 granted"
-    old, new = said(scenario(f"cluster 1 2 release canonical-0.9.16\nserver 2 release cowsql-main\n{lines}"))
+    old, new = sent(scenario(f"cluster 1 2 release canonical-0.9.16\nserver 2 release cowsql-main\n{lines}"))
     assert (old.preamble.version, old.preamble.header_length) == (0, 16)
     assert (new.preamble.version, new.preamble.header_length) == (2, 24)
     assert (new.fields["features"], new.fields["capacity"]) == (1, 4096)
-    (first, _) = said(scenario(f"cluster 1 2 release dqlite-1.18.6\n{lines}"))
+    (first, _) = sent(scenario(f"cluster 1 2 release dqlite-1.18.6\n{lines}"))
     assert first.stream.handshake is not None
     assert first.stream.handshake.kind == "dqlite"
-    (first, _) = said(scenario(f"cluster 1 2 release w-0.20.0\n{lines}"))
+    (first, _) = sent(scenario(f"cluster 1 2 release w-0.20.0\n{lines}"))
     assert (first.preamble.version, first.fields["features"]) == (2, 0)
 
 
 def test_a_line_can_be_repeated_in_time() -> None:
-    beats = said(scenario(HEAD + "at 10ms..310ms every 100ms 1 -> 2,3 AppendEntries term=1 prev=1/1"))
+    beats = sent(scenario(HEAD + "at 10ms..310ms every 100ms 1 -> 2,3 AppendEntries term=1 prev=1/1"))
     times = [(beat.place.time_ns - START) // MILLISECOND for beat in beats]
     assert times == [10, 10, 110, 110, 210, 210, 310, 310]
 
@@ -130,20 +130,20 @@ def test_connections_end_and_reopen() -> None:
 
 
 def test_silence_extends_the_capture() -> None:
-    one = scenario(HEAD + "at 0ms 1 -> 2 AppendEntries term=1 prev=1/1\nat 9s silence")
-    assert one.packets[-1].time_ns == START + 9000 * MILLISECOND
-    assert len(said(one)) == 1
+    loaded = scenario(HEAD + "at 0ms 1 -> 2 AppendEntries term=1 prev=1/1\nat 9s silence")
+    assert loaded.packets[-1].time_ns == START + 9000 * MILLISECOND
+    assert len(sent(loaded)) == 1
 
 
 def test_a_capture_can_start_after_the_handshakes() -> None:
-    one = scenario(HEAD.strip() + " midway\nat 0ms..500ms every 100ms 1 -> 2 AppendEntries term=1 prev=1/1")
-    assert {(message.offset, message.stream.handshake) for message in said(one)} == {(None, None)}
+    loaded = scenario(HEAD.strip() + " midway\nat 0ms..500ms every 100ms 1 -> 2 AppendEntries term=1 prev=1/1")
+    assert {(message.offset, message.stream.handshake) for message in sent(loaded)} == {(None, None)}
 
 
 def expected(text: str) -> tuple[Scenario, Expectation]:
-    one = scenario(HEAD + text)
-    (expectation,) = one.expectations
-    return one, expectation
+    loaded = scenario(HEAD + text)
+    (expectation,) = loaded.expectations
+    return loaded, expectation
 
 
 def test_an_expectation_names_the_frame_of_its_message() -> None:
@@ -153,9 +153,9 @@ def test_an_expectation_names_the_frame_of_its_message() -> None:
     """
 
     def message_at(place: str) -> tuple[tuple[int, int], int]:
-        one, expectation = expected(f"{lines}\nexpect violation EL-02 by 2 term 9 at {place}")
+        loaded, expectation = expected(f"{lines}\nexpect violation EL-02 by 2 term 9 at {place}")
         assert expectation[:4] == ("violation", "EL-02", 2, 9)
-        (found,) = [message for message in said(one) if message.place.frame == expectation.frame]
+        (found,) = [message for message in sent(loaded) if message.place.frame == expectation.frame]
         return between(found), (found.place.time_ns - START) // MILLISECOND
 
     assert message_at("1") == ((1, 2), 0)
@@ -223,14 +223,14 @@ def test_a_name_refers_to_one_line() -> None:
 @pytest.mark.parametrize("name", SCENARIOS)
 def test_the_scenario_files_are_complete(name: str) -> None:
     """Every message arrives, on connections that are opened before they are used; every expectation has its frame."""
-    one = load(name)
-    result = captures.run(one.packets)
-    assert len(result.messages) == len(one.transcript.messages)
+    loaded = load(name)
+    result = captures.run(loaded.packets)
+    assert len(result.messages) == len(loaded.transcript.messages)
     assert not result.diagnostics
     assert all(message.stream.opening is not None for message in result.messages)
-    assert one.expectations
+    assert loaded.expectations
     frames = {message.place.frame for message in result.messages}
-    assert {e.frame for e in one.expectations} - {None} <= frames
+    assert {e.frame for e in loaded.expectations} - {None} <= frames
 
 
 LEADERS = {
@@ -247,7 +247,7 @@ LEADERS = {
 @pytest.mark.parametrize("name", LEADERS)
 def test_the_intended_servers_lead(name: str) -> None:
     (cluster,) = analyze(load(name).packets).clusters
-    assert [(one.term, one.leader) for one in cluster.leaders] == LEADERS[name]
+    assert [(leadership.term, leadership.leader) for leadership in cluster.leaders] == LEADERS[name]
 
 
 def test_the_healthy_scenario_uses_every_feature() -> None:

@@ -19,10 +19,10 @@ def ends(request: Utterance) -> int:
     return request.fields["prev_log_index"] + request.fields["n_entries"]
 
 
-def exchanges(talk: Transcript, leader: int, follower: int) -> list[tuple[Utterance, Utterance]]:
+def exchanges(dialogue: Transcript, leader: int, follower: int) -> list[tuple[Utterance, Utterance]]:
     """A leader's AppendEntries to a follower that answers each one, paired with the results."""
-    requests = talk.all("AppendEntries", sender=leader, receiver=follower)
-    answers = talk.all("AppendEntriesResult", sender=follower, receiver=leader)
+    requests = dialogue.all("AppendEntries", sender=leader, receiver=follower)
+    answers = dialogue.all("AppendEntriesResult", sender=follower, receiver=leader)
     pairs = list(zip(requests, answers, strict=False))
     assert all(request.time_ns <= answer.time_ns for request, answer in pairs)
     return pairs
@@ -34,17 +34,17 @@ def heartbeat(request: Utterance) -> Utterance:
     return request.set_entries([]).set(prev_log_index=last, prev_log_term=term)
 
 
-def wait(talk: Transcript, until: Utterance, nanoseconds: int, leader: int, *followers: int) -> None:
+def wait(dialogue: Transcript, until: Utterance, nanoseconds: int, leader: int, *followers: int) -> None:
     """Delay an utterance and everything after it. Meanwhile the leader and its followers exchange heartbeats."""
     begin = until.time_ns
-    for each in talk.utterances[talk.utterances.index(until) :]:
+    for each in dialogue.utterances[dialogue.utterances.index(until) :]:
         each.time_ns += nanoseconds
-    for channel in talk.channels:
+    for channel in dialogue.channels:
         if channel.opened_ns is not None and channel.opened_ns >= begin:
             channel.opened_ns += nanoseconds
         if channel.ending is not None and channel.ending.time_ns >= begin:
             channel.ending = channel.ending._replace(time_ns=channel.ending.time_ns + nanoseconds)
-    before = [each for each in talk.messages if each.time_ns < begin]
+    before = [each for each in dialogue.messages if each.time_ns < begin]
     for follower in followers:
         asked = [
             each for each in before if (each.name, each.sender, each.receiver) == ("AppendEntries", leader, follower)
@@ -55,21 +55,23 @@ def wait(talk: Transcript, until: Utterance, nanoseconds: int, leader: int, *fol
             if (each.name, each.sender, each.receiver) == ("AppendEntriesResult", follower, leader)
         ][-1]
         for time_ns in range(begin, begin + nanoseconds - BEAT // 2, BEAT):
-            heartbeat(talk.duplicate(asked, delay_ns=time_ns - asked.time_ns))
-            talk.duplicate(answered, delay_ns=time_ns + MILLISECOND - answered.time_ns)
+            heartbeat(dialogue.duplicate(asked, delay_ns=time_ns - asked.time_ns))
+            dialogue.duplicate(answered, delay_ns=time_ns + MILLISECOND - answered.time_ns)
 
 
-def prolong(talk: Transcript, nanoseconds: int) -> int:
+def prolong(dialogue: Transcript, nanoseconds: int) -> int:
     """Keep the connections that are open at the end open for longer. Return the time of the last message."""
-    end = talk.messages[-1].time_ns
-    for channel in talk.channels:
+    end = dialogue.messages[-1].time_ns
+    for channel in dialogue.channels:
         if channel.ending is not None and channel.ending.time_ns >= end:
             channel.ending = channel.ending._replace(time_ns=channel.ending.time_ns + nanoseconds)
     return end
 
 
-def freeze(talk: Transcript, begin_ns: int, nanoseconds: int, leader: int | None) -> None:
+def freeze(dialogue: Transcript, begin_ns: int, nanoseconds: int, leader: int | None) -> None:
     """Stall all servers except a leader, and deliver their messages from that time at its end."""
-    late = [each for each in talk.messages if each.receiver == leader and 0 <= each.time_ns - begin_ns < nanoseconds]
+    late = [
+        each for each in dialogue.messages if each.receiver == leader and 0 <= each.time_ns - begin_ns < nanoseconds
+    ]
     for number, each in enumerate(late):
-        talk.move(each, begin_ns + nanoseconds + number * MILLISECOND // 50)
+        dialogue.move(each, begin_ns + nanoseconds + number * MILLISECOND // 50)

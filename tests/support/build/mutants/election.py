@@ -22,149 +22,151 @@ MEMBERS = "s6-canon-0.18.1.pcap"
 CANONICAL = "s1-canon-0.18.1.pcap"
 
 
-def refusal(talk: Transcript, number: int) -> Utterance:
-    return talk.find("RequestVoteResult", number, vote_granted=0, pre_vote=0)
+def refusal(dialogue: Transcript, number: int) -> Utterance:
+    return dialogue.find("RequestVoteResult", number, vote_granted=0, pre_vote=0)
 
 
 @mutant("EL-01", CANONICAL)
-def leads_beside_another(talk: Transcript) -> Utterance:
+def leads_beside_another(dialogue: Transcript) -> Utterance:
     """A follower sends its leader a heartbeat of the leader's own term."""
-    beat = talk.find("AppendEntries", 20, n_entries=0)
-    return talk.duplicate(beat, sender=beat.receiver, receiver=beat.sender)
+    beat = dialogue.find("AppendEntries", 20, n_entries=0)
+    return dialogue.duplicate(beat, sender=beat.receiver, receiver=beat.sender)
 
 
 @mutant("EL-02", PRE_VOTE)
-def votes_twice(talk: Transcript) -> Utterance:
+def votes_twice(dialogue: Transcript) -> Utterance:
     """A voter that has voted for another candidate in this term grants its vote instead of refusing it."""
-    return refusal(talk, 13).set(vote_granted=1)
+    return refusal(dialogue, 13).set(vote_granted=1)
 
 
 @mutant("EL-03", PRE_VOTE)
-def votes_for_a_rival(talk: Transcript) -> Utterance:
+def votes_for_a_rival(dialogue: Transcript) -> Utterance:
     """A candidate grants its vote to a rival in the term of its own candidacy."""
-    return refusal(talk, 2).set(vote_granted=1)
+    return refusal(dialogue, 2).set(vote_granted=1)
 
 
 @mutant("EL-04", NO_PRE_VOTE)
-def votes_for_a_shorter_log(talk: Transcript) -> Utterance:
+def votes_for_a_shorter_log(dialogue: Transcript) -> Utterance:
     """A voter grants its vote to a candidate that lacks a committed entry which the voter has acknowledged."""
-    return refusal(talk, 45).set(vote_granted=1)
+    return refusal(dialogue, 45).set(vote_granted=1)
 
 
 @mutant("EL-05", CUT_OFF)
-def tells_voters_different_things(talk: Transcript) -> Utterance:
+def tells_voters_different_things(dialogue: Transcript) -> Utterance:
     """A candidate reports last index 28 to its first voter, and 29 to the second."""
-    return talk.find("RequestVote", sender=2, receiver=3, term=3).set(last_log_index=29)
+    return dialogue.find("RequestVote", sender=2, receiver=3, term=3).set(last_log_index=29)
 
 
 @mutant("EL-06", NO_PRE_VOTE)
-def votes_in_another_term(talk: Transcript) -> Utterance:
+def votes_in_another_term(dialogue: Transcript) -> Utterance:
     """A voter grants its vote in the term before the requested one."""
-    vote = talk.find("RequestVoteResult", 12, vote_granted=1, pre_vote=0)
+    vote = dialogue.find("RequestVoteResult", 12, vote_granted=1, pre_vote=0)
     return vote.set(term=vote.fields["term"] - 1)
 
 
 @mutant("EL-06", NO_PRE_VOTE, after=1)
-def votes_though_nobody_asked(talk: Transcript) -> Utterance:
+def votes_though_nobody_asked(dialogue: Transcript) -> Utterance:
     """A voter grants its vote in its own term, in which the candidate has not requested it."""
-    return refusal(talk, 39).set(vote_granted=1)
+    return refusal(dialogue, 39).set(vote_granted=1)
 
 
 @mutant("EL-07", DQLITE, after=3)
-def stands_without_pre_votes(talk: Transcript) -> Utterance:
+def stands_without_pre_votes(dialogue: Transcript) -> Utterance:
     """All pre-votes of term 2 are refused, but the candidate requests votes anyway."""
-    for vote in talk.all("RequestVoteResult", vote_granted=1, pre_vote=1, term=2):
+    for vote in dialogue.all("RequestVoteResult", vote_granted=1, pre_vote=1, term=2):
         vote.set(vote_granted=0)
-    return talk.find("RequestVote", pre_vote=0, term=2)
+    return dialogue.find("RequestVote", pre_vote=0, term=2)
 
 
 @mutant("EL-07", PRE_VOTE, before=8, after=8)
-def stands_at_once(talk: Transcript) -> Utterance:
+def stands_at_once(dialogue: Transcript) -> Utterance:
     """A follower whose leader is gone requests votes for term 3 without a pre-vote."""
-    for message in talk.all(pre_vote=1, term=3):
-        talk.drop(message)
-    return talk.find("RequestVote", pre_vote=0, term=3)
+    for message in dialogue.all(pre_vote=1, term=3):
+        dialogue.drop(message)
+    return dialogue.find("RequestVote", pre_vote=0, term=3)
 
 
 @mutant("EL-08", DQLITE, after=3)
-def disrupts_its_leader(talk: Transcript) -> Utterance:
+def disrupts_its_leader(dialogue: Transcript) -> Utterance:
     """A candidate sets disrupt_leader, though no leader has sent it TimeoutNow."""
-    requests = talk.all("RequestVote", pre_vote=0, term=2)
+    requests = dialogue.all("RequestVote", pre_vote=0, term=2)
     for request in requests:
         request.set(disrupt_leader=1)
     return requests[0]
 
 
 @mutant("EL-09", PRE_VOTE)
-def deserts_its_leader(talk: Transcript) -> Utterance:
+def deserts_its_leader(dialogue: Transcript) -> Utterance:
     """A follower that has just answered its leader grants a pre-vote."""
-    return talk.find("RequestVoteResult", sender=5, receiver=2, pre_vote=1, term=7).set(vote_granted=1)
+    return dialogue.find("RequestVoteResult", sender=5, receiver=2, pre_vote=1, term=7).set(vote_granted=1)
 
 
 @mutant("EL-10", MEMBERS)
-def votes_though_it_is_no_voter(talk: Transcript) -> Utterance:
+def votes_though_it_is_no_voter(dialogue: Transcript) -> Utterance:
     """Configuration 335 makes server 5 a standby instead of removing server 3, is committed, and 5 votes."""
     change = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", role) for id_, role in ((2, 1), (3, 1), (5, 0))]
-    for message in talk.all(entries=1, prev_log_index=334):
+    for message in dialogue.all(entries=1, prev_log_index=334):
         message.set_entry(0, data=wire.encode_configuration(change))
-    last = talk.find("AppendEntries", -1, sender=3, receiver=5)
+    last = dialogue.find("AppendEntries", -1, sender=3, receiver=5)
     fields = {"term": 2, "prev_log_index": 336, "prev_log_term": 2, "leader_commit": 336}
     beat = wire.encode_message(table.APPEND_ENTRIES, fields, layout="c-0.18.0")
-    talk.insert(beat, 3, 5, time_ns=last.time_ns + 50 * MILLISECOND)
-    talk.drop(talk.find("RequestVote", sender=5, receiver=2, term=3))
-    talk.drop(talk.find("RequestVoteResult", sender=2, receiver=5))
-    talk.find("RequestVote", sender=2, receiver=5, term=3).set(last_log_index=400)  # it may know of another change
-    return talk.find("RequestVoteResult", sender=5, receiver=2, term=3).set(vote_granted=1)
+    dialogue.insert(beat, 3, 5, time_ns=last.time_ns + 50 * MILLISECOND)
+    dialogue.drop(dialogue.find("RequestVote", sender=5, receiver=2, term=3))
+    dialogue.drop(dialogue.find("RequestVoteResult", sender=2, receiver=5))
+    dialogue.find("RequestVote", sender=2, receiver=5, term=3).set(last_log_index=400)  # it may know of another change
+    return dialogue.find("RequestVoteResult", sender=5, receiver=2, term=3).set(vote_granted=1)
 
 
 @mutant("EL-10", MEMBERS, before=30, after=4)
-def asks_a_standby(talk: Transcript) -> Utterance:
+def asks_a_standby(dialogue: Transcript) -> Utterance:
     """A candidate requests a vote from server 5, which its latest configuration has made a standby."""
     change = [wire.ConfigurationServer(id_, f"10.77.77.{id_}:9001", role) for id_, role in ((2, 1), (3, 1), (5, 0))]
-    for message in talk.all(entries=1, prev_log_index=334):
+    for message in dialogue.all(entries=1, prev_log_index=334):
         message.set_entry(0, data=wire.encode_configuration(change))
-    return talk.find("RequestVote", sender=2, receiver=5, term=3)
+    return dialogue.find("RequestVote", sender=2, receiver=5, term=3)
 
 
 @mutant("EL-11", DQLITE, after=3)
 @mutant("EL-11", LOOPBACK, after=6)
-def leads_without_votes(talk: Transcript) -> Utterance:
+def leads_without_votes(dialogue: Transcript) -> Utterance:
     """All votes of term 2 are refused, but the candidate leads anyway."""
-    for vote in talk.all("RequestVoteResult", vote_granted=1, pre_vote=0, term=2):
+    for vote in dialogue.all("RequestVoteResult", vote_granted=1, pre_vote=0, term=2):
         vote.set(vote_granted=0)
-    return talk.find("AppendEntries", term=2)
+    return dialogue.find("AppendEntries", term=2)
 
 
 @mutant("EL-11", DQLITE, after=6)
-def leads_before_votes(talk: Transcript) -> Utterance:
+def leads_before_votes(dialogue: Transcript) -> Utterance:
     """Both voters stall for 600 ms, and grant their votes for term 2 after the candidate has started to lead."""
-    vote = talk.find("RequestVoteResult", vote_granted=1, pre_vote=0, term=2)
-    first = talk.find("AppendEntries", term=2)
-    for each in talk.all("AppendEntries", term=2, where=lambda each: each.time_ns < vote.time_ns + 600 * MILLISECOND):
+    vote = dialogue.find("RequestVoteResult", vote_granted=1, pre_vote=0, term=2)
+    first = dialogue.find("AppendEntries", term=2)
+    for each in dialogue.all(
+        "AppendEntries", term=2, where=lambda each: each.time_ns < vote.time_ns + 600 * MILLISECOND
+    ):
         each.set(leader_commit=first.fields["leader_commit"])
-    freeze(talk, vote.time_ns, 600 * MILLISECOND, first.sender)
+    freeze(dialogue, vote.time_ns, 600 * MILLISECOND, first.sender)
     return first
 
 
 @mutant("EL-14", CUT_OFF, before=30, after=6)
-def refuses_twice(talk: Transcript) -> Utterance:
+def refuses_twice(dialogue: Transcript) -> Utterance:
     """A voter repeats its refusal a millisecond later."""
-    return talk.duplicate(talk.find("RequestVoteResult", -1, vote_granted=0), delay_ns=MILLISECOND)
+    return dialogue.duplicate(dialogue.find("RequestVoteResult", -1, vote_granted=0), delay_ns=MILLISECOND)
 
 
 @mutant("EL-12", CUT_OFF)
-def leads_without_what_is_committed(talk: Transcript) -> Utterance:
+def leads_without_what_is_committed(dialogue: Transcript) -> Utterance:
     """A candidate that lacks the committed entry 177 gets the former leader's vote, and leads."""
-    vote = talk.find("RequestVoteResult", sender=3, receiver=1, term=11).set(vote_granted=1)
+    vote = dialogue.find("RequestVoteResult", sender=3, receiver=1, term=11).set(vote_granted=1)
     fields = {"term": 11, "prev_log_index": 105, "prev_log_term": 2, "leader_commit": 105}
     beat = wire.encode_message(table.APPEND_ENTRIES, fields, layout="w-0.22.1")
-    return talk.insert(beat, 1, 3, time_ns=vote.time_ns + MILLISECOND)
+    return dialogue.insert(beat, 1, 3, time_ns=vote.time_ns + MILLISECOND)
 
 
 @mutant("EL-13", MEMBERS, before=4)
-def jumps_ahead(talk: Transcript) -> Utterance:
+def jumps_ahead(dialogue: Transcript) -> Utterance:
     """A candidate asks for votes in term 5000 instead of term 5, and is refused in that term."""
-    asked = talk.find("RequestVote", term=5)
-    for message in talk.all(where=lambda each: each.fields["term"] == 5):
+    asked = dialogue.find("RequestVote", term=5)
+    for message in dialogue.all(where=lambda each: each.fields["term"] == 5):
         message.set(term=5000)
     return asked

@@ -26,102 +26,104 @@ BUSY = "s1-5n-cowsql-0.22.1.pcap"
 """Server 1 leads term 2, and has an entry to send whenever a heartbeat would be due."""
 
 
-def say(talk: Transcript, sender: int, receiver: int, time_ns: int, name: str, layout: str, **fields: int) -> Utterance:
+def say(
+    dialogue: Transcript, sender: int, receiver: int, time_ns: int, name: str, layout: str, **fields: int
+) -> Utterance:
     """Add a message from one server to another."""
     data = wire.encode_message(table.MESSAGE_NUMBERS[name], fields, layout=layout)
-    return talk.insert(data, sender, receiver, time_ns=time_ns)
+    return dialogue.insert(data, sender, receiver, time_ns=time_ns)
 
 
 @mutant("LIVE-01", STABLE)
-def is_late(talk: Transcript) -> Utterance:
+def is_late(dialogue: Transcript) -> Utterance:
     """From some heartbeat on, a leader's messages to one follower are half a second late."""
-    late = talk.find("AppendEntries", 40, sender=3, receiver=1)
-    for message in [late, *talk.all(sender=3, receiver=1, after=late)]:
-        talk.move(message, message.time_ns + 500 * MILLISECOND)
+    late = dialogue.find("AppendEntries", 40, sender=3, receiver=1)
+    for message in [late, *dialogue.all(sender=3, receiver=1, after=late)]:
+        dialogue.move(message, message.time_ns + 500 * MILLISECOND)
     return late
 
 
 @mutant("LIVE-02", OLD, before=30, after=4)
-def is_silent(talk: Transcript) -> Utterance:
+def is_silent(dialogue: Transcript) -> Utterance:
     """No server sends anything in the last three seconds."""
-    prolong(talk, 3 * SECOND)
-    return talk.find("AppendEntries", -1)
+    prolong(dialogue, 3 * SECOND)
+    return dialogue.find("AppendEntries", -1)
 
 
 @mutant("LIVE-03", OLD)
-def asks_in_vain(talk: Transcript) -> Utterance:
+def loses_pre_votes(dialogue: Transcript) -> Utterance:
     """A follower asks for pre-votes three times, which the leader and the other follower refuse."""
-    begin = talk.find("AppendEntriesResult", sender=2, last_log_index=17).time_ns
+    begin = dialogue.find("AppendEntriesResult", sender=2, last_log_index=17).time_ns
     fields = {"term": 3, "candidate_id": 2, "last_log_index": 17, "last_log_term": 2, "pre_vote": 1}
     for number in range(1, 4):
         time_ns = begin + number * SECOND
-        asks, _ = [say(talk, 2, voter, time_ns, "RequestVote", "c-0.11.3", **fields) for voter in (1, 3)]
+        asks, _ = [say(dialogue, 2, voter, time_ns, "RequestVote", "c-0.11.3", **fields) for voter in (1, 3)]
         for voter in (1, 3):
-            say(talk, voter, 2, time_ns + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2, pre_vote=1)
+            say(dialogue, voter, 2, time_ns + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2, pre_vote=1)
     return asks
 
 
 @mutant("LIVE-04", OLD)
-def splits_the_votes(talk: Transcript) -> Utterance:
+def splits_the_votes(dialogue: Transcript) -> Utterance:
     """The leader is silent for a second, and both others become candidates for term 3 at the same time."""
-    begin = prolong(talk, 3 * SECOND) + 1200 * MILLISECOND
+    begin = prolong(dialogue, 3 * SECOND) + 1200 * MILLISECOND
     asks = []
     for candidate, other in ((2, 3), (3, 2)):
         fields = {"term": 3, "candidate_id": candidate, "last_log_index": 170, "last_log_term": 2}
-        asks += [say(talk, candidate, to, begin, "RequestVote", "c-0.11.3", **fields) for to in (1, other)]
-        say(talk, other, candidate, begin + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=3)
+        asks += [say(dialogue, candidate, to, begin, "RequestVote", "c-0.11.3", **fields) for to in (1, other)]
+        say(dialogue, other, candidate, begin + MILLISECOND, "RequestVoteResult", "c-0.11.3", term=3)
     return asks[0]
 
 
 @mutant("LIVE-05", OLD, before=4)
-def cannot_count_what_it_is_granted(talk: Transcript) -> Utterance:
+def cannot_count_what_it_is_granted(dialogue: Transcript) -> Utterance:
     """Server 2 loses the election of term 3.
 
     Then server 3 grants it three pre-votes for term 4, with its own term 2.
     """
-    begin = prolong(talk, 7 * SECOND)
+    begin = prolong(dialogue, 7 * SECOND)
     fields = {"candidate_id": 2, "last_log_index": 170, "last_log_term": 2}
-    say(talk, 2, 3, begin + SECOND, "RequestVote", "c-0.11.3", term=3, **fields)
-    say(talk, 3, 2, begin + 1001 * MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2)
+    say(dialogue, 2, 3, begin + SECOND, "RequestVote", "c-0.11.3", term=3, **fields)
+    say(dialogue, 3, 2, begin + 1001 * MILLISECOND, "RequestVoteResult", "c-0.11.3", term=2)
     for number in range(2, 5):
         time_ns = begin + number * SECOND
-        say(talk, 2, 3, time_ns, "RequestVote", "c-0.11.3", term=4, pre_vote=1, **fields)
+        say(dialogue, 2, 3, time_ns, "RequestVote", "c-0.11.3", term=4, pre_vote=1, **fields)
         time_ns += MILLISECOND
-        granted = say(talk, 3, 2, time_ns, "RequestVoteResult", "c-0.11.3", term=2, vote_granted=1, pre_vote=1)
+        granted = say(dialogue, 3, 2, time_ns, "RequestVoteResult", "c-0.11.3", term=2, vote_granted=1, pre_vote=1)
     return granted
 
 
 @mutant("LIVE-06", STABLE, after=1)
-def commits_late(talk: Transcript) -> Utterance:
+def commits_late(dialogue: Transcript) -> Utterance:
     """Both followers acknowledge everything 50 ms later."""
-    for answer in talk.all("AppendEntriesResult"):
-        talk.move(answer, answer.time_ns + 50 * MILLISECOND)
-    return talk.find("AppendEntries")
+    for answer in dialogue.all("AppendEntriesResult"):
+        dialogue.move(answer, answer.time_ns + 50 * MILLISECOND)
+    return dialogue.find("AppendEntries")
 
 
 @mutant("LIVE-07", STABLE, before=8)
-def falls_behind(talk: Transcript) -> Utterance:
+def falls_behind(dialogue: Transcript) -> Utterance:
     """A follower acknowledges only every second entry, and of the last eight none."""
-    for answer in talk.all("AppendEntriesResult", sender=2):
+    for answer in dialogue.all("AppendEntriesResult", sender=2):
         answer.set(last_log_index=min(82, 2 + (answer.fields["last_log_index"] - 2) // 2))
-    return talk.find("AppendEntries", -1, receiver=2)
+    return dialogue.find("AppendEntries", -1, receiver=2)
 
 
 @mutant("LIVE-08", STABLE)
-def answers_never(talk: Transcript) -> Utterance:
+def answers_never(dialogue: Transcript) -> Utterance:
     """A follower votes and then acknowledges nothing, although its host sends TCP ACKs."""
-    for answer in talk.all("AppendEntriesResult", sender=2):
-        talk.drop(answer)
-    return talk.find("AppendEntries", -1, receiver=2)
+    for answer in dialogue.all("AppendEntriesResult", sender=2):
+        dialogue.drop(answer)
+    return dialogue.find("AppendEntries", -1, receiver=2)
 
 
 @mutant("LIVE-09", SNAPSHOT, before=8)
-def leads_on_alone(talk: Transcript) -> Utterance:
+def leads_on_alone(dialogue: Transcript) -> Utterance:
     """No follower answers any more, and the leader sends heartbeats for another four seconds."""
-    end = prolong(talk, 4 * SECOND)
-    last = [talk.find("AppendEntries", -1, receiver=receiver) for receiver in (1, 2)]
+    end = prolong(dialogue, 4 * SECOND)
+    last = [dialogue.find("AppendEntries", -1, receiver=receiver) for receiver in (1, 2)]
     beats = [
-        heartbeat(talk.duplicate(each, delay_ns=end + number * BEAT - each.time_ns))
+        heartbeat(dialogue.duplicate(each, delay_ns=end + number * BEAT - each.time_ns))
         for number in range(1, 40)
         for each in last
     ]
@@ -129,40 +131,40 @@ def leads_on_alone(talk: Transcript) -> Utterance:
 
 
 @mutant("LIVE-10", TRANSFERS, before=8)
-def changes_without_being_asked(talk: Transcript) -> Utterance:
+def changes_without_being_asked(dialogue: Transcript) -> Utterance:
     """Followers take over four times in seven seconds, without a leadership transfer."""
-    for told in talk.all("TimeoutNow"):
-        talk.drop(told)
-    for asks in talk.all("RequestVote", disrupt_leader=1):
+    for handover in dialogue.all("TimeoutNow"):
+        dialogue.drop(handover)
+    for asks in dialogue.all("RequestVote", disrupt_leader=1):
         asks.set(disrupt_leader=0)
-    return talk.find("AppendEntries", term=6)
+    return dialogue.find("AppendEntries", term=6)
 
 
 @mutant("LIVE-12", DQLITE, before=8, after=3)
-def is_alone(talk: Transcript) -> Utterance:
+def is_alone(dialogue: Transcript) -> Utterance:
     """The leader and a follower fall silent, and the other follower requests votes without success."""
-    asks = talk.all("RequestVote")
-    end = prolong(talk, 3 * SECOND)
-    last = talk.find("AppendEntries", -1)
+    asks = dialogue.all("RequestVote")
+    end = prolong(dialogue, 3 * SECOND)
+    last = dialogue.find("AppendEntries", -1)
     for number in range(1, 4):
         for each in asks:
             delay_ns = end + number * 700 * MILLISECOND - each.time_ns
-            again = talk.duplicate(each, delay_ns=delay_ns, sender=each.sender, receiver=each.receiver)
+            again = dialogue.duplicate(each, delay_ns=delay_ns, sender=each.sender, receiver=each.receiver)
             again.set(term=1 + number, pre_vote=0, last_log_index=206)
     return last
 
 
 @mutant("LIVE-13", BUSY, after=8)
-def idles(talk: Transcript) -> Utterance:
+def idles(dialogue: Transcript) -> Utterance:
     """A leader that had entries to send all the time sends heartbeats for a second."""
-    wait(talk, talk.utterances[-1], SECOND, 1, 2, 3, 4, 5)
-    return talk.find("AppendEntries")
+    wait(dialogue, dialogue.utterances[-1], SECOND, 1, 2, 3, 4, 5)
+    return dialogue.find("AppendEntries")
 
 
 @mutant("LIVE-14", "dq1-dqlite-1.18.6.pcap")
-def has_two_voters(talk: Transcript) -> Utterance:
+def has_two_voters(dialogue: Transcript) -> Utterance:
     """The last change makes the third server a standby, not a voter."""
-    changes = talk.all("AppendEntries", prev_log_index=5, n_entries=1)
+    changes = dialogue.all("AppendEntries", prev_log_index=5, n_entries=1)
     for each in changes:
         *servers, third = wire.decode_configuration(each.entries[0].data)
         each.set_entry(0, data=wire.encode_configuration([*servers, third._replace(role=table.STANDBY)]))

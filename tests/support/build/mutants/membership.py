@@ -23,9 +23,9 @@ FIVE = "s1-5n-cowsql-0.22.1.pcap"
 """Server 1 leads term 2 and four followers, who have all of its 62 entries at the end."""
 
 
-def changes(talk: Transcript, index: int) -> list[Utterance]:
+def changes(dialogue: Transcript, index: int) -> list[Utterance]:
     """The messages whose only entry has this index."""
-    return talk.all("AppendEntries", prev_log_index=index - 1, n_entries=1)
+    return dialogue.all("AppendEntries", prev_log_index=index - 1, n_entries=1)
 
 
 def put(message: Utterance, servers: Iterable[wire.ConfigurationServer]) -> Utterance:
@@ -39,20 +39,20 @@ def roles(servers: Iterable[wire.ConfigurationServer], changed: dict[int, int]) 
 
 
 @mutant("MEM-01", MEMBERS)
-def changes_twice_at_once(talk: Transcript) -> Utterance:
+def changes_twice_at_once(dialogue: Transcript) -> Utterance:
     """A leader adds a server with entry 336, right after its change in entry 335."""
-    (first, *_) = changes(talk, 335)
-    added = talk.opening(3, 1).handshake.address
+    (first, *_) = changes(dialogue, 335)
+    added = dialogue.opening(3, 1).handshake.address
     servers = [*wire.decode_configuration(first.entries[0].data), wire.ConfigurationServer(3, added, table.SPARE)]
-    message, other = changes(talk, 336)
+    message, other = changes(dialogue, 336)
     put(other, servers)
     return put(message, servers)
 
 
 @mutant("MEM-02", MEMBERS)
-def changes_two_roles(talk: Transcript) -> Utterance:
+def changes_two_roles(dialogue: Transcript) -> Utterance:
     """A leader demotes server 4 and promotes server 5 in the same entry, 172."""
-    message, *others = changes(talk, 172)
+    message, *others = changes(dialogue, 172)
     servers = roles(wire.decode_configuration(message.entries[0].data), {5: table.VOTER})
     for each in others:
         put(each, servers)
@@ -60,76 +60,76 @@ def changes_two_roles(talk: Transcript) -> Utterance:
 
 
 @mutant("MEM-03", MEMBERS)
-def promotes_an_empty_server(talk: Transcript) -> Utterance:
+def promotes_an_empty_server(dialogue: Transcript) -> Utterance:
     """A leader makes server 4 a voter, which acknowledges its first entry two seconds later."""
-    promotion = changes(talk, 60)[0]
+    promotion = changes(dialogue, 60)[0]
     late = promotion.time_ns + 2 * SECOND
-    for each in talk.all("AppendEntriesResult", sender=4, rejected=0, where=lambda each: each.time_ns < late):
-        talk.drop(each)
+    for each in dialogue.all("AppendEntriesResult", sender=4, rejected=0, where=lambda each: each.time_ns < late):
+        dialogue.drop(each)
     return promotion
 
 
 @mutant("MEM-04", MEMBERS)
-def leads_on_without_a_vote(talk: Transcript) -> Utterance:
+def leads_on_without_a_vote(dialogue: Transcript) -> Utterance:
     """A leader that has removed itself sends heartbeats for half a second after this is committed."""
-    removed = talk.find("AppendEntries", -1, sender=3)
-    wait(talk, talk.find("RequestVote", after=removed), SECOND // 2, 3, 2, 5)
-    for each in talk.all("AppendEntries", sender=3, after=removed):
+    removed = dialogue.find("AppendEntries", -1, sender=3)
+    wait(dialogue, dialogue.find("RequestVote", after=removed), SECOND // 2, 3, 2, 5)
+    for each in dialogue.all("AppendEntries", sender=3, after=removed):
         each.set(leader_commit=335)
-    return talk.find("AppendEntries", 2, sender=3, receiver=2, leader_commit=335)
+    return dialogue.find("AppendEntries", 2, sender=3, receiver=2, leader_commit=335)
 
 
 @mutant("MEM-05", DQLITE)
-def asks_though_it_is_no_voter(talk: Transcript) -> Utterance:
+def asks_though_it_is_no_voter(dialogue: Transcript) -> Utterance:
     """A leader demotes a voter to standby with entry 197, and that server then requests pre-votes twice."""
-    asks = talk.all("RequestVote")
+    asks = dialogue.all("RequestVote")
     server = asks[0].sender
-    messages = changes(talk, 197)
-    before = talk.find("AppendEntries", prev_log_index=5, n_entries=1)
+    messages = changes(dialogue, 197)
+    before = dialogue.find("AppendEntries", prev_log_index=5, n_entries=1)
     servers = wire.decode_configuration(before.entries[0].data)
     for each in messages:
         put(each, roles(servers, {server or 0: table.STANDBY}))
     for each in asks:
         for wait_ns in (SECOND // 2, SECOND):
             delay_ns = messages[0].time_ns + wait_ns - asks[0].time_ns
-            talk.duplicate(each, delay_ns=delay_ns, sender=server, receiver=each.receiver).set(last_log_index=206)
-    return talk.find("RequestVote", len(asks) * 2)
+            dialogue.duplicate(each, delay_ns=delay_ns, sender=server, receiver=each.receiver).set(last_log_index=206)
+    return dialogue.find("RequestVote", len(asks) * 2)
 
 
 @mutant("MEM-06", FIVE, before=30)
-def splits_the_cluster(talk: Transcript) -> Utterance:
+def splits_the_cluster(dialogue: Transcript) -> Utterance:
     """Servers 4 and 5 are given their own configuration by hand, and run beside the others for six seconds."""
-    for each in changes(talk, 2):
+    for each in changes(dialogue, 2):
         put(each, [server(id_) for id_ in range(1, 6)])
-    last = talk.find("AppendEntriesResult", -1)
+    last = dialogue.find("AppendEntriesResult", -1)
     begin = last.time_ns + 2 * SECOND
-    wait(talk, last, 9 * SECOND, 1, 2, 3)
-    there, back = connect(talk, 4, 5, begin), connect(talk, 5, 4, begin + MILLISECOND)
+    wait(dialogue, last, 9 * SECOND, 1, 2, 3)
+    there, back = connect(dialogue, 4, 5, begin), connect(dialogue, 5, 4, begin + MILLISECOND)
     asks = {"term": 3, "candidate_id": 4, "last_log_index": 62, "last_log_term": 2}
-    say(talk, there, begin + 2 * MILLISECOND, "RequestVote", asks)
-    say(talk, back, begin + 3 * MILLISECOND, "RequestVoteResult", {"term": 3, "vote_granted": 1})
+    say(dialogue, there, begin + 2 * MILLISECOND, "RequestVote", asks)
+    say(dialogue, back, begin + 3 * MILLISECOND, "RequestVoteResult", {"term": 3, "vote_granted": 1})
     own = (3, table.CHANGE, wire.encode_configuration([server(4), server(5)]))
     request = {"term": 3, "prev_log_index": 62, "prev_log_term": 2, "leader_commit": 61}
     result = {"term": 3, "last_log_index": 63}
-    say(talk, there, begin + 4 * MILLISECOND, "AppendEntries", request, own)
-    say(talk, back, begin + 5 * MILLISECOND, "AppendEntriesResult", result)
+    say(dialogue, there, begin + 4 * MILLISECOND, "AppendEntries", request, own)
+    say(dialogue, back, begin + 5 * MILLISECOND, "AppendEntriesResult", result)
     request = {"term": 3, "prev_log_index": 63, "prev_log_term": 3, "leader_commit": 63}
     for time_ns in range(begin + BEAT, begin + 6 * SECOND, BEAT):
-        say(talk, there, time_ns, "AppendEntries", request)
-        answer = say(talk, back, time_ns + MILLISECOND, "AppendEntriesResult", result)
+        say(dialogue, there, time_ns, "AppendEntries", request)
+        answer = say(dialogue, back, time_ns + MILLISECOND, "AppendEntriesResult", result)
     return answer
 
 
 @mutant("MEM-07", MEMBERS)
-def joins_with_an_address_of_its_own(talk: Transcript) -> Utterance:
+def joins_with_an_address_of_its_own(dialogue: Transcript) -> Utterance:
     """Server 4 is added with entry 32, and has a loopback address in this and all later configurations."""
-    for each in talk.all("AppendEntries"):
+    for each in dialogue.all("AppendEntries"):
         for number, entry in enumerate(each.entries):
             if entry.type == table.CHANGE:
                 servers = wire.decode_configuration(entry.data)
-                moved = [one._replace(address="127.0.0.1:9001") if one.id == 4 else one for one in servers]
+                moved = [server._replace(address="127.0.0.1:9001") if server.id == 4 else server for server in servers]
                 each.set_entry(number, data=wire.encode_configuration(moved))
-    return changes(talk, 32)[0]
+    return changes(dialogue, 32)[0]
 
 
 def server(id_: int) -> wire.ConfigurationServer:
@@ -137,15 +137,15 @@ def server(id_: int) -> wire.ConfigurationServer:
     return wire.ConfigurationServer(id_, f"10.77.77.{id_}:8081", table.VOTER)
 
 
-def connect(talk: Transcript, sender: int, receiver: int, time_ns: int) -> Channel:
+def connect(dialogue: Transcript, sender: int, receiver: int, time_ns: int) -> Channel:
     """A connection of one server of `FIVE` to another one."""
     hello = wire.encode_handshake("raft", sender, server(sender).address)
     client, listener = Endpoint(f"10.77.77.{sender}", 50000), Endpoint(f"10.77.77.{receiver}", 8081)
-    return talk.connect(sender, receiver, client, listener, time_ns, hello)
+    return dialogue.connect(sender, receiver, client, listener, time_ns, hello)
 
 
 def say(
-    talk: Transcript,
+    dialogue: Transcript,
     channel: Channel,
     time_ns: int,
     name: str,
@@ -154,4 +154,4 @@ def say(
 ) -> Utterance:
     """Add a message from a server of `FIVE`."""
     data = wire.encode_message(table.MESSAGE_NUMBERS[name], fields, layout="w-0.22.1", entries=entries)
-    return talk.say(channel, data, time_ns)
+    return dialogue.say(channel, data, time_ns)

@@ -26,48 +26,52 @@ def timeout_now(index: int) -> bytes:
 
 
 @mutant("LT-01", "s6-canon-0.18.1.pcap")
-def hands_over_to_a_standby(talk: Transcript) -> Utterance:
+def hands_over_to_a_standby(dialogue: Transcript) -> Utterance:
     """A leader sends TimeoutNow to server 5, a standby by entry 222, which it makes a voter with entry 253."""
-    entries = talk.find("AppendEntries", sender=3, receiver=5, where=lambda each: ends(each) >= 222)
-    return talk.insert(timeout_now(222), 3, 5, after=entries)
+    entries = dialogue.find("AppendEntries", sender=3, receiver=5, where=lambda each: ends(each) >= 222)
+    return dialogue.insert(timeout_now(222), 3, 5, after=entries)
 
 
 @mutant("LT-02", TRANSFERS)
-def hands_over_too_early(talk: Transcript) -> Utterance:
+def hands_over_too_early(dialogue: Transcript) -> Utterance:
     """The target of a transfer has not acknowledged the last entry of its leader."""
-    told = talk.find("TimeoutNow")
-    talk.drop(talk.find("AppendEntriesResult", sender=told.receiver, receiver=told.sender, last_log_index=26))
-    return told
+    handover = dialogue.find("TimeoutNow")
+    dialogue.drop(
+        dialogue.find("AppendEntriesResult", sender=handover.receiver, receiver=handover.sender, last_log_index=26)
+    )
+    return handover
 
 
 @mutant("LT-02", TRANSFERS, after=6)
-def hands_over_before_it_is_answered(talk: Transcript) -> Utterance:
+def hands_over_before_it_is_answered(dialogue: Transcript) -> Utterance:
     """The target of a transfer acknowledges the last two entries only after TimeoutNow."""
-    told = talk.find("TimeoutNow")
-    answers = talk.all("AppendEntriesResult", sender=told.receiver, receiver=told.sender)
+    handover = dialogue.find("TimeoutNow")
+    answers = dialogue.all("AppendEntriesResult", sender=handover.receiver, receiver=handover.sender)
     late = [each for each in answers if 25 <= each.fields["last_log_index"] <= 26]
     for number, each in enumerate(late):
-        talk.move(each, told.time_ns + (number + 1) * MILLISECOND // 5)
-    return told
+        dialogue.move(each, handover.time_ns + (number + 1) * MILLISECOND // 5)
+    return handover
 
 
 @mutant("LT-03", STABLE, after=1)
-def hands_over_in_vain(talk: Transcript) -> Utterance:
+def fails_to_transfer(dialogue: Transcript) -> Utterance:
     """A leader sends TimeoutNow to a follower, and nothing happens."""
-    return talk.insert(timeout_now(10), 3, 1, after=talk.find("AppendEntriesResult", sender=1, last_log_index=10))
+    return dialogue.insert(
+        timeout_now(10), 3, 1, after=dialogue.find("AppendEntriesResult", sender=1, last_log_index=10)
+    )
 
 
 @mutant("LT-04", TRANSFERS)
-def goes_on_while_it_hands_over(talk: Transcript) -> Utterance:
+def goes_on_while_it_hands_over(dialogue: Transcript) -> Utterance:
     """A leader sends its target another entry a millisecond after TimeoutNow."""
-    told = talk.find("TimeoutNow")
-    last = talk.find("AppendEntries", -1, sender=told.sender, receiver=told.receiver, term=2, n_entries=1)
-    return talk.duplicate(last, delay_ns=told.time_ns + MILLISECOND - last.time_ns).set(prev_log_index=26)
+    handover = dialogue.find("TimeoutNow")
+    last = dialogue.find("AppendEntries", -1, sender=handover.sender, receiver=handover.receiver, term=2, n_entries=1)
+    return dialogue.duplicate(last, delay_ns=handover.time_ns + MILLISECOND - last.time_ns).set(prev_log_index=26)
 
 
 @mutant("LT-05", TRANSFERS)
-def hands_over_to_two(talk: Transcript) -> Utterance:
+def hands_over_to_two(dialogue: Transcript) -> Utterance:
     """A leader sends TimeoutNow to both of its followers."""
-    told = talk.find("TimeoutNow", 1)
-    assert (told.sender, told.receiver) == (1, 3)
-    return talk.duplicate(told, sender=1, receiver=2)
+    handover = dialogue.find("TimeoutNow", 1)
+    assert (handover.sender, handover.receiver) == (1, 3)
+    return dialogue.duplicate(handover, sender=1, receiver=2)
